@@ -5,11 +5,12 @@
 //! goes to [`annals_raft::Node::append`] as it is.
 
 use annals_core::access::{self, Defaults, Denied, SETTINGS};
-use annals_core::{Command, Outcome, Principal, Right, Role, Target, snapshot};
+use annals_core::{Append, Command, Outcome, Principal, Revision, Right, Role, StreamName, Target, snapshot};
 use annals_raft::{AppendError, Patience, Route};
 
 use crate::access::Caller;
 use crate::access::audit::Decision;
+use crate::blocking::blocking;
 use crate::context::Context;
 use crate::status::Failure;
 
@@ -27,7 +28,7 @@ impl Context {
         route: Route,
         patience: Patience,
     ) -> Result<Outcome, Failure> {
-        self.check_snapshots(&command, patience).await?;
+        self.check_snapshots(caller, &command, patience).await?;
         if let Caller::Trusted = caller {
             check_settings(&command)?;
             return Ok(self.propose(command, route, patience).await?);
@@ -69,8 +70,8 @@ impl Context {
     }
 
     /// Refuses snapshots that nobody could use: in a log whose rules do not know them, or without the
-    /// revision through which they reach.
-    async fn check_snapshots(&self, command: &Command, patience: Patience) -> Result<(), Failure> {
+    /// revision through which they reach. One that reaches beyond its stream would hide the next event.
+    async fn check_snapshots(&self, caller: &Caller, command: &Command, patience: Patience) -> Result<(), Failure> {
         let Command::Append(append) = command else { return Ok(()) };
         let is_of_snapshots = |target: &Target| target.role == Role::Write && target.stream.snapshot_of().is_some();
         if !append.targets.iter().any(is_of_snapshots) {
@@ -85,16 +86,36 @@ impl Context {
             return Err(Failure::RulesTooOld { what: "snapshots", needed: snapshot::LEVEL });
         }
         let written = append.events.iter().filter(|(target, _)| is_of_snapshots(&append.targets[*target as usize]));
-        for (_, event) in written {
-            if snapshot::through(event.metadata()).is_none() {
+        for (target, event) in written {
+            let Some(through) = snapshot::through(event.metadata()) else {
                 return Err(Failure::invalid(
                     "metadata",
                     "a snapshot says in its metadata, as JSON, through which revision of its stream it reaches: \
                      {\"$through\": 1999}",
                 ));
+            };
+            let Some(stream) = append.targets[*target as usize].stream.snapshot_of() else { continue };
+            // Others are refused by `apply`, and must not learn how long the stream is.
+            self.permit(caller, Right::Write, &stream)?;
+            if through.get() >= self.length_after(append, &stream).await? {
+                // This node may lag.
+                self.node.read_barrier(patience.outcome).await?;
+                if through.get() >= self.length_after(append, &stream).await? {
+                    let why = format!("a snapshot reaches through revision {through}, which {stream} does not have");
+                    return Err(Failure::invalid("metadata", why));
+                }
             }
         }
         Ok(())
+    }
+
+    /// Returns the number of events that a stream has at least, once an append is carried out.
+    async fn length_after(&self, append: &Append, stream: &StreamName) -> Result<u64, Failure> {
+        let added =
+            append.events.iter().filter(|(target, _)| append.targets[*target as usize].stream == *stream).count();
+        let (store, stream) = (self.node.store().clone(), stream.clone());
+        let head = blocking(move || store.head(&stream)).await?;
+        Ok(Revision::after(head.last).get() + added as u64)
     }
 
     /// Calls [`annals_raft::Node::append`], as a step in the trace of the current call.

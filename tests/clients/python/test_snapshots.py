@@ -61,3 +61,5 @@ def test_what_nobody_could_use_is_refused(client):
             client.append_events(name, events=[event], current_version=ANY)
     with pytest.raises(KurrentDBClientError):
         client.get_stream(f"$load-sum-1@{stream}", backwards=True)
+    with pytest.raises(KurrentDBClientError, match="does not have"):
+        save(client, stream, 1, 0)  # The number of events in place of the revision: it would hide the next one.
