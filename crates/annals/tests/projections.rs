@@ -1,5 +1,7 @@
 //! `annals projection`: scripts on this machine and on a real node, and the scripts of the documentation.
 
+#[path = "projections/own_calls.rs"]
+mod own_calls;
 mod support;
 
 use std::fs;
@@ -54,6 +56,33 @@ fn the_scripts_of_the_documentation_make_what_it_says() {
         assert!(is_shown, "docs/projections.md does not have {} as it is, with its .json below", script.display());
         let expected: Value = serde_json::from_str(&expected).expect("JSON");
         assert_eq!(tried(&script), expected, "{}", script.display());
+    }
+}
+
+#[test]
+fn behaviour_111_a_server_makes_the_same_of_the_scripts_of_the_documentation() {
+    let node = Running::dev(1, &[]);
+    node.run(&["import", "--file", text(&docs().join("projections/shop.ndjson")), "--no-verify"]).exits(0);
+    let files = fs::read_dir(docs().join("projections")).expect("the scripts").flatten().map(|file| file.path());
+    let mut scripts: Vec<_> =
+        files.filter(|path| path.extension().is_some_and(|end| end == "js")).map(|path| (tried(&path), path)).collect();
+    // Others would count what these emit.
+    scripts.sort_by_key(|(tried, _)| tried.get("emitted").is_some());
+    for (tried, script) in scripts {
+        let name = script.file_stem().and_then(|name| name.to_str()).expect("a name");
+        node.run(&["projection", "create", name, "--file", text(&script), "--emit"]).exits(0);
+        for command in ["partitions", "query"] {
+            let lines = node.run(&["projection", command, name, "-o", "json"]).exits(0).lines();
+            let states: Value =
+                lines.iter().map(|line| (line["partition"].as_str().expect("a name"), line["state"].clone())).collect();
+            assert_eq!(states, tried["states"], "{command} {name}");
+        }
+        let emitted = tried["emitted"].as_array().cloned().unwrap_or_default();
+        for stream in emitted.iter().filter_map(|event| event["stream"].as_str()) {
+            let written = node.run(&["stream", "read", stream, "-o", "json"]).exits(0).lines();
+            let due = emitted.iter().filter(|event| event["stream"] == stream);
+            assert!(written.iter().map(|event| &event["type"]).eq(due.map(|event| &event["type"])), "{stream}");
+        }
     }
 }
 
@@ -230,6 +259,8 @@ fn a_projection_that_fails_goes_on_with_the_same_event() {
     assert!(reason.contains("count") && reason.contains("(line 3"), "{reason}");
     counting.append(5);
     counting.counts(1);
+    assert!(node.run(&["projection", "state", "count"]).err.contains("this state is old"));
+    assert!(node.run(&["doctor"]).out.contains("ANN-3020"));
     let again = node.run(&["projection", "enable", "count"]).exits(1).err;
     assert!(again.contains("has failed"), "{again}");
     let patient = counting.script(&COUNT.replace("e.data.by", "e.data?.by ?? 10"));
@@ -253,7 +284,7 @@ fn what_a_script_emits_has_to_be_allowed() {
 }
 
 #[test]
-fn a_one_time_projection_ends_by_itself() {
+fn behaviour_81_a_one_time_projection_ends_by_itself() {
     let counting = Counting::begin();
     let node = &counting.node;
     let file = counting.script(COUNT);

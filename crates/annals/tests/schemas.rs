@@ -259,6 +259,15 @@ fn projections(commands: &mut Commands, server: &str, directory: &Path) {
     commands.at(server, "projection state", &["links", "--partition", "order-1"]);
     commands.at(server, "projection result", &["links", "--partition", "order-1"]);
     commands.at(server, "projection edit", &["links", "--file", file]);
+    commands.at(server, "projection partitions", &["links"]);
+    commands.at(server, "projection query", &["links"]);
+    commands.at(server, "projection rebuild", &["links"]);
+    commands.at(server, "projection versions", &["links"]);
+    commands.at(server, "projection retry", &["links"]);
+    commands.at(server, "projection skip", &["links", "--yes"]);
+    let failing = "fromCategory('order').foreachStream().when({ $any: () => { throw new Error('no') } })";
+    support::run_with_input(&["projection", "create", "failing", "--file", "-", "--server", server], failing).exits(0);
+    commands.at(server, "projection failed", &["failing"]);
     commands.at(server, "projection disable", &["links"]);
     commands.at(server, "projection enable", &["links"]);
     commands.at(server, "projection reset", &["links", "--yes"]);

@@ -93,6 +93,12 @@ fn the_first_projection_runs_as_it_is_written() {
     type_page("projections.md", 8, &node.url());
 }
 
+#[test]
+fn the_inline_projection_runs_as_it_is_written() {
+    let node = Running::dev(1, &[]);
+    type_page("inline-projections.md", 4, &node.url());
+}
+
 /// Starts the nodes of one cluster, each a process with a name.
 fn named(count: u16, directory: &Path) -> Vec<Running> {
     let first = free_ports(count);

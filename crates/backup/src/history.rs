@@ -34,7 +34,9 @@ impl EventSelection {
     /// True if events of a stream are selected. The metadata of a stream goes with it.
     pub fn includes(&self, stream: &str) -> bool {
         let described = stream.strip_prefix("$$").unwrap_or(stream);
-        if described.starts_with('$') && !self.system {
+        // Each cluster has its own of these, which nobody can write.
+        let is_of_cluster = [annals_core::rules::STREAM, annals_core::projection::REGISTRY].contains(&described);
+        if is_of_cluster || (described.starts_with('$') && !self.system) {
             return false;
         }
         if let Some(only) = &self.stream {
@@ -139,6 +141,7 @@ mod tests {
             assert_eq!(all.includes(stream), wanted, "{stream}");
             assert!(EventSelection { system: true, ..EventSelection::default() }.includes(stream), "{stream}");
         }
+        assert!(!EventSelection { system: true, ..EventSelection::default() }.includes("$rules"));
         let some = EventSelection { prefixes: vec!["order-".into(), "x".into()], ..EventSelection::default() };
         for (stream, wanted) in [("order-1", true), ("$$order-1", true), ("xy", true), ("orders", false)] {
             assert_eq!(some.includes(stream), wanted, "{stream}");

@@ -76,15 +76,37 @@ impl Client {
     /// of [`crate::error::Kind::Unavailable`]: the outcome is unknown; append the same events
     /// again, with the same ids.
     pub async fn append(&self, stream: &str, expected: Expected, events: Vec<NewEvent>) -> Result<Appended, Error> {
+        Ok(self.append_awaiting(stream, expected, events, &[]).await?.0)
+    }
+
+    /// As [`Client::append`], and answers once these projections hold the events, on the node that answers.
+    /// Also returns true if they do. False: one is not there, stands still, or took too long. The events
+    /// are appended all the same. Annals only.
+    ///
+    /// # Errors
+    /// As [`Client::append`]. The names must be ASCII, without commas.
+    pub async fn append_awaiting(
+        &self,
+        stream: &str,
+        expected: Expected,
+        events: Vec<NewEvent>,
+        projections: &[&str],
+    ) -> Result<(Appended, bool), Error> {
         let messages = append_messages(stream, expected, &events);
-        let response = self
-            .call(|channel| {
-                let request = self.request(futures::stream::iter(messages.clone()), Deadline::Default);
-                async move { streams(channel).append(request).await }
-            })
-            .await?;
-        match response.result.ok_or(Error::Protocol("an append has no result"))? {
-            append_resp::Result::Success(success) => Ok(appended(&success)),
+        let names = (!projections.is_empty()).then(|| MetadataValue::try_from(projections.join(","))).transpose();
+        let names = names.map_err(|_| Status::invalid_argument("a name of a projection does not fit into a header"))?;
+        let call = |channel| {
+            let mut request = self.request(futures::stream::iter(messages.clone()), Deadline::Default);
+            if let Some(names) = &names {
+                request.metadata_mut().insert("annals-await", names.clone());
+            }
+            async move { streams(channel).append(request).await.map(Response::new) }
+        };
+        let response = self.call(call).await?;
+        let are_there =
+            names.is_none() || response.metadata().get("annals-awaited").is_some_and(|word| word == "reached");
+        match response.into_inner().result.ok_or(Error::Protocol("an append has no result"))? {
+            append_resp::Result::Success(success) => Ok((appended(&success), are_there)),
             append_resp::Result::WrongExpectedVersion(wrong) => {
                 use append_resp::wrong_expected_version::CurrentRevisionOption as Current;
                 let actual = match wrong.current_revision_option {

@@ -132,8 +132,19 @@ impl Cluster {
     /// # Errors
     /// The node has not come to that position.
     pub async fn hash(&self, position: Option<u64>) -> Result<HashReply, Error> {
-        let message = HashRequest { position: position.unwrap_or(0) };
-        let request = || self.client.request(message, Deadline::Default);
+        self.ask_hash(HashRequest { position: position.unwrap_or(0), views: false }, Deadline::Default).await
+    }
+
+    /// As [`Cluster::hash`], and the node reads and hashes all states of projections. For operators.
+    ///
+    /// # Errors
+    /// The node has not come to that position.
+    pub async fn hash_with_views(&self, position: Option<u64>) -> Result<HashReply, Error> {
+        self.ask_hash(HashRequest { position: position.unwrap_or(0), views: true }, Deadline::Long).await
+    }
+
+    async fn ask_hash(&self, message: HashRequest, deadline: Deadline) -> Result<HashReply, Error> {
+        let request = || self.client.request(message, deadline);
         self.client.call(|channel| async move { service(channel).hash(request()).await }).await
     }
 

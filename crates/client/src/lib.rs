@@ -35,7 +35,7 @@ pub use events::{Events, Located, Place, Query};
 pub use groups::{Group, Groups, NewGroup};
 pub use logs::{LogLines, Logs};
 pub use maintenance::Maintenance;
-pub use projections::{Lifetime, Lifetimes, ProjectionInfo, Projections};
+pub use projections::{Lifetime, Lifetimes, ProjectionInfo, Projections, QueryAnswers, QueryScript};
 pub use read::{Cursor, Direction, Filter, Item, ReadOptions, Reading, Source};
 pub use snapshots::{Loading, Snapshots};
 pub use subscribe::Subscription;

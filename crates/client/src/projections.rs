@@ -1,5 +1,7 @@
 //! Projections: scripts that the server folds over the log.
 
+mod own;
+
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::projections::create_req::options::{Continuous, Mode, Transient};
 use annals_proto::event_store::client::projections::projections_client::ProjectionsClient;
@@ -14,6 +16,7 @@ use serde_json::{Map, Number, Value};
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 
+pub use self::own::{QueryAnswers, QueryScript};
 use crate::client::{Deadline, MESSAGE_BYTES_MAX};
 use crate::{Client, Error};
 
@@ -38,8 +41,8 @@ pub enum Lifetime {
         name: String,
         /// True if the script may emit events.
         emit: bool,
-        /// True if the server notes the streams that it emits to. Annals stores this flag, and does
-        /// nothing else with it.
+        /// True if the server notes the streams that it emits to, for
+        /// [`Projections::delete_with_emitted`].
         track_emitted_streams: bool,
     },
     /// It folds the log as it is now, and is `Completed` then. The server chooses its name and does not
@@ -83,7 +86,7 @@ pub struct ProjectionInfo {
     pub position: String,
     /// The place up to which everything it made is durable, in the same form.
     pub checkpoint: String,
-    /// Events that it has folded since it was last started.
+    /// Events that it has folded since it was created, reset or rebuilt.
     pub events: u64,
     /// The number of changes to it.
     pub version: i64,
@@ -150,7 +153,19 @@ impl Projections {
     /// # Errors
     /// There is no such projection, or it runs: disable it first.
     pub async fn delete(&self, name: &str) -> Result<(), Error> {
-        let options = delete_req::Options { name: name.to_owned(), ..Default::default() };
+        self.remove(name, false).await
+    }
+
+    /// As [`Projections::delete`], and deletes the streams that it has tracked, unless others wrote to them.
+    ///
+    /// # Errors
+    /// As [`Projections::delete`]. Some streams may be deleted by then; the call can be repeated.
+    pub async fn delete_with_emitted(&self, name: &str) -> Result<(), Error> {
+        self.remove(name, true).await
+    }
+
+    async fn remove(&self, name: &str, delete_emitted_streams: bool) -> Result<(), Error> {
+        let options = delete_req::Options { name: name.to_owned(), delete_emitted_streams, ..Default::default() };
         let message = DeleteReq { options: Some(options) };
         let request = || self.client.request(message.clone(), Deadline::Default);
         self.client.call(|channel| async move { service(channel).delete(request()).await }).await.map(|_| ())

@@ -451,6 +451,16 @@ impl<'a, H: Heads> Placing<'a, H> {
         self.event(&metastream, event).map(|_| ())
     }
 
+    /// Hides the events of a stream before a revision, unless they are hidden already.
+    pub(crate) fn truncate(&mut self, stream: &StreamName, before: Revision) -> Result<(), H::Error> {
+        let head = self.known.head(stream)?;
+        if head.tombstoned || head.metadata.truncate_before >= Some(before) {
+            return Ok(());
+        }
+        let json = self.known.newest_data(&stream.metastream())?;
+        self.metadata(stream, metadata::with_truncate_before(&json, before))
+    }
+
     fn tombstone(&mut self, stream: &StreamName) {
         let event = own_event(stream, self.tail.next(), EventType::TOMBSTONE, Content::Binary, Bytes::new());
         self.end(stream, event);

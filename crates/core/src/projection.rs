@@ -10,19 +10,25 @@
 //!   entry names the revision, so that nothing else in that stream has any effect.
 //! - A *generation* is one build of all views of a projection. Its *checkpoint* is the position up
 //!   to which everything is done.
-//! - A step is carried out entirely or not at all, and only if the checkpoint is exactly where the
-//!   step begins. So a step that is proposed twice, or by two runners, has its effects once.
-//! - The *digest* of a checkpoint tells which steps have led to it. A runner that does not know the
-//!   fate of a step compares it with [`Step::digest_after`].
-//! - Nothing here reads a view.
+//! - A step is carried out entirely or not at all, and only if the checkpoint and the version of the
+//!   projection are exactly those that it names. It moves one of the two. So a step that is proposed
+//!   twice, or by two runners, has its effects once, and a replaced script has none.
+//! - The *digest* of a checkpoint is a hash of the steps that have led to it. Nodes compare it.
+//! - A [`FailedPartition`] stands before the checkpoint. Steps that leave the checkpoint where it is
+//!   bring it up to the others.
+//! - A [`Rebuild`] is a second generation. It replaces the live one when both have the same checkpoint.
+//! - An [`Inline`] projection is folded by steps until it has caught up, and by `apply` from then on.
+//! - Every change is also an event, from which a restore makes the registry again ([`RegistryReplay`]).
+//! - No decision depends on a view.
 //! - All of this begins with the rules level [`crate::rules::Level::SECOND`].
-//!
-//! Not here yet: rebuilding beside the live generation, partitions that failed, and truncating the
-//! emitted streams after a reset.
 
 mod change;
+mod emitted;
+mod failed;
+pub mod inline;
 mod name;
 mod registry;
+mod replay;
 mod step;
 
 use std::sync::Arc;
@@ -31,13 +37,17 @@ use bytes::{BufMut, BytesMut};
 
 pub(crate) use self::change::decide_change;
 pub use self::change::{Change, Ending};
-pub use self::name::{ALL, InvalidName, InvalidPartition, Name, PARTITION_BYTES_MAX, Partition, STREAMS};
+pub use self::emitted::{cause_of, emitted_id};
+pub use self::failed::{FAILED_PARTITIONS_MAX, FailedPartition};
+pub use self::inline::Inline;
+pub use self::name::{ALL, InvalidName, InvalidPartition, Name, PARTITION_BYTES_MAX, Partition, REGISTRY, STREAMS};
 pub use self::registry::{
-    Checkpoint, Digest, Generation, Id, Mode, PROJECTIONS_MAX, Projection, REASON_BYTES_MAX, Reason, Registry,
+    Checkpoint, Digest, Generation, Id, Mode, PROJECTIONS_MAX, Projection, REASON_BYTES_MAX, Reason, Rebuild, Registry,
     RunStatus,
 };
+pub use self::replay::RegistryReplay;
 pub(crate) use self::step::decide_step;
-pub use self::step::{ResultEvent, Step, View, emitted_id};
+pub use self::step::{OwnStream, ResultEvent, Step, View};
 
 use crate::wire::{DecodeError, Input};
 use crate::{Position, command::put_bytes};
@@ -63,6 +73,8 @@ pub enum Answer {
     Runs,
     /// The log has not reached the rules level that knows projections.
     RulesTooOld,
+    /// Projections were assigned to nodes.
+    Assigned,
 }
 
 /// The effects of a command on projections, besides its events.
@@ -87,6 +99,10 @@ pub struct Folded {
     pub position: Position,
     /// The whole view of each partition that has changed; none where it is gone.
     pub views: Vec<(Partition, Option<View>)>,
+    /// Partitions that stand before the checkpoint; none where one has caught up.
+    pub failures: Vec<(Partition, Option<FailedPartition>)>,
+    /// True if `apply` folds from here on, beginning with the events behind the checkpoint.
+    pub attaches: bool,
 }
 
 impl Answer {
@@ -110,6 +126,7 @@ impl Answer {
             Answer::TooMany => out.put_u8(7),
             Answer::Runs => out.put_u8(8),
             Answer::RulesTooOld => out.put_u8(9),
+            Answer::Assigned => out.put_u8(10),
         }
     }
 
@@ -124,6 +141,7 @@ impl Answer {
             7 => Answer::TooMany,
             8 => Answer::Runs,
             9 => Answer::RulesTooOld,
+            10 => Answer::Assigned,
             other => return Err(DecodeError::tag("answer about a projection", other)),
         })
     }

@@ -308,8 +308,10 @@ pub(crate) fn decide_reclaim<H: Heads>(heads: &H, step: &Reclaim) -> Result<Deci
         }
         looked_at = *position;
         let event = heads.event(*position)?;
-        if event.stream.as_str() == rules::STREAM && heads.registers().rules.is_some() {
-            // Whoever takes this log over has to learn from it which rules hold.
+        if [rules::STREAM, crate::projection::REGISTRY].contains(&event.stream.as_str())
+            && heads.registers().rules.is_some()
+        {
+            // Whoever takes this log over has to learn from it which rules hold, and the projections.
             continue;
         }
         if heads.projections().is_defined_by(&event.stream, event.revision) {

@@ -128,6 +128,37 @@ pub enum Bug {
     /// The events that a projection emits are written whether or not its step is carried out; what
     /// two runners emit is in the log twice.
     S34,
+    /// A step is proposed without its emitted events, which follow in a second one; they are lost
+    /// with a runner that ends in between.
+    S35,
+    /// After a step that failed, the engine keeps the states that it had made for it; the same events
+    /// are folded into them again.
+    S36,
+    /// The registry of projections is written one flush later than their views; after a crash the
+    /// checkpoint is older than the views.
+    S37,
+    /// A reader that waits for a position is answered as soon as the first event that the views lack
+    /// is folded; the others are missing.
+    S38,
+    /// The views of projections do not come with a catch-up; that node keeps its old ones.
+    S39,
+    /// A node that has caught up shows views before it has applied the log as far as they reach; they
+    /// hold more than their position says.
+    S40,
+    /// A rebuild is shown before it has come as far as the live generation; states go back.
+    S41,
+    /// A rebuild emits; what was emitted is in the log twice.
+    S42,
+    /// `apply` does not look at the position of an inline view; after a catch-up it folds events that
+    /// are in it already.
+    S43,
+    /// A retry begins behind the event that failed; that one is never folded.
+    S44,
+    /// A page of a projection's source is folded stream by stream; the order of the log is lost.
+    S45,
+    /// A state stays an object in the engine although its JSON says something else; it depends on where
+    /// batches end.
+    S46,
 }
 
 /// True if this mistake is to be made.
@@ -154,7 +185,7 @@ mod choice {
 
     const VARIABLE: &str = "SEEDED_BUG";
 
-    const ALL: [Bug; 34] = [
+    const ALL: [Bug; 46] = [
         Bug::S1,
         Bug::S2,
         Bug::S3,
@@ -189,6 +220,18 @@ mod choice {
         Bug::S32,
         Bug::S33,
         Bug::S34,
+        Bug::S35,
+        Bug::S36,
+        Bug::S37,
+        Bug::S38,
+        Bug::S39,
+        Bug::S40,
+        Bug::S41,
+        Bug::S42,
+        Bug::S43,
+        Bug::S44,
+        Bug::S45,
+        Bug::S46,
     ];
 
     /// The variable names no bug.

@@ -91,11 +91,11 @@ impl StreamName {
     /// True if no client writes the stream: its events follow from those of other streams, as
     /// in an index, a name for the past ([`crate::moment`]) or one for a snapshot and what follows it
     /// ([`crate::snapshot`]), or say which rules hold
-    /// ([`crate::rules`]).
+    /// ([`crate::rules`]) and which projections there are.
     pub fn is_virtual(&self) -> bool {
         const PREFIXES: [&str; 9] =
             ["$ce-", "$et-", "$bc-", "$mem-", "$idx-", crate::moment::AT, "$$$at-", crate::snapshot::LOAD, "$$$load-"];
-        const NAMES: [&str; 3] = ["$all", "$streams", crate::rules::STREAM];
+        const NAMES: [&str; 4] = ["$all", "$streams", crate::rules::STREAM, crate::projection::REGISTRY];
         NAMES.contains(&&*self.0) || PREFIXES.iter().any(|prefix| self.0.starts_with(prefix))
     }
 

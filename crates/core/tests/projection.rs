@@ -10,8 +10,8 @@ use std::convert::Infallible;
 
 use annals_core::decide::{Heads, Placed, decide};
 use annals_core::projection::{
-    Answer, Change, Digest, Ending, Id, Mode, Name, Partition, Reason, Registry, ResultEvent, RunStatus, Step, View,
-    emitted_id,
+    Answer, Change, Digest, Ending, Id, Mode, Name, Partition, REGISTRY, Reason, Registry, RegistryReplay, ResultEvent,
+    RunStatus, Step, View, emitted_id,
 };
 use annals_core::rules::Level;
 use annals_core::scavenge::Facts;
@@ -116,7 +116,8 @@ struct Entry {
     version: u32,
     generation: u32,
     checkpoint: u64,
-    quiet: u64,
+    /// The cause of the last event that it has emitted.
+    emitted_through: u64,
     /// The steps that have led to the checkpoint.
     steps: Vec<String>,
     views: BTreeMap<String, (u64, String)>,
@@ -160,7 +161,7 @@ impl Model {
 
 #[derive(Clone, Debug)]
 enum Happening {
-    Create(&'static str, u64),
+    Create(&'static str),
     Update(&'static str, Option<bool>),
     Enable(&'static str),
     Disable(&'static str, bool),
@@ -179,6 +180,7 @@ struct RandomStep {
     of: &'static str,
     wrong_after: u64,
     wrong_generation: u32,
+    wrong_version: u32,
     reach: u64,
     emitted: Vec<&'static str>,
     results: Vec<&'static str>,
@@ -198,18 +200,30 @@ fn happening() -> impl Strategy<Value = Happening> {
     let step = (
         name(),
         rarely_wrong(),
-        wrong_generation(),
+        (wrong_generation(), wrong_generation()),
         0..4u64,
         prop::collection::vec(stream(), 0..3),
         prop::collection::vec(partition(), 0..3),
         prop::collection::vec((partition(), prop::option::weighted(0.8, any::<u8>())), 0..3),
         any::<bool>(),
     );
-    let step = step.prop_map(|(of, wrong_after, wrong_generation, reach, emitted, results, views, is_anns)| {
-        Happening::Step(RandomStep { of, wrong_after, wrong_generation, reach, emitted, results, views, is_anns })
-    });
+    let step = step.prop_map(
+        |(of, wrong_after, (wrong_generation, wrong_version), reach, emitted, results, views, is_anns)| {
+            Happening::Step(RandomStep {
+                of,
+                wrong_version,
+                wrong_after,
+                wrong_generation,
+                reach,
+                emitted,
+                results,
+                views,
+                is_anns,
+            })
+        },
+    );
     prop_oneof![
-        3 => (prop::sample::select(vec!["p", "q"]), 0..4u64).prop_map(|(name, quiet)| Happening::Create(name, quiet)),
+        3 => prop::sample::select(vec!["p", "q"]).prop_map(Happening::Create),
         2 => (name(), any::<Option<bool>>()).prop_map(|(name, emits)| Happening::Update(name, emits)),
         3 => name().prop_map(Happening::Enable),
         1 => (name(), any::<bool>()).prop_map(|(name, abort)| Happening::Disable(name, abort)),
@@ -296,13 +310,12 @@ impl Both {
                     self.model.write(to, "$streamDeleted", "");
                 }
             }
-            Happening::Create(name, quiet) => {
+            Happening::Create(name) => {
                 let answer = self.change(Change::Create {
                     name: named(name),
                     mode: Mode::Continuous,
                     emits: true,
                     definition: Bytes::from_static(b"{1}"),
-                    quiet_through: Position::new(*quiet),
                 });
                 if self.model.projections.contains_key(*name) {
                     assert_eq!(answer, Answer::NameTaken);
@@ -310,6 +323,7 @@ impl Both {
                 }
                 let definition = self.model.write(&format!("$projections-{name}"), "$ProjectionUpdated", "{1}");
                 self.model.write("$projections-$all", "$ProjectionCreated", name);
+                self.model.write(REGISTRY, "$ProjectionChanged", "");
                 self.model.last_id += 1;
                 let entry = Entry {
                     id: self.model.last_id,
@@ -320,7 +334,7 @@ impl Both {
                     version: 0,
                     generation: 1,
                     checkpoint: 0,
-                    quiet: *quiet,
+                    emitted_through: 0,
                     steps: vec![format!("{} 1", self.model.last_id)],
                     views: BTreeMap::new(),
                 };
@@ -381,6 +395,7 @@ impl Both {
                         entry.views.clear();
                         self.is_answered(answer, name);
                         self.model.write("$projections-$all", "$ProjectionDeleted", name);
+                        self.model.write(REGISTRY, "$ProjectionDeleted", "");
                         self.model.projections.remove(*name);
                     }
                 }
@@ -421,6 +436,7 @@ impl Both {
             Position::new(after),
             Position::new(through),
         );
+        step.version = entry.version + random.wrong_version;
         let mut written = Vec::new();
         for (number, to) in (0..).zip(&random.emitted) {
             let id = emitted_id(Id::new(entry.id), entry.epoch, Position::new(through), number).uuid().as_u128();
@@ -448,10 +464,6 @@ impl Both {
         let digest = step.digest_after(self.digests.get(&entry.steps).copied().unwrap_or_default());
         let told = format!("{step:?}");
 
-        let refused_event = {
-            let step = step.clone();
-            move |outcome: &Outcome| step.refused_event(&name, outcome)
-        };
         let command = Command::Project(step);
         let is_denied = random.is_anns && random.emitted.contains(&"$system");
         let outcome = match random.is_anns {
@@ -460,13 +472,11 @@ impl Both {
         };
         if is_denied {
             assert!(matches!(outcome, Outcome::Denied(Denied::Right { .. })), "{outcome:?}");
-            let first = random.emitted.iter().position(|to| *to == "$system").map(|first| first as u32);
-            assert_eq!(refused_event(&outcome), first);
             return;
         }
         let ended = (0u32..).zip(&written).find(|(_, event)| self.model.ended.contains(&event.0));
         let answer = outcome.into_projection().expect("about a projection");
-        let is_next = random.wrong_after == 0 && random.reach > 0 && through <= self.model.events.len() as u64;
+        let is_next = random.wrong_after == 0 && random.wrong_version == 0 && through <= self.model.events.len() as u64;
         if random.wrong_generation > 0 {
             assert_eq!(answer, Ok(Answer::Superseded(None)));
         } else if !is_next || entry.status != "running" {
@@ -486,6 +496,10 @@ impl Both {
             self.model.undelete(&streams, &before);
             let entry = self.model.projections.get_mut(random.of).expect("found above");
             entry.checkpoint = through;
+            entry.version += u32::from(random.reach == 0);
+            if !random.emitted.is_empty() {
+                entry.emitted_through = through;
+            }
             entry.steps.push(told);
             for (of, state) in &random.views {
                 match state {
@@ -505,6 +519,7 @@ impl Both {
             && change(entry)
         {
             entry.version += 1;
+            self.model.write(REGISTRY, "$ProjectionChanged", "");
         }
     }
 
@@ -540,8 +555,8 @@ impl Both {
             version: projection.version,
             generation: projection.live.number,
             checkpoint: projection.live.checkpoint.position.get(),
-            quiet: projection.live.quiet_through.get(),
             steps: entry.steps.clone(),
+            emitted_through: entry.emitted_through,
             views: self
                 .log
                 .views
@@ -555,6 +570,26 @@ impl Both {
         assert_eq!(projection.live.checkpoint.digest, digest);
     }
 
+    /// A restore that ends here has the same projections, and they emit nothing twice and leave nothing out.
+    fn can_be_restored(&self) {
+        let mut replay = RegistryReplay::default();
+        for Placed { stream, position, event, .. } in &self.log.events {
+            replay.event(stream.as_str(), *position, event.id(), event.event_type().as_str(), event.data());
+        }
+        let restored = replay.registry();
+        assert_eq!((restored.len(), restored.last_id()), (self.model.projections.len(), self.model.last_id));
+        for (name, entry) in &self.model.projections {
+            let own = restored.named(name).expect("it is restored");
+            assert_eq!(
+                (own.id.get(), own.definition.get(), own.emits, own.epoch),
+                (entry.id, entry.definition, entry.emits, entry.epoch)
+            );
+            assert_eq!(own.is_running(), !matches!(entry.status, "stopped" | "aborted"));
+            assert_eq!(own.live.checkpoint.position, Position::START);
+            assert!((entry.emitted_through..=entry.checkpoint).contains(&own.live.quiet_through.get()));
+        }
+    }
+
     fn are_same(&self) {
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("ours");
         let events: Vec<_> = self
@@ -563,7 +598,8 @@ impl Both {
             .iter()
             .map(|placed| {
                 let event = &placed.event;
-                (placed.stream.to_string(), event.event_type().to_string(), text(event.data()))
+                let data = if placed.stream.as_str() == REGISTRY { String::new() } else { text(event.data()) };
+                (placed.stream.to_string(), event.event_type().to_string(), data)
             })
             .collect();
         assert_eq!(events, self.model.events);
@@ -582,7 +618,7 @@ impl Entry {
     fn begins_anew(&mut self) {
         self.epoch += 1;
         self.generation += 1;
-        (self.checkpoint, self.quiet) = (0, 0);
+        (self.checkpoint, self.emitted_through) = (0, 0);
         self.steps = vec![format!("{} {}", self.id, self.generation)];
         self.views.clear();
         if matches!(self.status, "faulted" | "completed") {
@@ -600,6 +636,7 @@ proptest! {
         for what in &happenings {
             both.happens(what);
             both.are_same();
+both.can_be_restored();
         }
     }
 }
@@ -619,7 +656,7 @@ fn below_their_rules_level_there_are_no_projections() {
 #[test]
 fn a_result_may_go_to_another_stream_only_if_its_owner_may_write_that() {
     let mut both = Both::new();
-    both.happens(&Happening::Create("p", 0));
+    both.happens(&Happening::Create("p"));
     let result = |to: &str| {
         let mut step = Step::new(Id::new(1), 1, Position::START, Position::new(1));
         let (partition, stream) = (Partition::new("x").expect("short"), stream(to));
@@ -631,4 +668,46 @@ fn a_result_may_go_to_another_stream_only_if_its_owner_may_write_that() {
         assert!(matches!(outcome, Outcome::Denied(_)), "{foreign}: {outcome:?}");
     }
     assert!(matches!(both.log.run(&result("$projections-p-x-result")), Outcome::Projection(Answer::Stepped(_))));
+}
+
+#[test]
+fn a_rebuild_replaces_the_live_generation_only_at_the_same_checkpoint() {
+    let mut both = Both::new();
+    both.happens(&Happening::Create("p"));
+    let name = Name::new("p").expect("a name");
+    let step = |both: &mut Both, generation, after, through| {
+        let mut step =
+            Step { version: 1, ..Step::new(Id::new(1), generation, Position::new(after), Position::new(through)) };
+        step.views.push((Partition::root(), Some(View { state: Bytes::from_static(b"1"), result: None })));
+        matches!(both.log.run(&Command::Project(step)), Outcome::Projection(Answer::Stepped(_)))
+    };
+    let switch = |both: &mut Both, version| {
+        matches!(both.change(Change::Switch { name: name.clone(), version }), Answer::Changed(_))
+    };
+    both.change(Change::Rebuild { name: name.clone(), definition: Bytes::from_static(b"{2}") });
+    assert!(step(&mut both, 1, 0, 2) && step(&mut both, 2, 0, 1));
+    assert!(!switch(&mut both, 1), "the new one is behind");
+    assert!(step(&mut both, 2, 1, 3));
+    assert!(!switch(&mut both, 1), "the old one has not emitted for all that the new one has passed");
+    assert!(step(&mut both, 1, 2, 3));
+    assert!(!switch(&mut both, 0), "somebody has changed it");
+    assert!(switch(&mut both, 1));
+    let live = both.log.registry.named("p").expect("it is there");
+    assert_eq!((live.live.number, live.definition.get(), &live.rebuild), (2, 1, &None));
+    assert_eq!(both.log.views.keys().map(|key| key.1).collect::<Vec<_>>(), [2]);
+    assert!(!step(&mut both, 1, 3, 4), "the old one is gone");
+}
+
+#[test]
+fn behaviour_102_a_cancelled_rebuild_leaves_no_view() {
+    let mut both = Both::new();
+    both.happens(&Happening::Create("p"));
+    let name = Name::new("p").expect("a name");
+    both.change(Change::Rebuild { name: name.clone(), definition: Bytes::from_static(b"{2}") });
+    let mut step = Step { version: 1, ..Step::new(Id::new(1), 2, Position::START, Position::new(1)) };
+    step.views.push((Partition::root(), Some(View { state: Bytes::from_static(b"1"), result: None })));
+    both.log.run(&Command::Project(step));
+    assert_eq!(both.log.views.len(), 1);
+    let Answer::Changed(after) = both.change(Change::CancelRebuild { name }) else { panic!("it is there") };
+    assert_eq!((after.live.number, after.definition.get(), both.log.views.len()), (1, 0, 0));
 }

@@ -3,6 +3,8 @@
 //! They are protobuf, so that a server and an engine of different releases still understand each
 //! other, and they are what [`Engine`](crate::Engine) takes and returns in-process too.
 
+use std::collections::HashMap;
+
 use bytes::Bytes;
 use serde::Deserialize;
 
@@ -146,6 +148,26 @@ pub struct Source {
     /// True if the script has handlers. Otherwise the state is the body of the last event.
     #[prost(bool, tag = "15")]
     pub folds: bool,
+    /// The treatment of an event that fails.
+    #[prost(enumeration = "OnError", tag = "16")]
+    pub on_error: i32,
+    /// The number of engines that fold its partitions side by side. 0 counts as 1.
+    #[prost(uint32, tag = "17")]
+    pub engines: u32,
+}
+
+/// Treatments of an event that fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum OnError {
+    /// The script does not say.
+    Unset = 0,
+    /// The projection stops.
+    Stop = 1,
+    /// The event's partition stops.
+    Isolate = 2,
+    /// The event is left out.
+    Skip = 3,
 }
 
 /// Kinds of partitions.
@@ -179,6 +201,31 @@ pub struct Fold {
     /// Microseconds after which the batch ends early, with the event that passes the limit.
     #[prost(uint64, optional, tag = "5")]
     pub micros_max: Option<u64>,
+    /// The only partitions to fold. Events of all others are reported as held.
+    #[prost(message, optional, tag = "6")]
+    pub only: Option<Only>,
+    /// The part of the partitions that this engine folds. Events of all others are reported as held.
+    #[prost(message, optional, tag = "7")]
+    pub shard: Option<Shard>,
+}
+
+/// Partitions that catch up with the others.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Only {
+    /// For each partition, the position up to which it has its events already, inclusive.
+    #[prost(map = "string, uint64", tag = "1")]
+    pub after: HashMap<String, u64>,
+}
+
+/// One of several parts into which partitions are divided by a hash of their names.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct Shard {
+    /// Its number, from 0.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    /// The number of parts.
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
 }
 
 /// An event of a projection's source, as it is stored, or the notice of a deletion.
@@ -316,7 +363,7 @@ pub enum Handling {
     PassedOver = 0,
     /// Folded into its partition.
     Folded = 1,
-    /// Not folded, because its partition has failed earlier.
+    /// Not folded, because its partition has failed earlier or is not asked for.
     Held = 2,
 }
 
@@ -358,6 +405,9 @@ pub struct Change {
     /// Index in the batch of the last event that was folded into it.
     #[prost(uint32, tag = "4")]
     pub last_event: u32,
+    /// Its result, changed or not, if the source [transforms](Source::transforms_state) states and it has one.
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    pub transformed: Option<Bytes>,
 }
 
 /// The result of a partition.

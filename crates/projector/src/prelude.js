@@ -81,6 +81,8 @@
   const NO_PARTITIONS = 0;
   const BY_STREAM = 1;
   const CUSTOM = 2;
+  // By their numbers in `OnError`.
+  const ON_ERROR = [undefined, "stop", "isolate", "skip"];
 
   const source = {
     all: false,
@@ -198,6 +200,14 @@
     $includelinks: ["boolean", (value) => { source.include_links = value; }],
     $everyresult: ["boolean", (value) => { source.every_result = value; }],
     bistate: ["boolean", (value) => { source.bi_state = value; }],
+    onerror: ["string", (value) => {
+      source.on_error = ON_ERROR.indexOf(value);
+      if (source.on_error < 0) throw new TypeError("Invalid value of option onError: stop, isolate or skip expected");
+    }],
+    engines: ["number", (value) => {
+      if (![1, 2, 3, 4].includes(value)) throw new TypeError("Invalid value of option engines: 1 to 4 expected");
+      source.engines = value;
+    }],
     reorderevents: ["boolean", () => {}],
     processinglag: ["number", () => {}],
   };
@@ -260,6 +270,11 @@
         throw new Error("Deleted stream notifications are only supported with foreachStream()");
       }
       source.handles_deletions = true;
+    }
+    if (source.partitions === NO_PARTITIONS || source.bi_state) {
+      const needs = "needs foreachStream() or partitionBy(), and no shared state";
+      if (ON_ERROR[source.on_error] === "isolate") throw new Error(`onError: "isolate" ${needs}`);
+      if (source.engines > 1) throw new Error(`More than one engine ${needs}`);
     }
     source.event_types = [...handlers.keys()];
     // With `$created` alone the first event of each partition has to be seen, whatever its type.

@@ -5,13 +5,13 @@
 //!
 //! The engine stops scripts that take too long, but not its own functions: searching in a long text may
 //! take minutes. So whoever started this process looks at its CPU time, and kills it when a call has used
-//! twice what it may. Sending the events of the batch again, one by one, then finds the one to blame.
+//! several times what it may. Sending the events of the batch again, one by one, then finds the one to blame.
 
 use std::io::{self, Read, Write};
 use std::thread;
 
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::process::{Resource, Rlimit, Signal, getpid, kill_process, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, getpid, kill_process, nice, setrlimit};
 use rustix::stdio::stdin;
 use rustix::thread::set_no_new_privs;
 
@@ -23,6 +23,8 @@ use crate::messages::{Answer, Call, Lacks, Reply, Request};
 const ADDRESS_SPACE_BYTES: u64 = 1 << 30;
 /// Standard input, output and error.
 const OPEN_FILES: u64 = 3;
+/// Where both want a processor, the node gets three times the share of an engine.
+const NICENESS: i32 = 5;
 const WATCHER_STACK_BYTES: usize = 128 << 10;
 
 /// The end of an engine process that was not asked to end.
@@ -51,6 +53,7 @@ pub fn confine() -> io::Result<()> {
     for (resource, most) in limits {
         setrlimit(resource, Rlimit { current: Some(most), maximum: Some(most) })?;
     }
+    nice(NICENESS)?;
     set_no_new_privs(true)?;
     Ok(())
 }

@@ -7,6 +7,7 @@
 //!   batch, so that not even its global variables remember what failed.
 
 use std::collections::HashSet;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -214,21 +215,25 @@ impl<E, L: FnMut(&[String]) -> Result<Vec<StoredState>, E>> Folding<'_, L> {
             return false;
         }
         let bytes_max = self.fold.output_bytes_max.unwrap_or(OUTPUT_BYTES_MAX).min(OUTPUT_BYTES_MAX);
-        self.output_bytes >= bytes_max
-            || self.projection.states.is_full()
-            || self.fold.micros_max.is_some_and(|micros| self.begun.elapsed() >= Duration::from_micros(micros))
+        self.output_bytes >= bytes_max || self.projection.states.is_full() || self.is_over(self.begun.elapsed())
+    }
+
+    /// True if the batch may take no longer than this.
+    fn is_over(&self, time: Duration) -> bool {
+        self.fold.micros_max.is_some_and(|micros| time >= Duration::from_micros(micros))
     }
 
     /// The routes of the events from `first` on, through the first that fails.
     fn routes(&self, first: usize) -> Vec<Route> {
         let mut routes = Vec::new();
-        let mut bytes = 0;
+        let (mut bytes, begun) = (0, Instant::now());
         for (index, event) in self.fold.events.iter().enumerate().skip(first).take(RUN_EVENTS_MAX) {
             let route = self.route(index, event);
             let ends = matches!(route, Route::Fail(..));
             routes.push(route);
             bytes += event.data.len() + event.metadata.len();
-            if ends || bytes > RUN_BYTES_MAX {
+            // `partitionBy` may be slow, and the handlers need time too.
+            if ends || bytes > RUN_BYTES_MAX || (index % 4 == 3 && self.is_over(begun.elapsed() * 4)) {
                 break;
             }
         }
@@ -267,7 +272,17 @@ impl<E, L: FnMut(&[String]) -> Result<Vec<StoredState>, E>> Folding<'_, L> {
             let text = "the partition '' is that of the shared state";
             return Route::Fail(Some(partition), Problem::new(ProblemKind::Partition, text));
         }
-        if self.blocked.contains(partition.as_str()) { Route::Hold(partition) } else { Route::Fold(partition) }
+        if self.holds(&partition, event) { Route::Hold(partition) } else { Route::Fold(partition) }
+    }
+
+    /// True if this batch is not to fold an event of this partition.
+    fn holds(&self, partition: &str, event: &Event) -> bool {
+        let Fold { only, shard, .. } = self.fold;
+        // The same in all processes of one program.
+        let hash = || BuildHasherDefault::<DefaultHasher>::default().hash_one(partition);
+        self.blocked.contains(partition)
+            || only.as_ref().is_some_and(|only| only.after.get(partition).is_none_or(|after| event.position <= *after))
+            || shard.is_some_and(|shard| hash().checked_rem(shard.count.into()) != Some(shard.index.into()))
     }
 
     /// Sees to it that the state of a partition is there, and asks for others that will be needed.
@@ -289,7 +304,10 @@ impl<E, L: FnMut(&[String]) -> Result<Vec<StoredState>, E>> Folding<'_, L> {
                 .filter(|partition| self.projection.states.slot(partition).is_none() && asked.insert(*partition))
                 .map(str::to_owned)
                 .collect();
+            let asked_at = Instant::now();
             let states = (self.load)(&partitions).map_err(FoldError::Load)?;
+            // A slow disk must not make batches small.
+            self.begun += asked_at.elapsed();
             let result_is_state = !self.projection.source.transforms_state;
             for state in states {
                 let is_text = state.state.as_ref().is_none_or(|json| std::str::from_utf8(json).is_ok());
@@ -444,8 +462,9 @@ impl<E, L: FnMut(&[String]) -> Result<Vec<StoredState>, E>> Folding<'_, L> {
         let has_new_result = has_result && entry.result != entry.stored_result;
         let result = has_new_result.then(|| PartitionResult { json: entry.result.clone() });
         let has_changed = entry.stored.as_ref() != Some(&state) || result.is_some();
+        let transformed = entry.result.clone().filter(|_| self.projection.source.transforms_state);
         self.projection.states.store(slot, state.clone());
-        Ok(has_changed.then(|| Change { partition: partition.to_owned(), state, result, last_event }))
+        Ok(has_changed.then(|| Change { partition: partition.to_owned(), state, result, last_event, transformed }))
     }
 }
 

@@ -299,6 +299,17 @@ options! {
     /// balancer: they cannot follow a redirect.
     requires_leader: RequiresLeader = RequiresLeader::Redirect,
 
+    /// The nodes that run projections while this one leads. `"spread"`: replicas, or followers if there
+    /// is no replica; the leader only if it is alone. `"leader"`: the leader, which saves each event two
+    /// trips over the network on its way into a state. Choose that if the other nodes are far away.
+    projections_placement: Placement = Placement::Spread,
+
+    /// The treatment of an event that a projection cannot fold, unless its script has the option
+    /// `onError`. `"isolate"`: only the event's partition stops, if the projection has partitions and
+    /// neither emits nor shares a state. `"stop"`: always the whole projection, as in KurrentDB. Give all
+    /// nodes the same value.
+    projections_on_error: ProjectionsOnError = ProjectionsOnError::Isolate,
+
     /// Free bytes on the disk of `data` below which this node, as the leader, refuses appends.
     /// Reads and subscriptions go on. Streams can still be deleted and truncated until half of this
     /// is used up too.
@@ -340,6 +351,26 @@ pub enum RequiresLeader {
     Redirect,
     /// It asks the leader itself.
     Serve,
+}
+
+/// The nodes that run projections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Placement {
+    /// Those that have the least to do for appends.
+    Spread,
+    /// The leader.
+    Leader,
+}
+
+/// The treatment of an event that a projection cannot fold, unless its script says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ProjectionsOnError {
+    /// Its partition stops, where no other one could tell.
+    Isolate,
+    /// The projection stops.
+    Stop,
 }
 
 /// A product under whose names metrics are exported too.

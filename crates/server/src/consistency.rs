@@ -88,6 +88,16 @@ impl Freshness {
         if self.linearizable { Some(stamp.as_of) } else { self.at_least }
     }
 
+    /// Demands also everything that was acknowledged before the call.
+    pub(crate) fn linearizable(self) -> Self {
+        Freshness { linearizable: true, ..self }
+    }
+
+    /// Has a demand for the leader met by a read barrier, on any node.
+    pub(crate) fn on_any_node(self) -> Self {
+        Freshness { requires_leader: false, linearizable: self.linearizable || self.requires_leader, ..self }
+    }
+
     /// Demands also that a position has been applied.
     pub(crate) fn with_at_least(self, position: Option<Position>) -> Self {
         Freshness { at_least: self.at_least.max(position), ..self }

@@ -188,6 +188,15 @@ pub(crate) enum Failure {
     ProjectionExists(String),
     /// A projection cannot be changed like this now.
     ProjectionRefused(String),
+    /// A limit for projections or queries is reached.
+    ProjectionLimit(String),
+    /// A projection did not reach the position that the client demands.
+    ProjectionBehind {
+        /// The demanded position.
+        wanted: Position,
+        /// The position up to which it has done everything.
+        through: Position,
+    },
     /// An internal error. The cause is in this node's log.
     Broken,
     /// The failure was decided by the log up to a position.
@@ -285,7 +294,7 @@ impl Failure {
             Failure::DiskFull { .. } => "disk_full",
             Failure::RulesTooOld { .. } => "invalid",
             Failure::TimedOut(_) => "timed_out",
-            Failure::Behind { .. } => "behind",
+            Failure::Behind { .. } | Failure::ProjectionBehind { .. } => "behind",
             Failure::Conflict(_) | Failure::Inconsistent(_) => "wrong_expected_version",
             Failure::StreamDeleted { .. } => "stream_deleted",
             Failure::SessionTwice(_) => "invalid",
@@ -298,7 +307,7 @@ impl Failure {
             | Failure::GroupExists(_)
             | Failure::ProjectionExists(_)
             | Failure::ProjectionRefused(_) => "invalid",
-            Failure::MaximumSubscribers(_) => "overloaded",
+            Failure::MaximumSubscribers(_) | Failure::ProjectionLimit(_) => "overloaded",
             Failure::GroupDropped(_) => "dropped",
             Failure::Broken => "broken",
             Failure::Decided { failure, .. } => failure.label(),
@@ -351,6 +360,9 @@ impl Failure {
                  `annals explain {RULES_TOO_OLD}` says."
             ),
             Failure::TimedOut(detail) => format!("Operation timed out: {detail}"),
+            Failure::ProjectionBehind { wanted, through } => {
+                format!("The projection is at position {through} and did not reach position {wanted} in time.")
+            }
             Failure::Behind { wanted, tail } => {
                 format!("This node is at position {tail} and did not reach position {wanted} in time.")
             }
@@ -394,7 +406,7 @@ impl Failure {
             }
             Failure::ProjectionNotFound(name) => format!("Projection '{name}' not found"),
             Failure::ProjectionExists(name) => format!("Projection '{name}' already exists"),
-            Failure::ProjectionRefused(why) => why.clone(),
+            Failure::ProjectionRefused(why) | Failure::ProjectionLimit(why) => why.clone(),
             // The Python client compares this text.
             Failure::Broken => "Exception was thrown by handler.".to_owned(),
             Failure::Decided { failure, .. } => failure.message(),
@@ -405,6 +417,17 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message())
+    }
+}
+
+impl From<annals_store::ViewError> for Failure {
+    fn from(error: annals_store::ViewError) -> Self {
+        use annals_store::ViewError;
+        match error {
+            ViewError::Store(error) => error.into(),
+            // Both pass by themselves.
+            ViewError::Gone { .. } | ViewError::Behind { .. } => Failure::NotReady,
+        }
     }
 }
 

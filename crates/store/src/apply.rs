@@ -67,8 +67,7 @@ impl Writer {
         if !self.is_next(state, &mark)? {
             return Ok(Some(Vec::new()));
         }
-        // A step of a scavenge reads many events, and they may be large.
-        let is_little = matches!(&batch.commands[..], [command] if !matches!(command, Command::Housekeeping(Housekeeping::Reclaim(_))));
+        let is_little = matches!(&batch.commands[..], [command] if !may_take_long(command));
         if !is_little || state.is_something_due() {
             return Ok(None);
         }
@@ -163,6 +162,7 @@ impl Writer {
                     None => created,
                 };
                 let record = Record::encode(&placed, created, &mut self.arena);
+                effects.fold_inline(&record)?;
                 effects.add(record, placed.stream)?;
             }
             outcomes.push(decision.outcome);
@@ -170,6 +170,18 @@ impl Writer {
         #[cfg(feature = "seeded-bugs")]
         mistakes::put_back(&mut outcomes, &places);
         Ok(outcomes)
+    }
+}
+
+/// True if a small command may read many events, or make the column of the views.
+fn may_take_long(command: &Command) -> bool {
+    match command {
+        Command::Housekeeping(command) => {
+            matches!(command, Housekeeping::Reclaim(_) | Housekeeping::ChangeProjection(_))
+        }
+        Command::Project(step) => step.attach.is_some(),
+        Command::For { command, .. } => may_take_long(command),
+        Command::Append(_) | Command::Delete { .. } | Command::Tombstone { .. } | Command::Import(_) => false,
     }
 }
 

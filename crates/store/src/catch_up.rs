@@ -20,6 +20,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use annals_core::projection::RegistryReplay;
 use annals_core::seeded::{self, Bug};
 use annals_core::{Position, Revision, StreamName};
 use bytes::Bytes;
@@ -43,6 +44,8 @@ pub struct CatchUp {
     state: Arc<State>,
     taken_over: bool,
     views: Views,
+    /// The projections that the records tell of. Whole only if they begin at the start of the log.
+    replay: RegistryReplay,
 }
 
 /// The views of a state in the making.
@@ -160,7 +163,14 @@ impl CatchUp {
             current.database.copy_to(&path)?;
         }
         let state = State::open(path, &store.options, &store.cache, &store.watches)?;
-        Ok(CatchUp { store, number, state: Arc::new(state), taken_over: false, views: Views::Old })
+        Ok(CatchUp {
+            store,
+            number,
+            state: Arc::new(state),
+            taken_over: false,
+            views: Views::Old,
+            replay: RegistryReplay::default(),
+        })
     }
 
     /// S12: an empty state that is served from now on, and filled.
@@ -171,7 +181,7 @@ impl CatchUp {
         store.directory.point_to(number)?;
         store.state.swap(Arc::clone(&state)).home.retire();
         drop(_writer);
-        Ok(CatchUp { store, number, state, taken_over: true, views: Views::Old })
+        Ok(CatchUp { store, number, state, taken_over: true, views: Views::Old, replay: RegistryReplay::default() })
     }
 
     /// The last position that it holds. Later records are to be pulled.
@@ -196,6 +206,7 @@ impl CatchUp {
             let position = effects.tail().next();
             let record = Record::from_bytes(bytes).map_err(|source| CatchUpError::Record { position, source })?;
             let stream = verify_follows(&mut effects, &record)?;
+            self.replay.event(record.stream(), position, record.id(), record.event_type(), record.data_slice());
             effects.add(record, stream)?;
         }
         self.state.commit(effects.seal(), None)?;
@@ -250,7 +261,7 @@ impl CatchUp {
     }
 
     fn lacks_views_of(&self, there: &Totals) -> bool {
-        !there.projections.is_untouched() && !matches!(self.views, Views::All(_))
+        !there.projections.is_untouched() && !matches!(self.views, Views::All(_)) && !seeded::is(Bug::S39)
     }
 
     /// Takes in the other node's views, from the first one on, page by page
@@ -334,12 +345,16 @@ impl CatchUp {
 
     /// As [`CatchUp::finish`], for records that are a whole log, as in a backup. Everything else is
     /// as in a new log: no node id was ever taken, and there never was a scavenge. Stubs stay
-    /// stubs.
+    /// stubs. Projections have no views, and fold their events again.
     ///
     /// # Errors
     /// As [`CatchUp::finish`].
-    pub fn finish_alone(self, mark: Mark) -> Result<(), CatchUpError> {
-        let residue = self.state.totals().residue();
+    pub fn finish_alone(mut self, mark: Mark) -> Result<(), CatchUpError> {
+        let projections = self.replay.registry();
+        if !projections.is_untouched() {
+            self.views = Views::All(0);
+        }
+        let residue = Totals { projections, ..self.state.totals() }.residue();
         self.finish(mark, &residue)
     }
 

@@ -6,7 +6,7 @@
 //! entry, and the entries after it are applied again. `ReadTier::Persisted`
 //! tells which entry that would be.
 //!
-//! The column of views is made when there is the first view, and not before: releases that do not know
+//! The column of views is made when there is the first projection, and not before: releases that do not know
 //! it cannot open a database that has it. That is why column families are looked up under a lock.
 
 use std::path::{Path, PathBuf};

@@ -10,6 +10,8 @@
 //! node. So nothing here may depend on how events are grouped (except runs, see [`crate::runs`]) or
 //! on the order of a hash map.
 
+use std::collections::BTreeMap;
+
 use annals_core::limits::STREAM_NAME_BYTES_MAX;
 use annals_core::projection::{self, Registry};
 use annals_core::rules::{self, Level};
@@ -32,7 +34,7 @@ use crate::list_watch::ListWatches;
 use crate::record::Record;
 use crate::runs::Run;
 use crate::state::State;
-use crate::views;
+use crate::view_writes::ViewWrites;
 
 /// The effects of some events, not written yet.
 pub(crate) struct Effects<'s> {
@@ -46,7 +48,8 @@ pub(crate) struct Effects<'s> {
     /// Stubs of events of earlier entries.
     stubs: Vec<Record>,
     lists: Lists,
-    /// True if views are among the effects.
+    views: ViewWrites<'s>,
+    /// True if the batch changes views.
     folds: bool,
     /// Scratch for keys.
     key: Vec<u8>,
@@ -83,6 +86,8 @@ pub(crate) struct Sealed {
     pub(crate) totals: Totals,
     /// True if views change.
     pub(crate) folds: bool,
+    /// Operations of inline projections that did nothing.
+    pub(crate) missed: BTreeMap<projection::Id, u64>,
 }
 
 impl<'s> Effects<'s> {
@@ -102,6 +107,7 @@ impl<'s> Effects<'s> {
             records: Vec::new(),
             stubs: Vec::new(),
             lists: Lists::default(),
+            views: ViewWrites::new(&state.database, reach),
             folds: false,
             key: Vec::new(),
         }
@@ -151,30 +157,35 @@ impl<'s> Effects<'s> {
     /// Takes in what a command does to projections.
     pub(crate) fn fold(&mut self, effects: projection::Effects) -> Result<(), Error> {
         let projection::Effects { registry, removed, folded } = effects;
-        self.folds |= !removed.is_empty() || folded.as_ref().is_some_and(|folded| !folded.views.is_empty());
         if let Some(registry) = registry {
             self.totals.projections = registry;
-        }
-        if !self.folds {
-            return Ok(());
         }
         let column = self.state.database.make_views()?;
         for (projection, generation) in removed {
             let (from, to) = keys::generation(projection, generation);
+            self.views.forget(&from, &to);
             self.batch.delete_range_cf(&column, from, to);
+            self.folds = true;
         }
-        let Some(projection::Folded { projection, generation, position, views }) = folded else { return Ok(()) };
-        for (partition, view) in views {
-            let key = keys::view(projection, generation, partition.as_bytes());
-            match view {
-                Some(view) => {
-                    let value = views::encode(&key, position, &view);
-                    self.batch.put_cf(&column, key, value);
+        let Some(folded) = folded else { return Ok(()) };
+        let attached = self.totals.projections.get(folded.projection).filter(|_| folded.attaches).cloned();
+        self.views.step(folded, self.state.check_views_are_whole().is_err())?;
+        if let Some(projection) = attached {
+            for position in projection.live.checkpoint.position.get() + 1..=self.totals.tail.get() {
+                let record = self.record(Position::new(position))?;
+                // Stubs are here only after a catch-up, which has brought views with these events.
+                if !record.is_reclaimed() {
+                    self.views.event(&projection, &record)?;
                 }
-                None => self.batch.delete_cf(&column, key),
             }
+            self.views.keep_empty(&projection);
         }
         Ok(())
+    }
+
+    /// Folds a new event into the inline projections. A catch-up does not: it pulls their views.
+    pub(crate) fn fold_inline(&mut self, record: &Record) -> Result<(), Error> {
+        self.totals.projections.inline().iter().try_for_each(|projection| self.views.event(projection, record))
     }
 
     /// Removes all views.
@@ -187,11 +198,9 @@ impl<'s> Effects<'s> {
 
     /// Takes in views as another node has them.
     pub(crate) fn put_stored_views(&mut self, views: &[(Bytes, Bytes)]) -> Result<(), Error> {
-        if !views.is_empty() {
-            self.folds = true;
-            let column = self.state.database.make_views()?;
-            views.iter().for_each(|(key, value)| self.batch.put_cf(&column, key, value));
-        }
+        self.folds = true;
+        let column = self.state.database.make_views()?;
+        views.iter().for_each(|(key, value)| self.batch.put_cf(&column, key, value));
         Ok(())
     }
 
@@ -346,8 +355,10 @@ impl<'s> Effects<'s> {
 
     /// Returns the effects, to be committed.
     pub(crate) fn seal(self) -> Sealed {
-        let Effects { batch, totals, records, stubs, lists, folds, .. } = self;
-        Sealed { batch, lists, records, stubs, totals, folds }
+        let Effects { mut batch, totals, records, stubs, lists, folds, views, .. } = self;
+        let folds = folds || !views.is_empty();
+        let missed = views.put(&mut batch);
+        Sealed { batch, lists, records, stubs, totals, folds, missed }
     }
 }
 

@@ -15,6 +15,7 @@
 //! | `chain` | position | the chain hash there |
 //! | `times` | second since 1970 | position of the first event created in it |
 //! | `views` | projection ‖ generation ‖ 1 ‖ partition | the view, see [`crate::views`] |
+//! | `views` | projection ‖ generation ‖ 2 ‖ partition | where a failed partition stands, stored like a view |
 //!
 //! Numbers are big-endian, so that the order of keys is the order of what
 //! they name. A name is always the last part of its key and needs no length.
@@ -145,10 +146,13 @@ pub enum Key {
     Time(u64),
     /// The view of a partition, in a generation of a projection.
     View(Id, u32, Bytes),
+    /// The place at which a partition has failed, in a generation of a projection.
+    FailedPartition(Id, u32, Bytes),
 }
 
-/// Tells views from what else may once belong to a generation.
+/// The kinds of values that belong to a generation.
 const VIEW: u8 = 1;
+const FAILED: u8 = 2;
 
 const PROJECTION: &[u8] = b"projection";
 
@@ -168,7 +172,7 @@ impl Key {
             Key::Run(..) => Column::Runs,
             Key::Chain(_) => Column::Chain,
             Key::Time(_) => Column::Times,
-            Key::View(..) => Column::Views,
+            Key::View(..) | Key::FailedPartition(..) => Column::Views,
         }
     }
 
@@ -191,6 +195,7 @@ impl Key {
             Key::Run(list, last) => run(*list, *last).to_vec(),
             Key::Time(second) => number(*second).to_vec(),
             Key::View(projection, generation, partition) => view(*projection, *generation, partition),
+            Key::FailedPartition(projection, generation, partition) => failed(*projection, *generation, partition),
         }
     }
 
@@ -223,8 +228,12 @@ impl Key {
                 let (numbers, rest) = bytes.split_at_checked(8)?;
                 let number = |bytes: &[u8]| Some(u32::from_be_bytes(bytes.try_into().ok()?));
                 let (projection, generation) = (number(&numbers[..4])?, number(&numbers[4..])?);
-                let (VIEW, partition) = rest.split_first().map(|(kind, rest)| (*kind, rest))? else { return None };
-                Key::View(Id::new(projection), generation, Bytes::copy_from_slice(partition))
+                let (projection, partition) = (Id::new(projection), Bytes::copy_from_slice(rest.get(1..)?));
+                match rest[0] {
+                    VIEW => Key::View(projection, generation, partition),
+                    FAILED => Key::FailedPartition(projection, generation, partition),
+                    _ => return None,
+                }
             }
         })
     }
@@ -254,6 +263,10 @@ impl fmt::Display for Key {
             Key::Projections => f.write_str("the list of projections"),
             Key::Projection(id) => write!(f, "projection {id}"),
             Key::ViewsFrom => f.write_str("the log index from which on the views are whole"),
+            Key::FailedPartition(projection, generation, partition) => {
+                let partition = String::from_utf8_lossy(partition);
+                write!(f, "the failure of partition {partition:?} of projection {projection}, generation {generation}")
+            }
             Key::View(projection, generation, partition) => {
                 let partition = String::from_utf8_lossy(partition);
                 write!(f, "the view of partition {partition:?} of projection {projection}, generation {generation}")
@@ -279,10 +292,19 @@ pub(crate) fn run(list: ListId, last: u64) -> [u8; 16] {
 
 /// The bytes of [`Key::View`].
 pub(crate) fn view(projection: Id, generation: u32, partition: &[u8]) -> Vec<u8> {
+    of_partition(projection, generation, VIEW, partition)
+}
+
+/// The bytes of [`Key::FailedPartition`].
+pub(crate) fn failed(projection: Id, generation: u32, partition: &[u8]) -> Vec<u8> {
+    of_partition(projection, generation, FAILED, partition)
+}
+
+fn of_partition(projection: Id, generation: u32, kind: u8, partition: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(9 + partition.len());
     out.extend_from_slice(&projection.get().to_be_bytes());
     out.extend_from_slice(&generation.to_be_bytes());
-    out.push(VIEW);
+    out.push(kind);
     out.extend_from_slice(partition);
     out
 }

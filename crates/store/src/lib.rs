@@ -54,6 +54,7 @@ pub mod store;
 mod stream_snapshot;
 mod streams;
 pub mod verify;
+mod view_writes;
 pub mod views;
 
 #[cfg(feature = "seeded-bugs")]

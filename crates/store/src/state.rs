@@ -8,12 +8,13 @@
 //! A store has one current state. A catch-up makes another one beside it and
 //! puts it in its place; readers that are under way finish with the old one.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use annals_core::projection::Registry;
+use annals_core::projection::{self, Registry};
 use annals_core::rules::Level;
 use annals_core::seeded::{self, Bug};
 use annals_core::{Head, Position, Registers, StreamName};
@@ -65,6 +66,8 @@ pub(crate) struct State {
     pub(crate) folding: RwLock<()>,
     /// The log index from which on the views are whole; see [`crate::views`].
     pub(crate) views_from: AtomicU64,
+    /// Operations of inline projections that did nothing, since this state was opened.
+    pub(crate) missed: RwLock<BTreeMap<projection::Id, u64>>,
     watches: Arc<ListWatches>,
     /// Bytes that may be written before a flush begins.
     flush_at: usize,
@@ -134,6 +137,7 @@ impl State {
             recent: RwLock::new(RecentRecords::new(options.ring_bytes)),
             folding: RwLock::new(()),
             views_from: AtomicU64::new(views_from),
+            missed: RwLock::default(),
             newest: RwLock::new(Newest {
                 settled_projections: applied.totals.projections.clone(),
                 applied,
@@ -218,11 +222,14 @@ impl State {
     }
 
     fn take_in(&self, sealed: Sealed, mark: Option<Mark>, reach: Reach) -> Result<(), Error> {
-        let Sealed { batch, lists, records, stubs, totals, folds } = sealed;
+        let Sealed { batch, lists, records, stubs, totals, folds, missed } = sealed;
         let _folding = folds.then(|| self.folding.write());
         let bytes = batch.size_in_bytes();
         if !batch.is_empty() {
             self.database.write_within(batch, reach)?;
+        }
+        for (projection, operations) in missed {
+            *self.missed.write().entry(projection).or_default() += operations;
         }
         {
             let mut recent = self.recent.write();
@@ -278,6 +285,8 @@ impl State {
                     batch.put_cf(&columns.meta, Key::Register(name).encode(), value);
                 }
                 let (before, now) = (&newest.settled_projections, &newest.applied.totals.projections);
+                let unwritten = seeded::is(Bug::S37).then(Registry::default);
+                let (before, now) = unwritten.as_ref().map_or((before, now), |none| (none, before));
                 views::put_registry(&columns, &mut batch, before, now);
                 if newest.applied.totals.registers.rules.is_some() {
                     batch.put_cf(&columns.meta, Key::Format.encode(), RAISED_FORMAT.to_le_bytes());

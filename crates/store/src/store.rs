@@ -4,11 +4,12 @@
 //! state as it is and keep it for one call; a catch-up that ends puts another
 //! one in its place between calls.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use annals_core::projection::{self, Partition, Registry};
+use annals_core::projection::{self, Checkpoint, FailedPartition, Partition, Registry};
 use annals_core::rules::Levels;
 use annals_core::scavenge::Parent;
 use annals_core::{Batch, Head, Outcome, Position, Registers, Revision, Scavenge, StreamName, Timestamp};
@@ -285,6 +286,33 @@ impl Store {
         limit: PageLimit,
     ) -> Result<ViewPage, ViewError> {
         self.state().projection_views(projection, generation, prefix, after, limit)
+    }
+
+    /// The partitions of a generation that stand before its checkpoint.
+    ///
+    /// # Errors
+    /// [`ViewError`].
+    pub fn failed_partitions(
+        &self,
+        projection: projection::Id,
+        generation: u32,
+    ) -> Result<BTreeMap<Partition, FailedPartition>, ViewError> {
+        self.state().failed_partitions(projection, generation)
+    }
+
+    /// Reads all views of a generation, and returns its checkpoint and their hash. Nodes with the same
+    /// checkpoint have the same hash.
+    ///
+    /// # Errors
+    /// [`ViewError`].
+    pub fn hash_views(&self, projection: projection::Id, generation: u32) -> Result<(Checkpoint, u128), ViewError> {
+        self.state().hash_views(projection, generation)
+    }
+
+    /// The number of operations of an inline projection that did nothing in `apply`, since this node
+    /// started or caught up.
+    pub fn missed_operations(&self, projection: projection::Id) -> u64 {
+        self.state().missed.read().get(&projection).copied().unwrap_or(0)
     }
 
     /// Views of all projections as they are stored, behind the key `after`, for a node that catches

@@ -6,7 +6,8 @@
 //!
 //! ```text
 //! 0  version    u8    1
-//! 1  position   u64   of the checkpoint to which the step led that wrote the view
+//! 1  position   u64   of the checkpoint to which the step led that wrote the view; or of the last
+//!                     event that `apply` has folded into it
 //! 9  kind       u8    1: the result is the state, 2: it follows it
 //! 10 length     u32   of the state
 //! 14 state
@@ -21,15 +22,18 @@
 //!   flushed together, so that a crash leaves them as after one entry.
 //! - A reader sees the registry and the views of one moment: whoever changes views holds a lock until
 //!   both are visible.
-//! - Views that came with a catch-up may be later than the registry. Steps that are applied again
-//!   overwrite them whole. Until that has happened they are not shown ([`ViewError::Behind`]).
+//! - Views that came with a catch-up may be later than the registry. They are not shown until the
+//!   log is applied as far as they reach ([`ViewError::Behind`]).
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use annals_core::Position;
-use annals_core::projection::{Id, Partition, Projection, Registry, View};
+use annals_core::projection::{Checkpoint, FailedPartition, Generation, Id, Partition, Projection, Registry, View};
+use annals_core::seeded::{self, Bug};
 use bytes::{Buf, BufMut, Bytes};
 use rocksdb::{DBPinnableSlice, ReadOptions, WriteBatch};
+use xxhash_rust::xxh3::Xxh3;
 
 use crate::database::{Columns, Database, RawIterator, Snapshot, reading};
 use crate::error::Error;
@@ -45,6 +49,8 @@ pub struct ViewAt {
     pub as_of: Position,
     /// The view; none if the partition has none.
     pub view: Option<View>,
+    /// The place at which the partition stands instead, if it has failed.
+    pub failure: Option<FailedPartition>,
 }
 
 /// Some views of a generation, all at one moment.
@@ -54,6 +60,8 @@ pub struct ViewPage {
     pub as_of: Position,
     /// The views, in byte order of their partitions.
     pub views: Vec<(Partition, View)>,
+    /// The partitions of the generation that stand before the checkpoint.
+    pub failures: BTreeMap<Partition, FailedPartition>,
 }
 
 /// Views as they are stored, for another node.
@@ -140,35 +148,94 @@ fn checksum(key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(key), value)
 }
 
-fn named(key: &[u8]) -> Result<(Id, u32, Partition), Error> {
-    let malformed =
-        || Error::corrupt(Key::View(Id::new(0), 0, Bytes::new()), Corruption::Invalid("its key is malformed"));
-    let Some(Key::View(projection, generation, partition)) = Key::decode(Column::Views, key) else {
-        return Err(malformed());
-    };
-    let partition = std::str::from_utf8(&partition).ok().and_then(|name| Partition::new(name.to_owned()).ok());
-    Ok((projection, generation, partition.ok_or_else(malformed)?))
+/// As [`decode`], with an error that names the key.
+pub(crate) fn checked(key: &[u8], value: &[u8]) -> Result<(Position, View), Error> {
+    decode(key, value).map_err(|source| corrupt(key, source))
 }
 
-fn read(key: &[u8], value: &[u8]) -> Result<(Partition, View), Error> {
-    let (projection, generation, partition) = named(key)?;
-    let name = || Key::View(projection, generation, partition.as_bytes().clone());
-    let (_, view) = decode(key, value).map_err(|source| Error::corrupt(name(), source))?;
-    Ok((partition, view))
+fn corrupt(key: &[u8], source: Corruption) -> Error {
+    Error::corrupt(Key::decode(Column::Views, key).unwrap_or(Key::View(Id::new(0), 0, Bytes::new())), source)
+}
+
+fn partition_of(key: &[u8]) -> Result<Partition, Error> {
+    let malformed = || corrupt(key, Corruption::Invalid("its key is malformed"));
+    let Some(Key::View(.., name) | Key::FailedPartition(.., name)) = Key::decode(Column::Views, key) else {
+        return Err(malformed());
+    };
+    std::str::from_utf8(&name).ok().and_then(|name| Partition::new(name.to_owned()).ok()).ok_or_else(malformed)
+}
+
+fn read_failure(key: &[u8], value: &[u8]) -> Result<FailedPartition, Error> {
+    FailedPartition::decode(checked(key, value)?.1.state)
+        .map_err(|_| corrupt(key, Corruption::Invalid("it cannot be read")))
 }
 
 impl State {
-    /// The checkpoint of a generation, and the moment at which it was there.
-    fn fold(&self, projection: Id, generation: u32) -> Result<(Position, Snapshot<'_>), ViewError> {
-        let _unchanged = self.folding.read();
+    /// Fails while views that came with a catch-up may be later than what is applied.
+    pub(crate) fn check_views_are_whole(&self) -> Result<(), ViewError> {
         let (applied, needed) = (self.mark().map_or(0, |mark| mark.index), self.views_from.load(Ordering::Acquire));
-        if applied < needed {
-            return Err(ViewError::Behind { needed, applied });
+        if applied < needed { Err(ViewError::Behind { needed, applied }) } else { Ok(()) }
+    }
+
+    /// A generation and its views at one moment. Its checkpoint is the tail if `apply` folds it.
+    fn generation(&self, projection: Id, generation: u32) -> Result<(Generation, Snapshot<'_>), ViewError> {
+        let _unchanged = self.folding.read();
+        if !seeded::is(Bug::S40) {
+            self.check_views_are_whole()?;
         }
-        let registry = self.totals().projections;
-        let found = registry.get(projection).and_then(|found| found.generation(generation));
-        let found = found.ok_or(ViewError::Gone { projection, generation })?;
-        Ok((found.checkpoint.position, self.database.snapshot()))
+        let (totals, gone) = (self.totals(), || ViewError::Gone { projection, generation });
+        let known = totals.projections.get(projection).ok_or_else(gone)?;
+        let mut found = *known.generation(generation).ok_or_else(gone)?;
+        if known.inline.is_some() {
+            found.checkpoint.position = totals.tail;
+        }
+        Ok((found, self.database.snapshot()))
+    }
+
+    /// See [`crate::Store::failed_partitions`].
+    pub(crate) fn failed_partitions(
+        &self,
+        projection: Id,
+        generation: u32,
+    ) -> Result<BTreeMap<Partition, FailedPartition>, ViewError> {
+        let (found, moment) = self.generation(projection, generation)?;
+        Ok(self.failures(projection, &found, &moment)?)
+    }
+
+    fn failures(
+        &self,
+        projection: Id,
+        generation: &Generation,
+        moment: &Snapshot<'_>,
+    ) -> Result<BTreeMap<Partition, FailedPartition>, Error> {
+        let mut failures = BTreeMap::new();
+        let key = |name| keys::failed(projection, generation.number, name);
+        if generation.failed > 0
+            && let Some(mut items) = self.scan_views(moment, &key(&[]), &key(&[0xff]))
+        {
+            while let Some((key, value)) = items.item() {
+                failures.insert(partition_of(key)?, read_failure(key, value)?);
+                items.next();
+            }
+            items.status().map_err(reading)?;
+        }
+        Ok(failures)
+    }
+
+    /// See [`crate::Store::hash_views`].
+    pub(crate) fn hash_views(&self, projection: Id, generation: u32) -> Result<(Checkpoint, u128), ViewError> {
+        let (found, moment) = self.generation(projection, generation)?;
+        let key = |name| keys::view(projection, generation, name);
+        let mut hash = Xxh3::new();
+        if let Some(mut items) = self.scan_views(&moment, &key(&[]), &key(&[0xff])) {
+            while let Some((key, value)) = items.item() {
+                hash.update(key);
+                hash.update(value);
+                items.next();
+            }
+            items.status().map_err(reading)?;
+        }
+        Ok((found.checkpoint, hash.digest128()))
     }
 
     /// See [`crate::Store::projection_view`].
@@ -178,12 +245,19 @@ impl State {
         generation: u32,
         partition: &Partition,
     ) -> Result<ViewAt, ViewError> {
-        let (as_of, moment) = self.fold(projection, generation)?;
+        let (found, moment) = self.generation(projection, generation)?;
+        let mut at = ViewAt { as_of: found.checkpoint.position, view: None, failure: None };
+        let Some(column) = self.database.views() else { return Ok(at) };
         let key = keys::view(projection, generation, partition.as_bytes());
-        let Some(column) = self.database.views() else { return Ok(ViewAt { as_of, view: None }) };
-        let found = moment.get_pinned_cf(&column, &key).map_err(reading)?;
-        let view = found.map(|value| read(&key, &value)).transpose()?.map(|(_, view)| view);
-        Ok(ViewAt { as_of, view })
+        if let Some(value) = moment.get_pinned_cf(&column, &key).map_err(reading)? {
+            at.view = Some(checked(&key, &value)?.1);
+        }
+        if found.failed > 0 {
+            let key = keys::failed(projection, generation, partition.as_bytes());
+            let value = moment.get_pinned_cf(&column, &key).map_err(reading)?;
+            at.failure = value.map(|value| read_failure(&key, &value)).transpose()?;
+        }
+        Ok(at)
     }
 
     /// See [`crate::Store::projection_views`].
@@ -195,7 +269,7 @@ impl State {
         after: Option<&Partition>,
         limit: PageLimit,
     ) -> Result<ViewPage, ViewError> {
-        let (as_of, moment) = self.fold(projection, generation)?;
+        let (found, moment) = self.generation(projection, generation)?;
         let mut from = keys::view(projection, generation, prefix.as_bytes());
         let mut to = from.clone();
         // Names hold no byte above 0xF4, so that this follows all of them.
@@ -212,12 +286,12 @@ impl State {
                 if !views.is_empty() && (views.len() >= limit.records || bytes > limit.bytes) {
                     break;
                 }
-                views.push(read(key, value)?);
+                views.push((partition_of(key)?, checked(key, value)?.1));
                 items.next();
             }
             items.status().map_err(reading)?;
         }
-        Ok(ViewPage { as_of, views })
+        Ok(ViewPage { as_of: found.checkpoint.position, views, failures: self.failures(projection, &found, &moment)? })
     }
 
     /// Stands at the first view from one key to another, the second exclusive. None if there cannot be
@@ -259,7 +333,7 @@ impl State {
 
 /// Checks a view that comes from another node.
 pub(crate) fn verify_stored(key: &[u8], value: &[u8]) -> Result<(), Corruption> {
-    if !matches!(Key::decode(Column::Views, key), Some(Key::View(..))) {
+    if Key::decode(Column::Views, key).is_none() {
         return Err(Corruption::Invalid("its key is malformed"));
     }
     decode(key, value).map(|_| ())

@@ -2,8 +2,11 @@
 
 mod common;
 
-use annals_core::projection::{Id, Name, Partition};
-use annals_core::{Position, Revision};
+use annals_core::projection::{Change, Id, Inline, Name, Partition, Step, View};
+use annals_core::{
+    Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position, Properties, Reclaim,
+    Revision, StreamName,
+};
 use annals_store::verify::{Audience, Problems, verify};
 use annals_store::{CatchUp, CatchUpError, Direction, Durable, PageLimit, Record, Store, ViewError};
 use bytes::Bytes;
@@ -168,14 +171,15 @@ fn nobody_goes_on_without_the_views() {
 }
 
 #[test]
-fn a_restored_log_has_definitions_and_no_projections() {
+fn a_restored_log_has_its_projections_without_views() {
     let (_leader_data, leader) = store();
     apply_rest(&leader, &projecting_workload(10));
     let (_data, restored) = store();
     let mut catch_up = restored.begin_catch_up().expect("begins");
     ingest(&mut catch_up, &leader, leader.tail(), 100);
     catch_up.finish_alone(mark(1)).expect("a whole log");
-    assert!(restored.projections().is_untouched());
+    let live = restored.projections().named("p").expect("it is restored").live;
+    assert_eq!(live.checkpoint.position, Position::START);
     let stream = Name::new("p").expect("a name").definitions();
     assert!(restored.record_at(&stream, Revision::FIRST).expect("readable").is_some());
 }
@@ -314,4 +318,96 @@ fn readers_go_on_while_another_state_takes_over() {
     reads.join().expect("all was read");
     assert_equal(&follower, &leader);
     assert_eq!(states(&data), ["state-2"]);
+}
+
+/// Entries of an inline projection that is stopped and attached again and again, while events come, are
+/// hidden and are reclaimed. Each number is one thing that happens. Returns the counts by key.
+fn inline_entries(leader: &Store, happenings: &[(u8, u8)]) -> (Vec<Batch>, [u64; 3]) {
+    let inline =
+        Inline::parse(r#"{"inline":{"key":"/data","on":{"In":{"n":{"add":1}},"Out":"remove"}}}"#).expect("valid");
+    let (mut entries, name) = (projecting_workload(1), Name::new("p").expect("a name"));
+    apply_rest(leader, &entries);
+    let mut apply = |command: Command| {
+        entries.push(Batch { stamped: Default::default(), commands: vec![command] });
+        apply_rest(leader, &entries);
+    };
+    // The counts, and those at the position up to which a runner has read.
+    let (mut counts, mut read) = ([0; 3], (leader.tail(), [0; 3]));
+    let stream = |key: u8| StreamName::new(format!("in-{key}")).expect("a name");
+    for (number, (what, key)) in (1 << 64..).zip(happenings.iter().copied().chain([(6, 0), (7, 0)])) {
+        let id = uuid::Uuid::from_u128(number);
+        match what {
+            0..=5 => {
+                let count = &mut counts[usize::from(key)];
+                *count = if what < 4 { *count + 1 } else { 0 };
+                let (id, kind) = (
+                    EventId::new(id).expect("not nil"),
+                    EventType::new(if what < 4 { "In" } else { "Out" }).expect("a type"),
+                );
+                let event =
+                    Event::new(id, kind, Content::Json, Properties::Opaque, Bytes::new(), key.to_string().into());
+                apply(Command::Append(Append::single(stream(what % 2), Expected::Any, vec![event])));
+            }
+            6 => read = (leader.tail(), counts),
+            7 | 8 => {
+                let known = leader.projections().named("p").expect("it is there").clone();
+                let mut step = Step::new(known.id, 1, known.live.checkpoint.position, read.0);
+                let view = |n| (n > 0).then(|| View { state: format!(r#"{{"n":{n}}}"#).into(), result: None });
+                step.views = (0..)
+                    .zip(read.1)
+                    .map(|(key, n)| (Partition::new(format!("{key}")).expect("short"), view(n)))
+                    .collect();
+                apply(Command::Project(Step { version: known.version, attach: Some(inline.clone().into()), ..step }));
+            }
+            9 => {
+                apply(Housekeeping::ChangeProjection(Change::Disable { name: name.clone(), abort: false }).into());
+                apply(Housekeeping::ChangeProjection(Change::Enable { name: name.clone() }).into());
+                read = (leader.tail(), counts);
+            }
+            _ => {
+                apply(Command::Delete { stream: stream(key % 2), expected: Expected::Any });
+                apply(Housekeeping::StartScavenge { id }.into());
+                let point = leader.registers().scavenge.expect("it was started").point;
+                let positions = (1..=point.get()).map(Position::new).collect();
+                apply(
+                    Housekeeping::Reclaim(Reclaim { scavenge: id, from: Position::START, through: point, positions })
+                        .into(),
+                );
+            }
+        }
+    }
+    (entries, counts)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(40))]
+
+    #[test]
+    fn behaviour_106_inline_views_come_with_a_catch_up_from_any_later_moment(
+        happenings in proptest::collection::vec((0..11u8, 0..3u8), 5..40),
+        mut moments in proptest::array::uniform3(any::<proptest::sample::Index>()),
+    ) {
+        let ((_first_data, first), (_leader_data, leader), (_data, follower)) = (store(), store(), store());
+        let (entries, counts) = inline_entries(&first, &happenings);
+        moments.sort_by_key(|moment| moment.index(entries.len()));
+        let [snapshot, records, views] = moments.map(|moment| &entries[..=moment.index(entries.len())]);
+        apply_rest(&leader, snapshot);
+        let point = durable(&leader);
+        let mut catch_up = follower.begin_catch_up().expect("begins");
+        apply_rest(&leader, records);
+        ingest(&mut catch_up, &leader, point.position, 100);
+        apply_rest(&leader, views);
+        pull_views(&mut catch_up, &leader, &point.residue);
+        catch_up.finish(point.mark, &point.residue).expect("the same log");
+        apply_rest(&follower, &entries);
+        let hash = |store: &Store| store.hash_views(Id::new(1), 1).expect("readable");
+        prop_assert_eq!(hash(&follower), hash(&first));
+        for (key, n) in counts.into_iter().enumerate() {
+            let key = Partition::new(key.to_string()).expect("short");
+            let found = follower.projection_view(Id::new(1), 1, &key).expect("readable");
+            let state = found.view.map(|view| view.state).filter(|state| state != "{}");
+            prop_assert_eq!(state, (n > 0).then(|| format!(r#"{{"n":{n}}}"#).into()));
+            prop_assert_eq!(found.as_of, first.tail());
+        }
+    }
 }

@@ -192,7 +192,6 @@ fn projections_and_views_have_their_bytes() {
         mode: Mode::Continuous,
         emits: true,
         definition: Bytes::from_static(b"{}"),
-        quiet_through: Position::new(2),
     };
     let mut step = Step::new(Id::new(1), 1, Position::START, Position::new(1));
     let view = |result| View { state: Bytes::from_static(br#"{"n":1}"#), result };

@@ -934,6 +934,26 @@ spec:
       for: 15m
       labels:
         severity: warning
+    - alert: AnnalsProjectionPartitionsFailed
+      annotations:
+        description: Its script cannot fold an event in {{ $value }} of them. The
+          others go on.
+        runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsProjectionPartitionsFailed.md
+        summary: Projection {{ $labels.projection }} has partitions that stand still
+      expr: annals_projection_failed_partitions > 0
+      for: 1m
+      labels:
+        severity: warning
+    - alert: AnnalsProjectionEngineKilled
+      annotations:
+        description: The process that runs its script has ended more than twice in
+          15 minutes.
+        runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsProjectionEngineKilled.md
+        summary: Projection {{ $labels.projection }} loses its engine again and again
+      expr: increase(annals_projection_engines_killed_total[15m]) > 2
+      for: 1m
+      labels:
+        severity: warning
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

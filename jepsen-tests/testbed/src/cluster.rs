@@ -98,7 +98,7 @@ impl Testbed {
     /// No answer, or the node has not come so far.
     pub async fn hash(&self, node: NodeNumber, position: u64) -> Result<HashReply> {
         let mut client = ClusterClient::new(connect(&self.address(node), Duration::from_secs(10)).await?);
-        Ok(client.hash(HashRequest { position }).await?.into_inner())
+        Ok(client.hash(HashRequest { position, views: false }).await?.into_inner())
     }
 
     /// The node that claims to lead, of several the one with the highest term.

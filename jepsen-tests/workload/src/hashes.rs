@@ -68,7 +68,7 @@ pub(crate) async fn status(wire: &Wire) -> Result<StatusReply> {
 pub(crate) async fn record(wire: &Wire, recorder: &Recorder, position: u64) -> Result<()> {
     let node: NodeNumber = wire.node;
     let mut client = wire.cluster();
-    let answer = tokio::time::timeout(TIMEOUT, client.hash(HashRequest { position })).await;
+    let answer = tokio::time::timeout(TIMEOUT, client.hash(HashRequest { position, views: false })).await;
     let answer = answer.with_context(|| format!("no hash from node {node} in time"))??.into_inner();
     anyhow::ensure!(answer.position == position, "node {node} tells the hash of another position");
     recorder.record(Record::Hash(Hash { node, time: recorder.now(), position, hash: answer.hash }));

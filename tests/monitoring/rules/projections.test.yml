@@ -40,3 +40,37 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="AnnalsProjectionLag",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",projection="totals"}'
             value: 1
+
+  - name: a projection has partitions that stand still
+    interval: 1m
+    input_series:
+      - series: 'annals_projection_failed_partitions{cluster="c",job="annals",instance="n1",projection="totals"}'
+        values: '0x10 2x30'
+      - series: 'annals_projection_failed_partitions{cluster="c",job="annals",instance="n1",projection="well"}'
+        values: '0x40'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsProjectionPartitionsFailed",severity="warning",alertstate="firing"}
+        eval_time: 10m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsProjectionPartitionsFailed",severity="warning",alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsProjectionPartitionsFailed",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",projection="totals"}'
+            value: 1
+
+  - name: a projection loses its engine again and again
+    interval: 1m
+    input_series:
+      - series: 'annals_projection_engines_killed_total{cluster="c",job="annals",instance="n1",projection="totals"}'
+        values: '0x10 1+1x30'
+      - series: 'annals_projection_engines_killed_total{cluster="c",job="annals",instance="n1",projection="well"}'
+        values: '0x40'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsProjectionEngineKilled",severity="warning",alertstate="firing"}
+        eval_time: 10m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsProjectionEngineKilled",severity="warning",alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsProjectionEngineKilled",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",projection="totals"}'
+            value: 1

@@ -151,6 +151,9 @@ Examples:
         /// Compare events up to this position. Default: the newest one that all nodes have.
         #[arg(long, value_name = "POSITION")]
         position: Option<u64>,
+        /// Also read and compare all states of projections.
+        #[arg(long)]
+        views: bool,
     },
 }
 
@@ -206,8 +209,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 Format::Json => output::json(&Raised { level })?,
             }
         }
-        Command::Hash { position } => {
-            hash::run(&settings, &cluster, position, format).await?;
+        Command::Hash { position, views } => {
+            hash::run(&settings, &cluster, position, views, format).await?;
         }
     }
     Ok(())

@@ -1,213 +1,42 @@
 //! `annals projection`: scripts that the server folds over the log.
 
 mod dry_run;
+mod failed;
+mod flags;
 mod folding;
 mod problem;
+mod rebuild;
 mod selection;
+mod states;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use annals_client::{
-    Client, Cursor, Direction, Error, Item, Lifetime, Lifetimes, ProjectionInfo, Projections, ReadOptions, Source,
-};
+use annals_client::{Client, Error, Lifetime, Lifetimes, ProjectionInfo, Projections};
+use annals_proto::annals::v1::DescribeReply;
 use anyhow::Context as _;
-use clap_complete::engine::ArgValueCandidates;
+use indicatif::{ProgressBar, ProgressStyle};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::Value;
 use tokio::io::AsyncReadExt as _;
 
-use self::dry_run::DryRun;
 pub(crate) use self::dry_run::DryRunLine;
+pub(crate) use self::failed::{ListedFailure, RetriedEvents};
+use self::flags::Command;
+pub(crate) use self::states::ListedState;
 use crate::commands::At;
-use crate::complete;
-use crate::consent::Consent;
 use crate::failure::{Code, Failure};
-use crate::output::{self, Format};
+use crate::output::{self, Format, Time};
 
 /// Time for a projection to catch up, or to fail, before a command stops waiting for it.
 const SETTLED_WITHIN: Duration = Duration::from_secs(5);
-
-/// The same if the node that answers does not run the projection: it knows of failures, not of progress.
-const FAILED_WITHIN: Duration = Duration::from_secs(1);
-
-/// Events of a definition stream that are searched for the newest definition: others may write there.
-const DEFINITIONS_READ: u64 = 100;
 
 /// States with a longer text are printed on several lines.
 const LINE_CHARS_MAX: usize = 100;
 
 /// Flags of `annals projection`.
 pub(crate) type Arguments = At<Command>;
-
-#[derive(clap::Subcommand)]
-pub(crate) enum Command {
-    /// Fold events on this machine and print each step. Changes nothing on a server.
-    #[command(after_help = "\
-The events are those that the script selects, read from the server. With --events they come
-from a file and no server is needed. Each line of it is an event as `annals export` writes it;
-stream, type and data are enough.
-
-Examples:
-  annals projection test totals.js
-  annals projection test totals.js --stream order-1 --limit 10
-  annals projection test totals.js --events events.ndjson -o json")]
-    Test(DryRun),
-    /// Create a projection from a script and wait until it runs.
-    #[command(after_help = "\
-Exit code 1: the script has an error, or cannot fold one of the first events. The message names
-the line.
-
-Examples:
-  annals projection create totals --file totals.js
-  annals projection create alerts --file alerts.js --emit
-  annals projection create --one-time --file audit.js")]
-    Create {
-        /// Name of the projection.
-        #[arg(required_unless_present = "one_time", conflicts_with = "one_time")]
-        name: Option<String>,
-        /// File with the script; - for standard input.
-        #[arg(long, value_name = "FILE|-")]
-        file: PathBuf,
-        /// Allow the script to emit events and links.
-        #[arg(long, conflicts_with = "one_time")]
-        emit: bool,
-        /// Ask the server to note the streams that it emits to. KurrentDB does that; Annals only stores
-        /// this setting.
-        #[arg(long, conflicts_with = "one_time")]
-        track_emitted_streams: bool,
-        /// Fold the log as it is now, and end. The server chooses the name, which is printed.
-        #[arg(long)]
-        one_time: bool,
-    },
-    /// List projections and their status.
-    #[command(after_help = "\
-Examples:
-  annals projection ls
-  annals projection ls --system -o json")]
-    Ls {
-        /// Include the projections that are built into the server, whose names begin with $.
-        #[arg(long)]
-        system: bool,
-    },
-    /// Show the status and the script of a projection.
-    #[command(after_help = "\
-Examples:
-  annals projection show totals
-  annals projection show totals -o json")]
-    Show {
-        /// Name of the projection.
-        #[arg(add = ArgValueCandidates::new(complete::projections))]
-        name: String,
-    },
-    /// Print the state of a projection or of one of its partitions.
-    #[command(after_help = "\
-A state that does not exist is an empty object.
-
-Examples:
-  annals projection state totals
-  annals projection state totals --at-least 4711
-  annals projection state customers --partition ada -o json")]
-    State {
-        /// Name of the projection.
-        #[arg(add = ArgValueCandidates::new(complete::projections))]
-        name: String,
-        /// Partition to print. Default: the state of the whole projection.
-        #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
-        partition: String,
-        /// Wait until the state holds all events up to this position, such as that of an append.
-        #[arg(long, value_name = "POSITION")]
-        at_least: Option<u64>,
-    },
-    /// Print the result: the state after transformBy and filterBy.
-    #[command(after_help = "\
-A result that does not exist is an empty object.
-
-Examples:
-  annals projection result totals
-  annals projection result customers --partition ada -o json")]
-    Result {
-        /// Name of the projection.
-        #[arg(add = ArgValueCandidates::new(complete::projections))]
-        name: String,
-        /// Partition to print. Default: the result of the whole projection.
-        #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
-        partition: String,
-    },
-    /// Replace the script of a projection. Its states stay.
-    #[command(after_help = "\
-The new script folds the events that come next into the old states. To fold all events again,
-reset the projection afterwards. If the script has an error, the old one stays.
-
-Examples:
-  annals projection edit totals --file totals.js
-  annals projection edit totals --file totals.js --emit")]
-    Edit {
-        /// Name of the projection.
-        #[arg(add = ArgValueCandidates::new(complete::projections))]
-        name: String,
-        /// File with the new script; - for standard input.
-        #[arg(long, value_name = "FILE|-")]
-        file: PathBuf,
-        /// Allow the script to emit events and links. Default: as before.
-        #[arg(long)]
-        emit: bool,
-        /// Do not allow the script to emit events and links.
-        #[arg(long, conflicts_with = "emit")]
-        no_emit: bool,
-    },
-    /// Start a projection where it stopped, and wait until it runs.
-    #[command(after_help = "\
-Examples:
-  annals projection enable totals
-  annals projection enable totals -o json")]
-    Enable {
-        /// Name of the projection.
-        #[arg(add = ArgValueCandidates::new(complete::projections))]
-        name: String,
-    },
-    /// Stop a projection. Its states can still be read.
-    #[command(after_help = "\
-Examples:
-  annals projection disable totals
-  annals projection disable totals --abort")]
-    Disable {
-        /// Name of the projection.
-        #[arg(add = ArgValueCandidates::new(complete::projections))]
-        name: String,
-        /// Stop without a checkpoint. KurrentDB then repeats some events; Annals never does.
-        #[arg(long)]
-        abort: bool,
-    },
-    /// Remove all states of a projection and fold all events again.
-    #[command(after_help = "\
-What it emitted stays, and it emits again. Events that were truncated or deleted since are not
-folded again. A stopped projection begins when it is enabled.
-
-Examples:
-  annals projection reset totals
-  annals projection reset totals --yes")]
-    Reset {
-        /// Name of the projection.
-        #[arg(add = ArgValueCandidates::new(complete::projections))]
-        name: String,
-        #[command(flatten)]
-        consent: Consent,
-    },
-    /// Stop a projection and delete it with its states. Emitted events stay.
-    #[command(after_help = "\
-Examples:
-  annals projection delete totals
-  annals projection delete totals --yes")]
-    Delete {
-        /// Name of the projection.
-        #[arg(add = ArgValueCandidates::new(complete::projections))]
-        name: String,
-        #[command(flatten)]
-        consent: Consent,
-    },
-}
 
 /// A projection that was changed.
 #[derive(Serialize, JsonSchema)]
@@ -227,9 +56,9 @@ pub(crate) struct DescribedProjection {
     name: String,
     /// Continuous, OneTime or Transient.
     mode: String,
-    /// Running, Stopped, Faulted, Aborted/Stopped or Completed/Stopped.
+    /// Running, Running/Rebuilding, Running/Building, Stopped, Faulted, Aborted/Stopped or Completed/Stopped.
     status: String,
-    /// Reason for a fault; empty if there is none.
+    /// Reason for a fault, or for the first partition that has failed; empty if there is none.
     reason: String,
     /// Part of the log that it has read, in percent; null if the node does not know.
     progress: Option<f32>,
@@ -237,7 +66,7 @@ pub(crate) struct DescribedProjection {
     position: String,
     /// Position up to which its states are stored, in the same form.
     checkpoint: String,
-    /// Events that it has folded since it was last started.
+    /// Events that it has folded since it was created, reset or rebuilt; for an inline one, those of its history.
     events: u64,
     /// Number of changes to it.
     version: i64,
@@ -246,6 +75,28 @@ pub(crate) struct DescribedProjection {
     /// The script. Only `projection show` prints it, and only to accounts that may read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     script: Option<String>,
+    /// Id of the node that runs it, if one does. Only `projection show` prints it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node: Option<u64>,
+    /// Reason why its rebuild stands still, if it does. Only `projection show` prints it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rebuild_fault: Option<String>,
+}
+
+/// A script that a projection was given.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ScriptVersion {
+    /// Its number, from 0.
+    revision: u64,
+    /// Time at which it was given.
+    created: Time,
+    /// Account that gave it; empty without authentication.
+    user: String,
+    /// True for the script whose states are shown.
+    current: bool,
+    /// The script.
+    script: String,
 }
 
 /// A state or a result, as the script has made it; an empty object if there is none.
@@ -279,7 +130,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         }
         Command::Show { name } => {
             let info = projections.info(&name).await?;
-            show(info, script(&client, &name).await?, format)?;
+            // Those that are built in have a status and nothing else.
+            let details = if name.starts_with('$') { None } else { Some(projections.describe(&name).await?) };
+            let script = if details.is_some() { script(&client, &name).await? } else { None };
+            show(info, details, script, format)?;
         }
         Command::State { name, partition, at_least } => {
             let state = match at_least {
@@ -287,8 +141,18 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 None => projections.state(&name, &partition).await?,
             };
             print(state, format)?;
+            if at_least.is_none() {
+                failed::warn(&projections, &name, &partition).await;
+            }
         }
         Command::Result { name, partition } => print(projections.result(&name, &partition).await?, format)?,
+        Command::Partitions(listing) => states::list(&projections, listing, format).await?,
+        Command::Query(asking) => states::query(&projections, asking, format).await?,
+        Command::Rebuild(flags) => rebuild::run(&projections, flags, format).await?,
+        Command::Failed { name } => failed::list(&projections, &name, format).await?,
+        Command::Retry(part) => failed::retry(&projections, part, format).await?,
+        Command::Skip { part, consent } => failed::skip(&projections, part, consent, format).await?,
+        Command::Versions { name } => versions(&projections, &name, format).await?,
         Command::Edit { name, file, emit, no_emit } => {
             let script = read(&file).await?;
             let emit = (emit || no_emit).then_some(emit);
@@ -315,12 +179,17 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             let status = projections.info(&name).await?.status;
             changed(name, "is reset", Some(&status), format)?;
         }
-        Command::Delete { name, consent } => {
-            consent.ask(&format!("this deletes the projection {name} with all its states"), &name)?;
+        Command::Delete { name, emitted_streams, consent } => {
+            let more = if emitted_streams { " and the streams that it emitted to" } else { "" };
+            consent.ask(&format!("this deletes the projection {name} with all its states{more}"), &name)?;
             if projections.info(&name).await?.is_running() {
                 projections.disable(&name).await?;
             }
-            projections.delete(&name).await?;
+            if emitted_streams {
+                projections.delete_with_emitted(&name).await?;
+            } else {
+                projections.delete(&name).await?;
+            }
             changed(name, "is deleted", None, format)?;
         }
     }
@@ -359,9 +228,11 @@ async fn settle(projections: &Projections, name: &str) -> Result<ProjectionInfo,
     loop {
         let info = projections.info(name).await?;
         // One that ends by itself is done when its status says so.
-        let has_caught_up = info.mode == "Continuous" && info.progress.is_some_and(|percent| percent >= 100.0);
-        let patience = if info.progress.is_some() { SETTLED_WITHIN } else { FAILED_WITHIN };
-        if !info.is_running() || has_caught_up || began.elapsed() >= patience {
+        let has_caught_up = info.mode == "Continuous"
+            && !info.status.ends_with("/Building")
+            && !info.reason.contains("catching up")
+            && info.progress.is_some_and(|percent| percent >= 100.0);
+        if !info.is_running() || has_caught_up || began.elapsed() >= SETTLED_WITHIN {
             return Ok(info);
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -384,6 +255,9 @@ fn started(info: &ProjectionInfo, what: &str, script: Option<(&str, &Path)>, for
         return Err(Failure::new(Code::Failed, anyhow::anyhow!("{text}{}{hint}", place.unwrap_or_default())));
     }
     changed(info.name.clone(), what, Some(&info.status), format)?;
+    if !info.reason.is_empty() {
+        eprintln!("warning: {}\nsee: annals projection show {}", info.reason, info.name);
+    }
     if let (Format::Table, true, Some(percent)) = (format, info.is_running(), info.progress)
         && percent < 100.0
     {
@@ -402,32 +276,33 @@ fn changed(name: String, what: &str, status: Option<&str>, format: Format) -> st
     }
 }
 
-/// The data of an event that defines a projection.
-#[derive(Deserialize)]
-struct StoredScript {
-    query: String,
+/// Returns the script of a projection; none if this account may not read it.
+async fn script(client: &Client, name: &str) -> Result<Option<String>, Error> {
+    match client.projections().versions(name).await {
+        Ok(versions) => Ok(versions.into_iter().find(|version| version.current).map(|version| version.script)),
+        Err(Error::AccessDenied(_)) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
-/// Returns the script of a projection. None if there is none to be found, or if this account may not
-/// read it.
-async fn script(client: &Client, name: &str) -> Result<Option<String>, Error> {
-    let source = Source::Stream { name: format!("$projections-{name}"), from: Cursor::End, resolve_links: false };
-    let options = ReadOptions { source, direction: Direction::Backwards, count: DEFINITIONS_READ };
-    let found = async {
-        let mut reading = client.read(options).await?;
-        while let Some(item) = reading.next().await? {
-            let Item::Event(event) = item else { continue };
-            let event = event.event.filter(|event| event.event_type == "$ProjectionUpdated");
-            if let Some(event) = event {
-                return Ok(serde_json::from_slice(&event.data).ok().map(|StoredScript { query }| query));
-            }
+async fn versions(projections: &Projections, name: &str, format: Format) -> Result<(), Failure> {
+    for version in projections.versions(name).await? {
+        let (revision, created, current) = (version.revision, Time::of_ticks(version.created), version.current);
+        if format == Format::Json {
+            output::json(&ScriptVersion { revision, created, user: version.user, current, script: version.script })?;
+            continue;
         }
-        Ok(None)
-    };
-    match found.await {
-        Err(Error::AccessDenied(_) | Error::StreamNotFound(_)) => Ok(None),
-        found => found,
+        let by = if version.user.is_empty() { String::new() } else { format!(" by {}", version.user) };
+        let mark = if current { " (current)" } else { "" };
+        output::line(&format!("// {revision}: {created}{by}{mark}\n{}\n", version.script.trim_end()))?;
     }
+    Ok(())
+}
+
+/// Returns a bar for the way through the log. It is drawn only at a terminal, and gone when it is dropped.
+fn progress_bar() -> ProgressBar {
+    let style = ProgressStyle::with_template("{wide_bar} {percent:>3} %, {eta} left").expect("the template is valid");
+    ProgressBar::no_length().with_style(style)
 }
 
 fn print(state: Value, format: Format) -> std::io::Result<()> {
@@ -435,6 +310,9 @@ fn print(state: Value, format: Format) -> std::io::Result<()> {
         return output::json(&FoldedState(state));
     }
     let line = state.to_string();
+    if line == "{}" {
+        eprintln!("note: it is empty or not there; `annals projection partitions` lists the states");
+    }
     if line.chars().count() <= LINE_CHARS_MAX { output::line(&line) } else { output::line(&format!("{state:#}")) }
 }
 
@@ -443,7 +321,10 @@ fn list(all: &[ProjectionInfo], format: Format) -> std::io::Result<()> {
         return all.iter().try_for_each(|info| output::json(&described(info.clone(), None)));
     }
     let row = |info: &ProjectionInfo| {
-        vec![info.name.clone(), info.mode.clone(), info.status.clone(), progress(info), info.position.clone()]
+        // The reason of one that runs begins with the number of its failed partitions.
+        let failed = info.reason.split(',').next().filter(|failed| !failed.is_empty() && !info.is_faulted());
+        let status = failed.map_or_else(|| info.status.clone(), |failed| format!("{}, {failed}", info.status));
+        vec![info.name.clone(), info.mode.clone(), status, progress(info), info.position.clone()]
     };
     output::table(&["PROJECTION", "MODE", "STATUS", "PROGRESS", "POSITION"], all.iter().map(row).collect())
 }
@@ -452,14 +333,35 @@ fn progress(info: &ProjectionInfo) -> String {
     info.progress.map_or_else(|| "-".to_owned(), |percent| format!("{percent:.0} %"))
 }
 
-fn show(info: ProjectionInfo, script: Option<String>, format: Format) -> std::io::Result<()> {
+fn show(
+    info: ProjectionInfo,
+    details: Option<DescribeReply>,
+    script: Option<String>,
+    format: Format,
+) -> std::io::Result<()> {
+    let DescribeReply { node, inline, lag_ms, rebuild, tail, .. } = details.unwrap_or_default();
+    let node = Some(node).filter(|node| *node > 0);
+    let rebuild_fault = rebuild.as_ref().map(|rebuild| rebuild.fault.clone()).filter(|fault| !fault.is_empty());
     if format == Format::Json {
-        return output::json(&described(info, script));
+        return output::json(&DescribedProjection { node, rebuild_fault, ..described(info, script) });
     }
     output::line(&format!("projection  {}, {}, {}", info.name, info.mode, info.status))?;
     output::line(&format!("progress    {}, to {}", progress(&info), info.position))?;
     output::line(&format!("checkpoint  {}", info.checkpoint))?;
-    output::line(&format!("events      {} since it was started", info.events))?;
+    if inline {
+        output::line("runs        inline: on every node, together with each append")?;
+    } else {
+        output::line(&format!("events      {} folded", info.events))?;
+    }
+    if let Some(node) = node {
+        output::line(&format!("runs        on node {node}, {lag_ms} ms behind"))?;
+    }
+    if let Some(rebuild) = rebuild {
+        let fault = rebuild_fault.map(|fault| format!(", stands still:\n{fault}")).unwrap_or_default();
+        let text = format!("rebuild     at position {} of {tail}{fault}", rebuild.position);
+        output::line(&text.replace('\n', "\n            "))?;
+    }
+    failed::advise(&info.reason);
     if !info.reason.is_empty() {
         output::line(&format!("reason      {}", info.reason.replace('\n', "\n            ")))?;
     }
@@ -482,5 +384,7 @@ fn described(info: ProjectionInfo, script: Option<String>) -> DescribedProjectio
         version: info.version,
         epoch: info.epoch,
         script,
+        node: None,
+        rebuild_fault: None,
     }
 }

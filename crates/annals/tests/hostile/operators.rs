@@ -33,7 +33,7 @@ pub(crate) const SHAPES: &[Shape] = &[
 const UNAUTHENTICATED: &str = "16";
 
 /// Methods that only an operator may call.
-const OPERATORS: [&str; 28] = [
+const OPERATORS: [&str; 34] = [
     "annals.v1.Cluster/AddNode",
     "annals.v1.Cluster/Promote",
     "annals.v1.Cluster/Remove",
@@ -48,6 +48,12 @@ const OPERATORS: [&str; 28] = [
     "annals.v1.Backup/Records",
     "annals.v1.Backup/Report",
     "annals.v1.Backup/Import",
+    "annals.v1.Projections/Query",
+    "annals.v1.Projections/Rebuild",
+    "annals.v1.Projections/CancelRebuild",
+    "annals.v1.Projections/Retry",
+    "annals.v1.Projections/Skip",
+    "annals.v1.Projections/Versions",
     "event_store.client.operations.Operations/StartScavenge",
     "event_store.client.operations.Operations/StopScavenge",
     "event_store.client.operations.Operations/Shutdown",
@@ -65,12 +71,16 @@ const OPERATORS: [&str; 28] = [
 ];
 
 /// Methods that others may call too.
-const OTHERS: [&str; 8] = [
+const OTHERS: [&str; 12] = [
     "annals.v1.Cluster/Status",
     "annals.v1.Cluster/Hash",
     "annals.v1.Cluster/ScavengeStatus",
     "annals.v1.Cluster/ListStreams",
     "annals.v1.Maintenance/Info",
+    "annals.v1.Projections/Describe",
+    "annals.v1.Projections/Partitions",
+    "annals.v1.Projections/Wait",
+    "annals.v1.Projections/Failed",
     "annals.v1.Events/Read",
     "annals.v1.Events/Watch",
     "annals.v1.Events/Locate",

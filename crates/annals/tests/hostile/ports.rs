@@ -77,7 +77,7 @@ fn nobody(victim: &Victim) {
 
 fn ends(victim: &Victim) {
     for position in [u64::MAX, 1 << 63, 1 << 40] {
-        cluster("Hash").message(&HashRequest { position }).answer(victim.port).is_no_success();
+        cluster("Hash").message(&HashRequest { position, views: false }).answer(victim.port).is_no_success();
     }
     let long = "x".repeat(1 << 20);
     for (prefix, after, limit) in [

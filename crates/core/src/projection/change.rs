@@ -1,24 +1,28 @@
 //! Changes of projections: what operators ask for, and how a projection ends by itself.
 
+mod encoding;
+
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 
-use super::registry::{Mode, read_name};
-use super::{ALL, Answer, Effects, Generation, Id, Name, PROJECTIONS_MAX, Projection, Reason, Registry, RunStatus};
-use crate::command::put_bytes;
+use super::{
+    ALL, Answer, Effects, FailedPartition, Folded, Generation, Id, Mode, Name, PROJECTIONS_MAX, Partition, Projection,
+    REGISTRY, Reason, Rebuild, RunStatus,
+};
 use crate::decide::{Decision, Heads, Placing, own_event, refusal, violation};
 use crate::event::Content;
 use crate::head::State;
 use crate::rules::Level;
-use crate::wire::{DecodeError, Input};
-use crate::{Expected, Outcome, Position, StreamName};
+use crate::seeded::{self, Bug};
+use crate::{Expected, Outcome, Position, Revision, StreamName};
 
 const CREATED: &str = "$ProjectionCreated";
 const UPDATED: &str = "$ProjectionUpdated";
-const DELETED: &str = "$ProjectionDeleted";
+const CHANGED: &str = "$ProjectionChanged";
+pub(super) const DELETED: &str = "$ProjectionDeleted";
 
-/// A change of one projection.
+/// A change of the registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Make one, which runs.
@@ -31,12 +35,9 @@ pub enum Change {
         emits: bool,
         /// Its definition, as JSON. The rules do not look into it.
         definition: Bytes,
-        /// Nothing is emitted for events up to this position. For a projection that has run before,
-        /// in the cluster from which a backup was taken.
-        quiet_through: Position,
     },
     /// Replace its definition. Views and checkpoint stay, so that the new script folds what comes.
-    /// One that had faulted goes on, one that was completed begins anew.
+    /// One that had faulted goes on, one that was completed begins anew. A rebuild is cancelled.
     Update {
         /// Its name.
         name: Name,
@@ -67,7 +68,45 @@ pub enum Change {
         /// Its name.
         name: Name,
     },
-    /// Stop it where it stands, on behalf of its runner.
+    /// Build a second generation beside the live one, in place of any that is being built.
+    Rebuild {
+        /// Its name.
+        name: Name,
+        /// The definition of the new generation, as JSON.
+        definition: Bytes,
+    },
+    /// Remove the generation that is being built, if there is one.
+    CancelRebuild {
+        /// Its name.
+        name: Name,
+    },
+    /// Show the generation that was built, and remove the live one. Nothing is done unless both have
+    /// the same checkpoint.
+    Switch {
+        /// Its name.
+        name: Name,
+        /// Its version. Nothing is done if it has another one.
+        version: u32,
+    },
+    /// Have failed partitions folded again.
+    Retry {
+        /// Its name.
+        name: Name,
+        /// The version at which the partitions were read. They are the same as long as that is.
+        version: u32,
+        /// The partitions, as they are to be.
+        failures: Vec<(Partition, FailedPartition)>,
+    },
+    /// Have a faulted projection go on without the event behind its checkpoint.
+    Skip {
+        /// Its name.
+        name: Name,
+        /// The version at which it is faulted. Nothing is done if it has another one.
+        version: u32,
+    },
+    /// Say which node runs each of these projections; none for the leader.
+    Assign(Vec<(Id, Option<u64>)>),
+    /// Stop a generation where it stands, on behalf of its runner.
     End {
         /// The projection.
         projection: Id,
@@ -93,300 +132,231 @@ pub enum Ending {
     Completed,
 }
 
-/// Each has a byte of its own; they are in the log.
-const CREATE: u8 = 1;
-const UPDATE: u8 = 2;
-const ENABLE: u8 = 3;
-const DISABLE: u8 = 4;
-const RESET: u8 = 5;
-const DELETE: u8 = 6;
-const END: u8 = 7;
-
 impl Change {
-    pub(crate) fn put(&self, out: &mut BytesMut) {
+    /// The name of the projection, unless the change names it by its id.
+    pub fn name(&self) -> Option<&Name> {
         match self {
-            Change::Create { name, mode, emits, definition, quiet_through } => {
-                out.put_u8(CREATE);
-                put_bytes(out, name.as_bytes());
-                out.put_u8(mode.byte());
-                out.put_u8(u8::from(*emits));
-                out.put_u64_le(quiet_through.get());
-                put_bytes(out, definition);
-            }
-            Change::Update { name, definition, emits } => {
-                out.put_u8(UPDATE);
-                put_bytes(out, name.as_bytes());
-                out.put_u8(emits.map_or(2, u8::from));
-                put_bytes(out, definition);
-            }
-            Change::Enable { name } => {
-                out.put_u8(ENABLE);
-                put_bytes(out, name.as_bytes());
-            }
-            Change::Disable { name, abort } => {
-                out.put_u8(DISABLE);
-                put_bytes(out, name.as_bytes());
-                out.put_u8(u8::from(*abort));
-            }
-            Change::Reset { name } => {
-                out.put_u8(RESET);
-                put_bytes(out, name.as_bytes());
-            }
-            Change::Delete { name } => {
-                out.put_u8(DELETE);
-                put_bytes(out, name.as_bytes());
-            }
-            Change::End { projection, version, generation, after, ending } => {
-                out.put_u8(END);
-                out.put_u32_le(projection.get());
-                out.put_u32_le(*version);
-                out.put_u32_le(*generation);
-                out.put_u64_le(after.get());
-                match ending {
-                    Ending::Completed => out.put_u8(0),
-                    Ending::Faulted(reason) => {
-                        out.put_u8(1);
-                        reason.put(out);
-                    }
-                }
-            }
+            Change::Create { name, .. }
+            | Change::Update { name, .. }
+            | Change::Enable { name }
+            | Change::Disable { name, .. }
+            | Change::Reset { name }
+            | Change::Delete { name }
+            | Change::Rebuild { name, .. }
+            | Change::CancelRebuild { name }
+            | Change::Switch { name, .. }
+            | Change::Retry { name, .. }
+            | Change::Skip { name, .. } => Some(name),
+            Change::Assign(_) | Change::End { .. } => None,
         }
     }
 
-    /// An upper bound.
-    pub(crate) fn encoded_len(&self) -> usize {
-        let name = |name: &Name| 32 + name.as_str().len();
-        match self {
-            Change::Create { name: own, definition, .. } | Change::Update { name: own, definition, .. } => {
-                name(own) + definition.len()
-            }
-            Change::Enable { name: own }
-            | Change::Disable { name: own, .. }
-            | Change::Reset { name: own }
-            | Change::Delete { name: own } => name(own),
-            Change::End { .. } => 32 + super::REASON_BYTES_MAX,
-        }
-    }
-
-    pub(crate) fn read(input: &mut Input) -> Result<Change, DecodeError> {
-        let tag = input.u8()?;
-        if tag == END {
-            return Ok(Change::End {
-                projection: Id::new(input.u32()?),
-                version: input.u32()?,
-                generation: input.u32()?,
-                after: Position::new(input.u64()?),
-                ending: match input.u8()? {
-                    0 => Ending::Completed,
-                    1 => Ending::Faulted(Reason::read(input)?),
-                    other => return Err(DecodeError::tag("ending of a projection", other)),
-                },
-            });
-        }
-        let name = read_name(input)?;
-        Ok(match tag {
-            CREATE => {
-                let (mode, emits) = (Mode::read(input)?, input.flag()?);
-                let quiet_through = Position::new(input.u64()?);
-                Change::Create { name, mode, emits, definition: input.bytes()?, quiet_through }
-            }
-            UPDATE => {
-                let emits = match input.u8()? {
-                    0 => Some(false),
-                    1 => Some(true),
-                    2 => None,
-                    other => return Err(DecodeError::tag("permission to emit", other)),
-                };
-                Change::Update { name, definition: input.bytes()?, emits }
-            }
-            ENABLE => Change::Enable { name },
-            DISABLE => Change::Disable { name, abort: input.flag()? },
-            RESET => Change::Reset { name },
-            DELETE => Change::Delete { name },
-            other => return Err(DecodeError::tag("change of a projection", other)),
-        })
+    fn definition(&self) -> Option<&Bytes> {
+        let (Change::Create { definition, .. }
+        | Change::Update { definition, .. }
+        | Change::Rebuild { definition, .. }) = self
+        else {
+            return None;
+        };
+        Some(definition)
     }
 }
 
 pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Decision, H::Error> {
+    let unchanged = |answer| Ok(Decision::of(Outcome::Projection(answer)));
     if heads.registers().level() < Level::SECOND {
-        return Ok(Decision::of(Outcome::Projection(Answer::RulesTooOld)));
+        return unchanged(Answer::RulesTooOld);
+    }
+    if let Change::Assign(nodes) = change {
+        return Ok(assign(heads, nodes));
     }
     let registry = heads.projections();
-    let found = |name: &Name| registry.named(name.as_str());
-    let not_found = || Ok(Decision::of(Outcome::Projection(Answer::NotFound)));
-    match change {
-        Change::Create { name, mode, emits, definition, quiet_through } => {
-            let refused = match found(name) {
-                Some(_) => Some(Answer::NameTaken),
-                None if registry.len() >= PROJECTIONS_MAX => Some(Answer::TooMany),
-                None => None,
-            };
-            if let Some(answer) = refused {
-                return Ok(Decision::of(Outcome::Projection(answer)));
-            }
-            let create = |definition| Projection {
-                id: Id::new(registry.last_id().checked_add(1).expect("2^32 projections are out of reach")),
-                name: name.clone(),
-                definition,
-                mode: *mode,
-                status: RunStatus::Running,
-                emits: *emits,
-                epoch: 0,
-                version: 0,
-                live: Generation::new(1, *quiet_through),
-                building: None,
-                last_generation: 1,
-            };
-            define(heads, &registry, name, definition, Some(CREATED), |revision| (create(revision), Vec::new()))
+    let mut place = Placing::new(heads);
+    let mut defined = Revision::FIRST;
+    if let Some((name, definition)) = change.name().zip(change.definition()) {
+        let stream = name.definitions();
+        if heads.head(&stream)?.tombstoned {
+            return Ok(Decision::of(refusal(heads, vec![violation(0, stream, Expected::Any, State::Tombstoned)])));
         }
-        Change::Update { name, definition, emits } => {
-            let Some(before) = found(name) else { return not_found() };
-            define(heads, &registry, name, definition, None, |revision| {
-                let mut next = changed(before);
-                next.definition = revision;
-                next.emits = emits.unwrap_or(before.emits);
-                let mut removed = Vec::new();
-                match before.status {
-                    RunStatus::Completed => removed = begin_anew(&mut next),
-                    RunStatus::Faulted(_) => next.status = RunStatus::Running,
-                    RunStatus::Running | RunStatus::Stopped | RunStatus::Aborted => {}
-                }
-                (next, removed)
-            })
-        }
-        Change::Enable { name } => {
-            let Some(before) = found(name) else { return not_found() };
-            let next = match before.status {
-                RunStatus::Running => Arc::clone(before),
-                RunStatus::Stopped | RunStatus::Aborted | RunStatus::Faulted(_) | RunStatus::Completed => {
-                    Arc::new(Projection { status: RunStatus::Running, ..changed(before) })
-                }
-            };
-            Ok(put(&registry, next))
-        }
-        Change::Disable { name, abort } => {
-            let Some(before) = found(name) else { return not_found() };
-            let next = match before.status {
-                RunStatus::Running => {
-                    let status = if *abort { RunStatus::Aborted } else { RunStatus::Stopped };
-                    Arc::new(Projection { status, ..changed(before) })
-                }
-                RunStatus::Stopped | RunStatus::Aborted | RunStatus::Faulted(_) | RunStatus::Completed => {
-                    Arc::clone(before)
-                }
-            };
-            Ok(put(&registry, next))
-        }
-        Change::Reset { name } => {
-            let Some(before) = found(name) else { return not_found() };
-            let mut next = changed(before);
-            let removed = begin_anew(&mut next);
-            let decision = put(&registry, Arc::new(next));
-            Ok(with_removed(decision, removed))
-        }
-        Change::Delete { name } => match found(name) {
-            None => not_found(),
-            Some(before) if before.status == RunStatus::Running => Ok(Decision::of(Outcome::Projection(Answer::Runs))),
-            Some(before) => {
-                let mut place = Placing::new(heads);
-                tell(&mut place, heads, DELETED, name)?;
-                let removed = before.generations().map(|generation| (before.id, generation.number)).collect();
-                let effects = Effects { registry: Some(registry.without(before.id)), removed, folded: None };
-                let outcome = Outcome::Projection(Answer::Changed(Arc::clone(before)));
-                let decision = Decision { events: place.into_events(), ..Decision::of(outcome) };
-                Ok(Decision { projections: Some(Box::new(effects)), ..decision })
-            }
+        let event = own_event(&stream, place.next_position(), UPDATED, Content::Json, definition.clone());
+        defined = place.event(&stream, event)?;
+    }
+    let before = if let Change::End { projection, .. } = change {
+        registry.get(*projection)
+    } else {
+        change.name().and_then(|name| registry.named(name.as_str()))
+    };
+    let next = match (before, change) {
+        (Some(before), _) => match changed(before, change, defined, heads.tail()) {
+            Ok(next) => next,
+            Err(answer) => return unchanged(answer),
         },
-        Change::End { projection, version, generation, after, ending } => {
-            let Some(before) = registry.get(*projection) else {
-                return Ok(Decision::of(Outcome::Projection(Answer::Superseded(None))));
-            };
-            let checkpoint = before.generation(*generation).map(|generation| generation.checkpoint);
-            let stands_there = checkpoint.is_some_and(|checkpoint| checkpoint.position == *after);
-            if before.status != RunStatus::Running || before.version != *version || !stands_there {
-                return Ok(Decision::of(Outcome::Projection(Answer::Superseded(checkpoint))));
-            }
-            let status = match ending {
-                Ending::Faulted(reason) => RunStatus::Faulted(reason.clone()),
-                Ending::Completed => RunStatus::Completed,
-            };
-            Ok(put(&registry, Arc::new(Projection { status, ..changed(before) })))
+        (None, Change::Create { .. }) if registry.len() >= PROJECTIONS_MAX => return unchanged(Answer::TooMany),
+        (None, Change::Create { name, mode, emits, .. }) => {
+            write(&mut place, heads, ALL, CREATED, name.as_bytes().clone())?;
+            let id = Id::new(registry.last_id().checked_add(1).expect("2^32 projections are out of reach"));
+            created(id, name.clone(), defined, *mode, *emits)
         }
+        (None, _) => return unchanged(Answer::NotFound),
+    };
+    let (next, is_deleted) = (Arc::new(next), matches!(change, Change::Delete { .. }));
+    if is_deleted {
+        write(&mut place, heads, ALL, DELETED, next.name.as_bytes().clone())?;
+    }
+    write(&mut place, heads, REGISTRY, if is_deleted { DELETED } else { CHANGED }, next.encode())?;
+    let had = before.into_iter().flat_map(|before| before.generations()).map(|generation| generation.number);
+    let removed = had.filter(|number| is_deleted || next.generation(*number).is_none());
+    let effects = Effects {
+        registry: Some(if is_deleted { registry.without(next.id) } else { registry.with(Arc::clone(&next)) }),
+        removed: removed.map(|number| (next.id, number)).collect(),
+        folded: retried(&next, change),
+    };
+    let outcome = Outcome::Projection(Answer::Changed(next));
+    Ok(Decision { events: place.into_events(), projections: Some(Box::new(effects)), ..Decision::of(outcome) })
+}
+
+fn created(id: Id, name: Name, definition: Revision, mode: Mode, emits: bool) -> Projection {
+    Projection {
+        id,
+        name,
+        definition,
+        mode,
+        status: RunStatus::Running,
+        emits,
+        epoch: 0,
+        version: 0,
+        live: Generation::new(1),
+        rebuild: None,
+        inline: None,
+        node: None,
+        last_generation: 1,
     }
 }
 
-/// The same projection, one version later.
-fn changed(before: &Projection) -> Projection {
-    Projection { version: before.version.saturating_add(1), ..before.clone() }
+/// Returns a projection after a change. `defined` is the revision of the change's definition, if it has
+/// one. The error is the answer if nothing is to be done.
+fn changed(before: &Arc<Projection>, change: &Change, defined: Revision, tail: Position) -> Result<Projection, Answer> {
+    let same = || Err(Answer::Changed(Arc::clone(before)));
+    let superseded = || Err(Answer::Superseded(Some(before.live.checkpoint)));
+    let mut next = Projection { version: before.version.wrapping_add(1), ..Projection::clone(before) };
+    // A runner takes over where `apply` has come to, and hands back when it can.
+    if next.inline.take().is_some() {
+        next.live.checkpoint.position = tail;
+    }
+    match change {
+        Change::Create { .. } => return Err(Answer::NameTaken),
+        Change::Assign(_) => return same(),
+        Change::Update { emits, .. } => {
+            (next.definition, next.emits, next.rebuild) = (defined, emits.unwrap_or(before.emits), None);
+            match before.status {
+                RunStatus::Completed => begin_anew(&mut next),
+                RunStatus::Faulted(_) => next.status = RunStatus::Running,
+                RunStatus::Running | RunStatus::Stopped | RunStatus::Aborted => {}
+            }
+        }
+        Change::Enable { .. } if before.is_running() => return same(),
+        Change::Enable { .. } => next.status = RunStatus::Running,
+        Change::Disable { .. } if !before.is_running() => return same(),
+        Change::Disable { abort, .. } => next.status = if *abort { RunStatus::Aborted } else { RunStatus::Stopped },
+        Change::Reset { .. } => begin_anew(&mut next),
+        Change::Delete { .. } if before.is_running() => return Err(Answer::Runs),
+        Change::Delete { .. } => next.version = before.version,
+        Change::Rebuild { .. } => {
+            next.rebuild = Some(Rebuild { generation: next_generation(&mut next), definition: defined, fault: None });
+        }
+        Change::CancelRebuild { .. } if before.rebuild.is_none() => return same(),
+        Change::CancelRebuild { .. } => next.rebuild = None,
+        Change::Switch { version, .. } | Change::Retry { version, .. } | Change::Skip { version, .. }
+            if *version != before.version =>
+        {
+            return superseded();
+        }
+        Change::Switch { .. } => {
+            // A faulted generation may have passed events that it does not select, and not written that.
+            let is_level = |new: &&Rebuild| {
+                let (new, live) = (new.generation.checkpoint.position, before.live.checkpoint.position);
+                new == live || (new > live && before.is_faulted()) || seeded::is(Bug::S41)
+            };
+            let Some(new) = before.running_rebuild().filter(is_level) else { return superseded() };
+            next.live = Generation { quiet_through: before.live.quiet_through, results_due: true, ..new.generation };
+            (next.definition, next.rebuild, next.status) = (new.definition, None, RunStatus::Running);
+        }
+        Change::Retry { .. } => {}
+        Change::Skip { .. } if !before.is_faulted() || before.live.checkpoint.position >= tail => return superseded(),
+        Change::Skip { .. } => {
+            next.live.checkpoint.position = before.live.checkpoint.position.next();
+            next.status = RunStatus::Running;
+        }
+        Change::End { version, generation, after, ending, .. } => {
+            let checkpoint = before.generation(*generation).map(|generation| generation.checkpoint);
+            let stands_there = checkpoint.is_some_and(|checkpoint| checkpoint.position == *after);
+            if !before.takes_steps(*generation) || before.version != *version || !stands_there {
+                return Err(Answer::Superseded(checkpoint));
+            }
+            match (ending, next.rebuild.as_mut().filter(|new| new.generation.number == *generation)) {
+                (Ending::Faulted(reason), Some(new)) => new.fault = Some(reason.clone()),
+                (Ending::Faulted(reason), None) => next.status = RunStatus::Faulted(reason.clone()),
+                (Ending::Completed, _) => next.status = RunStatus::Completed,
+            }
+        }
+    }
+    Ok(next)
 }
 
-/// Gives the projection a new generation in place of all others. Returns those. It runs, unless it
-/// was disabled.
-fn begin_anew(projection: &mut Projection) -> Vec<(Id, u32)> {
-    let removed = projection.generations().map(|generation| (projection.id, generation.number)).collect();
-    projection.epoch = projection.epoch.saturating_add(1);
+fn next_generation(projection: &mut Projection) -> Generation {
     projection.last_generation = projection.last_generation.checked_add(1).expect("2^32 generations are out of reach");
-    projection.live = Generation::new(projection.last_generation, Position::START);
-    projection.building = None;
+    Generation::new(projection.last_generation)
+}
+
+/// Gives the projection a new generation in place of all others. It runs, unless it was disabled.
+fn begin_anew(projection: &mut Projection) {
+    projection.epoch = projection.epoch.saturating_add(1);
+    projection.live = next_generation(projection);
+    projection.rebuild = None;
     projection.status = match projection.status {
         RunStatus::Running | RunStatus::Faulted(_) | RunStatus::Completed => RunStatus::Running,
         RunStatus::Stopped => RunStatus::Stopped,
         RunStatus::Aborted => RunStatus::Aborted,
     };
-    removed
 }
 
-/// Writes a definition, and then the entry that `entry` makes of its revision.
-fn define<H: Heads>(
-    heads: &H,
-    registry: &Registry,
-    name: &Name,
-    definition: &Bytes,
-    told: Option<&'static str>,
-    entry: impl FnOnce(crate::Revision) -> (Projection, Vec<(Id, u32)>),
-) -> Result<Decision, H::Error> {
-    let stream = name.definitions();
-    if heads.head(&stream)?.tombstoned {
-        let violation = violation(0, stream, Expected::Any, State::Tombstoned);
-        return Ok(Decision::of(refusal(heads, vec![violation])));
-    }
-    let mut place = Placing::new(heads);
-    let event = own_event(&stream, place.next_position(), UPDATED, Content::Json, definition.clone());
-    let revision = place.event(&stream, event)?;
-    if let Some(event_type) = told {
-        tell(&mut place, heads, event_type, name)?;
-    }
-    let (projection, removed) = entry(revision);
-    let decision = with_removed(put(registry, Arc::new(projection)), removed);
-    Ok(Decision { events: place.into_events(), ..decision })
+/// Returns the failed partitions that a change rewrites.
+fn retried(projection: &Projection, change: &Change) -> Option<Folded> {
+    let Change::Retry { failures, .. } = change else { return None };
+    Some(Folded {
+        projection: projection.id,
+        generation: projection.live.number,
+        position: projection.live.checkpoint.position,
+        views: Vec::new(),
+        failures: failures.iter().map(|(partition, failure)| (partition.clone(), Some(failure.clone()))).collect(),
+        attaches: false,
+    })
 }
 
-/// Writes to the list of all projections, unless that has a tombstone.
-fn tell<H: Heads>(
+/// The versions stay: a step of the node that ran a projection before is as good as any.
+fn assign<H: Heads>(heads: &H, nodes: &[(Id, Option<u64>)]) -> Decision {
+    let mut registry = heads.projections();
+    for (id, node) in nodes {
+        if let Some(before) = registry.get(*id) {
+            registry = registry.with(Arc::new(Projection { node: *node, ..Projection::clone(before) }));
+        }
+    }
+    let effects = Effects { registry: Some(registry), ..Effects::default() };
+    Decision { projections: Some(Box::new(effects)), ..Decision::of(Outcome::Projection(Answer::Assigned)) }
+}
+
+/// Writes to a stream about all projections, unless that has a tombstone.
+fn write<H: Heads>(
     place: &mut Placing<'_, H>,
     heads: &H,
+    stream: &'static str,
     event_type: &'static str,
-    name: &Name,
+    data: Bytes,
 ) -> Result<(), H::Error> {
-    let all = StreamName::new(ALL).expect("the name of a stream");
-    if !heads.head(&all)?.tombstoned {
-        let event = own_event(&all, place.next_position(), event_type, Content::Binary, name.as_bytes().clone());
-        place.event(&all, event)?;
+    let stream = StreamName::new(stream).expect("the name of a stream");
+    if !heads.head(&stream)?.tombstoned {
+        let event = own_event(&stream, place.next_position(), event_type, Content::Binary, data);
+        place.event(&stream, event)?;
     }
     Ok(())
-}
-
-fn put(registry: &Registry, projection: Arc<Projection>) -> Decision {
-    let is_new = registry.get(projection.id).is_none_or(|before| !Arc::ptr_eq(before, &projection));
-    let effects = is_new
-        .then(|| Box::new(Effects { registry: Some(registry.with(Arc::clone(&projection))), ..Effects::default() }));
-    Decision { projections: effects, ..Decision::of(Outcome::Projection(Answer::Changed(projection))) }
-}
-
-fn with_removed(mut decision: Decision, removed: Vec<(Id, u32)>) -> Decision {
-    if let Some(effects) = &mut decision.projections {
-        effects.removed = removed;
-    }
-    decision
 }

@@ -12,6 +12,8 @@ use crate::limits::STREAM_NAME_BYTES_MAX;
 pub const STREAMS: &str = "$projections-";
 /// The stream that tells which projections were created and deleted.
 pub const ALL: &str = "$projections-$all";
+/// The stream with each entry of the registry after each change. No client writes it.
+pub const REGISTRY: &str = "$projections-$registry";
 /// The longest suffix of a stream that has no partition in its name.
 const PARTITIONS: &str = "-partitions";
 const RESULT: &str = "-result";
@@ -29,8 +31,8 @@ pub enum InvalidName {
     /// It is empty or blank.
     #[error("a projection needs a name")]
     Blank,
-    /// `$all` would share a stream with the list of all projections.
-    #[error("no projection can have the name $all")]
+    /// It would share a stream with the list of all projections, or with the registry.
+    #[error("no projection can have the name $all or $registry")]
     Reserved,
     /// It is too long, or has control characters.
     #[error("the name of a projection has at most {} bytes and no control characters", Name::BYTES_MAX)]
@@ -50,7 +52,7 @@ impl Name {
         if name.trim().is_empty() {
             return Err(InvalidName::Blank);
         }
-        if &*name == "$all" {
+        if matches!(&*name, "$all" | "$registry") {
             return Err(InvalidName::Reserved);
         }
         if name.len() > Self::BYTES_MAX || name.chars().any(char::is_control) {
@@ -91,6 +93,16 @@ impl Name {
     /// The stream that tells of each new partition.
     pub fn partitions(&self) -> StreamName {
         self.stream(PARTITIONS)
+    }
+
+    /// The stream with a link to each event that the projection has left out or holds back.
+    pub fn failures(&self) -> StreamName {
+        self.stream("-failed")
+    }
+
+    /// The stream that names the streams to which the projection emits, if it tracks them.
+    pub fn emitted_streams(&self) -> StreamName {
+        self.stream("-emitted")
     }
 
     fn stream(&self, suffix: &str) -> StreamName {

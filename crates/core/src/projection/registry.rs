@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
 
-use super::Name;
+use super::{Inline, Name, Partition};
 use crate::command::{put_bytes, put_len};
 use crate::wire::{DecodeError, Input};
 use crate::{Position, Revision, StreamName};
@@ -101,17 +101,27 @@ pub struct Generation {
     pub checkpoint: Checkpoint,
     /// The runner emits nothing for events up to this position: it was done before.
     pub quiet_through: Position,
+    /// The number of events that it has folded by steps.
+    pub events: u64,
+    /// The number of its partitions that have failed.
+    pub failed: u32,
+    /// True if the result streams may have the results of an earlier generation.
+    pub results_due: bool,
 }
 
 impl Generation {
-    pub(super) fn new(number: u32, quiet_through: Position) -> Generation {
-        Generation { number, checkpoint: Checkpoint::default(), quiet_through }
+    pub(super) fn new(number: u32) -> Generation {
+        let (checkpoint, quiet_through) = (Checkpoint::default(), Position::START);
+        Generation { number, checkpoint, quiet_through, events: 0, failed: 0, results_due: false }
     }
 
     fn put(&self, out: &mut BytesMut) {
         out.put_u32_le(self.number);
         self.checkpoint.put(out);
         out.put_u64_le(self.quiet_through.get());
+        out.put_u64_le(self.events);
+        out.put_u32_le(self.failed);
+        out.put_u8(u8::from(self.results_due));
     }
 
     fn read(input: &mut Input) -> Result<Generation, DecodeError> {
@@ -119,7 +129,34 @@ impl Generation {
             number: input.u32()?,
             checkpoint: Checkpoint::read(input)?,
             quiet_through: Position::new(input.u64()?),
+            events: input.u64()?,
+            failed: input.u32()?,
+            results_due: input.flag()?,
         })
+    }
+}
+
+/// A generation that is built beside the live one. It writes no events.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rebuild {
+    /// The generation.
+    pub generation: Generation,
+    /// The revision of its definition, in [`Name::definitions`].
+    pub definition: Revision,
+    /// The reason for which it cannot go on, if there is one.
+    pub fault: Option<Reason>,
+}
+
+impl Rebuild {
+    fn put(&self, out: &mut BytesMut) {
+        self.generation.put(out);
+        out.put_u64_le(self.definition.get());
+        put_optional(out, self.fault.as_ref(), Reason::put);
+    }
+
+    fn read(input: &mut Input) -> Result<Rebuild, DecodeError> {
+        let (generation, definition) = (Generation::read(input)?, read_revision(input)?);
+        Ok(Rebuild { generation, definition, fault: read_optional(input, Reason::read)? })
     }
 }
 
@@ -128,9 +165,9 @@ impl Generation {
 pub enum Mode {
     /// For ever.
     Continuous,
-    /// Up to the end of the log as the runner finds it.
+    /// Up to the end of the log as it was when the projection was defined.
     OneTime,
-    /// As `OneTime`, and deleted when nobody has used it for a while.
+    /// As `OneTime`, and deleted a while after it has ended.
     Transient,
 }
 
@@ -236,12 +273,16 @@ pub struct Projection {
     pub emits: bool,
     /// Counts how often it began anew.
     pub epoch: u32,
-    /// Counts its changes.
+    /// Counts its changes, and the steps that left a checkpoint where it was.
     pub version: u32,
     /// The generation whose views are shown.
     pub live: Generation,
     /// The generation that is built beside it, if there is one.
-    pub building: Option<Generation>,
+    pub rebuild: Option<Rebuild>,
+    /// Its operations, while `apply` folds it. Its views then hold the whole log, whatever the checkpoint.
+    pub inline: Option<Arc<Inline>>,
+    /// The node that runs it. None: the leader.
+    pub node: Option<u64>,
     /// The highest number of a generation that it ever had.
     pub last_generation: u32,
 }
@@ -266,16 +307,28 @@ impl Projection {
 
     /// Its generations: the live one, and the one that is being built.
     pub fn generations(&self) -> impl Iterator<Item = &Generation> {
-        [Some(&self.live), self.building.as_ref()].into_iter().flatten()
+        [Some(&self.live), self.rebuild.as_ref().map(|rebuild| &rebuild.generation)].into_iter().flatten()
     }
 
-    /// The same with another checkpoint of one generation.
-    pub(super) fn at(&self, generation: u32, checkpoint: Checkpoint) -> Projection {
+    /// The rebuild, if it goes on. It does while the live generation is faulted: it may be the remedy.
+    pub fn running_rebuild(&self) -> Option<&Rebuild> {
+        self.rebuild.as_ref().filter(|rebuild| rebuild.fault.is_none() && (self.is_running() || self.is_faulted()))
+    }
+
+    /// True if steps of the generation with this number are carried out.
+    pub fn takes_steps(&self, generation: u32) -> bool {
+        if generation == self.live.number {
+            return self.is_running() && self.inline.is_none();
+        }
+        self.running_rebuild().is_some_and(|rebuild| rebuild.generation.number == generation)
+    }
+
+    /// The same with a generation in place of the one with its number.
+    pub(super) fn with(&self, generation: Generation) -> Projection {
         let mut next = self.clone();
-        for own in [Some(&mut next.live), next.building.as_mut()].into_iter().flatten() {
-            if own.number == generation {
-                own.checkpoint = checkpoint;
-            }
+        match &mut next.rebuild {
+            Some(rebuild) if rebuild.generation.number == generation.number => rebuild.generation = generation,
+            Some(_) | None => next.live = generation,
         }
         next
     }
@@ -294,10 +347,9 @@ impl Projection {
         out.put_u32_le(self.version);
         out.put_u32_le(self.last_generation);
         self.live.put(&mut out);
-        out.put_u8(u8::from(self.building.is_some()));
-        if let Some(building) = &self.building {
-            building.put(&mut out);
-        }
+        put_optional(&mut out, self.rebuild.as_ref(), Rebuild::put);
+        put_optional(&mut out, self.inline.as_deref(), Inline::put);
+        put_optional(&mut out, self.node.as_ref(), |node, out| out.put_u64_le(*node));
         out.freeze()
     }
 
@@ -310,20 +362,58 @@ impl Projection {
         input.version(VERSION)?;
         let id = Id(input.u32()?);
         let name = read_name(&mut input)?;
-        let definition = Revision::new(input.u64()?).ok_or(DecodeError::Invalid("a revision out of bounds"))?;
+        let definition = read_revision(&mut input)?;
         let mode = Mode::read(&mut input)?;
         let status = RunStatus::read(&mut input)?;
         let emits = input.flag()?;
         let (epoch, version, last_generation) = (input.u32()?, input.u32()?, input.u32()?);
         let live = Generation::read(&mut input)?;
-        let building = if input.flag()? { Some(Generation::read(&mut input)?) } else { None };
+        let rebuild = read_optional(&mut input, Rebuild::read)?;
+        let inline = read_optional(&mut input, Inline::read)?.map(Arc::new);
+        let node = read_optional(&mut input, Input::u64)?;
         input.end()?;
-        Ok(Projection { id, name, definition, mode, status, emits, epoch, version, live, building, last_generation })
+        Ok(Projection {
+            id,
+            name,
+            definition,
+            mode,
+            status,
+            emits,
+            epoch,
+            version,
+            live,
+            rebuild,
+            inline,
+            node,
+            last_generation,
+        })
     }
 }
 
 pub(super) fn read_name(input: &mut Input) -> Result<Name, DecodeError> {
     Name::new(input.text()?).map_err(|_| DecodeError::Invalid("the name of a projection out of bounds"))
+}
+
+pub(super) fn read_partition(input: &mut Input) -> Result<Partition, DecodeError> {
+    Partition::new(input.text()?).map_err(|_| DecodeError::Invalid("the name of a partition out of bounds"))
+}
+
+pub(super) fn read_revision(input: &mut Input) -> Result<Revision, DecodeError> {
+    Revision::new(input.u64()?).ok_or(DecodeError::Invalid("a revision out of bounds"))
+}
+
+pub(super) fn put_optional<T>(out: &mut BytesMut, value: Option<&T>, put: impl FnOnce(&T, &mut BytesMut)) {
+    out.put_u8(u8::from(value.is_some()));
+    if let Some(value) = value {
+        put(value, out);
+    }
+}
+
+pub(super) fn read_optional<T>(
+    input: &mut Input,
+    read: impl FnOnce(&mut Input) -> Result<T, DecodeError>,
+) -> Result<Option<T>, DecodeError> {
+    input.flag()?.then(|| read(input)).transpose()
 }
 
 /// All projections. Copies share it.
@@ -333,6 +423,8 @@ pub struct Registry {
     last_id: u32,
     /// Ascending by id.
     projections: Arc<Vec<Arc<Projection>>>,
+    /// Those that `apply` folds. None if there is none, so that appends pay nothing.
+    inline: Option<Arc<[Arc<Projection>]>>,
 }
 
 impl Registry {
@@ -342,7 +434,17 @@ impl Registry {
         let mut projections: Vec<_> = projections.into_iter().map(Arc::new).collect();
         projections.sort_by_key(|projection| projection.id);
         let highest = projections.last().map_or(0, |last| last.id.0);
-        Registry { last_id: last_id.max(highest), projections: Arc::new(projections) }
+        Registry::of(last_id.max(highest), projections)
+    }
+
+    fn of(last_id: u32, projections: Vec<Arc<Projection>>) -> Registry {
+        let inline: Vec<_> = projections.iter().filter(|projection| projection.inline.is_some()).cloned().collect();
+        Registry { last_id, projections: Arc::new(projections), inline: (!inline.is_empty()).then(|| inline.into()) }
+    }
+
+    /// The projections that `apply` folds.
+    pub fn inline(&self) -> &[Arc<Projection>] {
+        self.inline.as_deref().unwrap_or_default()
     }
 
     /// True if there never was a projection.
@@ -384,7 +486,10 @@ impl Registry {
     /// True if this is the event that defines a projection.
     pub fn is_defined_by(&self, stream: &StreamName, revision: Revision) -> bool {
         let Some(name) = stream.as_str().strip_prefix(super::STREAMS) else { return false };
-        self.named(name).is_some_and(|projection| projection.definition == revision)
+        self.named(name).is_some_and(|projection| {
+            projection.definition == revision
+                || projection.rebuild.as_ref().is_some_and(|new| new.definition == revision)
+        })
     }
 
     /// True if both are the same copy. False does not mean that they differ.
@@ -401,13 +506,13 @@ impl Registry {
             Ok(index) => projections[index] = projection,
             Err(index) => projections.insert(index, projection),
         }
-        Registry { last_id, projections: Arc::new(projections) }
+        Registry::of(last_id, projections)
     }
 
     /// The same without a projection.
     pub(super) fn without(&self, id: Id) -> Registry {
         let others = self.projections.iter().filter(|own| own.id != id).cloned().collect();
-        Registry { last_id: self.last_id, projections: Arc::new(others) }
+        Registry::of(self.last_id, others)
     }
 
     /// Its bytes, for snapshots.
@@ -447,6 +552,9 @@ mod tests {
             number,
             checkpoint: Checkpoint { position: Position::new(8), digest: Digest(9) },
             quiet_through: Position::new(10),
+            events: 11,
+            failed: 12,
+            results_due: true,
         };
         Projection {
             id: Id(id),
@@ -458,7 +566,13 @@ mod tests {
             epoch: 4,
             version: 5,
             live: generation(6),
-            building: id.is_multiple_of(2).then(|| generation(7)),
+            rebuild: id.is_multiple_of(2).then(|| Rebuild {
+                generation: generation(7),
+                definition: Revision::saturating(13),
+                fault: (id == 2).then(|| Reason::new("no")),
+            }),
+            inline: (id == 3).then(|| Inline::parse(r#"{"inline":{"on":{"A":"remove"}}}"#).expect("valid").into()),
+            node: (id > 2).then_some(14),
             last_generation: 7,
         }
     }

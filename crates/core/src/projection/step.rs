@@ -1,19 +1,24 @@
 //! The step: what a projection makes of some events, as one command.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use xxhash_rust::xxh3::{Xxh3, xxh3_128};
+use xxhash_rust::xxh3::xxh3_128;
 
-use super::{Answer, Checkpoint, Digest, Effects, Folded, Id, Name, Partition, RunStatus};
+use super::registry::{put_optional, read_optional, read_partition, read_revision};
+use super::{
+    Answer, Checkpoint, Digest, Effects, FailedPartition, Folded, Generation, Id, Inline, Name, Partition, failed,
+    inline,
+};
 use crate::command::{put_bytes, put_event, put_len, read_event, read_stream};
 use crate::decide::{Decision, Heads, Placed, Placing, own_event, refusal, state_of, violation};
-use crate::event::{self, Content, Event, EventId, EventType};
+use crate::event::{Content, Event, EventType};
 use crate::head::State;
 use crate::rules::Level;
 use crate::seeded::{self, Bug};
 use crate::wire::{DecodeError, Input};
-use crate::{Append, Denied, Expected, Outcome, Position, Revision, Right, Role, StreamName, Target, access};
+use crate::{Append, Expected, Outcome, Position, Revision, Role, StreamName, Target};
 
 /// The type of the events that name new partitions.
 const PARTITION: &str = "$partition";
@@ -33,11 +38,13 @@ pub struct View {
 pub struct Step {
     /// The projection.
     pub projection: Id,
+    /// The version of the projection that this step follows.
+    pub version: u32,
     /// The number of the generation.
     pub generation: u32,
     /// The position of the checkpoint that this step follows.
     pub after: Position,
-    /// The position of the checkpoint to which it leads, above `after`.
+    /// The position of the checkpoint to which it leads. If that is `after`, the version moves instead.
     pub through: Position,
     /// The whole view of each partition that has changed; none removes it.
     pub views: Vec<(Partition, Option<View>)>,
@@ -47,6 +54,29 @@ pub struct Step {
     pub partitions: Vec<Partition>,
     /// Results that are events.
     pub results: Vec<ResultEvent>,
+    /// True if the result streams have the results of this generation from now on.
+    pub completes_results: bool,
+    /// The number of events that were folded.
+    pub events: u32,
+    /// Partitions that have failed or moved; none where one has caught up.
+    pub failures: Vec<(Partition, Option<FailedPartition>)>,
+    /// The number of failed partitions after this step.
+    pub failed: u32,
+    /// Events for other streams of the projection.
+    pub notes: Vec<(OwnStream, Event)>,
+    /// Streams with nothing but what was emitted before a reset, each with the first revision that stays.
+    pub truncated: Vec<(StreamName, Revision)>,
+    /// Operations by which `apply` is to fold from here on. If it cannot yet, the step is an ordinary one.
+    pub attach: Option<Arc<Inline>>,
+}
+
+/// A stream in which a projection keeps notes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnStream {
+    /// [`Name::failures`].
+    Failures,
+    /// [`Name::emitted_streams`].
+    EmittedStreams,
 }
 
 /// A result that is written to a stream.
@@ -61,18 +91,6 @@ pub struct ResultEvent {
     /// The stream that gets a link to it: [`Name::results`], unless the script names another one.
     /// None for the root.
     pub link: Option<StreamName>,
-}
-
-/// The id of an emitted event: the same whenever the same cause is folded in the same epoch.
-/// `number` counts the events with one cause.
-pub fn emitted_id(projection: Id, epoch: u32, cause: Position, number: u32) -> EventId {
-    let mut seed = [0; 20];
-    seed[..4].copy_from_slice(&projection.get().to_le_bytes());
-    seed[4..8].copy_from_slice(&epoch.to_le_bytes());
-    seed[8..16].copy_from_slice(&cause.get().to_le_bytes());
-    seed[16..].copy_from_slice(&number.to_le_bytes());
-    let id = uuid::Builder::from_custom_bytes(xxh3_128(&seed).to_be_bytes()).into_uuid();
-    EventId::new(id).expect("a UUID with its version bits set is not nil")
 }
 
 /// A stream that a step writes.
@@ -116,7 +134,7 @@ impl Plan {
 }
 
 impl Step {
-    /// A step that has no effect but the new checkpoint.
+    /// A step that has no effect but the new checkpoint, for a projection that was never changed.
     pub fn new(projection: Id, generation: u32, after: Position, through: Position) -> Step {
         Step {
             projection,
@@ -127,77 +145,23 @@ impl Step {
             emitted: Vec::new(),
             partitions: Vec::new(),
             results: Vec::new(),
+            version: 0,
+            completes_results: false,
+            events: 0,
+            failures: Vec::new(),
+            failed: 0,
+            notes: Vec::new(),
+            truncated: Vec::new(),
+            attach: None,
         }
     }
 
     /// The digest of the checkpoint to which this step leads from one with the digest `before`.
     pub fn digest_after(&self, before: Digest) -> Digest {
-        let mut hash = Xxh3::new();
-        hash.update(&before.get().to_le_bytes());
-        let number = |hash: &mut Xxh3, number: u64| hash.update(&number.to_le_bytes());
-        let part = |hash: &mut Xxh3, bytes: &[u8]| {
-            hash.update(&(bytes.len() as u64).to_le_bytes());
-            hash.update(bytes);
-        };
-        let event = |hash: &mut Xxh3, event: &Event| {
-            hash.update(event.id().uuid().as_bytes());
-            hash.update(&[event::flags(event.content(), event.properties())]);
-            for bytes in [event.event_type().as_bytes(), event.metadata(), event.data()] {
-                part(hash, bytes);
-            }
-        };
-        let Step { projection, generation, after, through, views, emitted, partitions, results } = self;
-        for field in [u64::from(projection.get()), u64::from(*generation), after.get(), through.get()] {
-            number(&mut hash, field);
-        }
-        number(&mut hash, views.len() as u64);
-        for (partition, view) in views {
-            part(&mut hash, partition.as_bytes());
-            number(&mut hash, view.as_ref().map_or(0, |view| 1 + u64::from(view.result.is_some())));
-            for bytes in view.iter().flat_map(|view| std::iter::once(&view.state).chain(&view.result)) {
-                part(&mut hash, bytes);
-            }
-        }
-        number(&mut hash, emitted.len() as u64);
-        for (stream, emitted) in emitted {
-            part(&mut hash, stream.as_bytes());
-            event(&mut hash, emitted);
-        }
-        number(&mut hash, partitions.len() as u64);
-        partitions.iter().for_each(|partition| part(&mut hash, partition.as_bytes()));
-        number(&mut hash, results.len() as u64);
-        for result in results {
-            part(&mut hash, result.partition.as_bytes());
-            part(&mut hash, result.stream.as_bytes());
-            event(&mut hash, &result.event);
-            part(&mut hash, result.link.as_ref().map_or(&[], |link| link.as_bytes()));
-        }
-        Digest::new(hash.digest128())
-    }
-
-    /// The event for which a step of the projection with this name was refused, as a number among all
-    /// that the step writes: emitted events, new partitions, then each result and the link to it. None
-    /// if the outcome is no refusal, or concerns the owner's account.
-    pub fn refused_event(&self, name: &Name, outcome: &Outcome) -> Option<u32> {
-        match outcome {
-            Outcome::Refused(refusal) => refusal.violations.first().map(|violation| violation.target),
-            Outcome::Denied(Denied::Right { stream, right, .. }) => {
-                let denied = (stream.clone(), *right);
-                let written = self.plan(name).streams;
-                let foreign = written.iter().filter(|written| !written.is_own);
-                foreign
-                    .filter(|written| access::asked(&written.stream, Right::Write) == denied)
-                    .map(|own| own.first)
-                    .min()
-            }
-            Outcome::Denied(Denied::Account { .. })
-            | Outcome::Appended(_)
-            | Outcome::Node(_)
-            | Outcome::Scavenge(_)
-            | Outcome::Lease(_)
-            | Outcome::Level(_)
-            | Outcome::Projection(_) => None,
-        }
+        let mut bytes = BytesMut::with_capacity(16 + self.encoded_len());
+        bytes.put_u128_le(before.get());
+        self.put(&mut bytes);
+        Digest::new(xxh3_128(&bytes))
     }
 
     /// The streams that the script has named: those of emitted events and of results.
@@ -227,6 +191,13 @@ impl Step {
             if let Some(link) = link {
                 plan.add(link.clone(), *link == name.results(), PlannedEvent::Link);
             }
+        }
+        for (stream, event) in &self.notes {
+            let stream = match stream {
+                OwnStream::Failures => name.failures(),
+                OwnStream::EmittedStreams => name.emitted_streams(),
+            };
+            plan.add(stream, true, PlannedEvent::Given(event.clone()));
         }
         plan
     }
@@ -267,8 +238,28 @@ impl Step {
             put_bytes(out, link.as_ref().map_or(&[], |link| link.as_bytes()));
             put_event(out, event);
         }
+        for number in [self.version, self.events, self.failed] {
+            out.put_u32_le(number);
+        }
+        out.put_u8(u8::from(self.completes_results));
+        failed::put_all(out, &self.failures);
+        put_len(out, self.notes.len());
+        for (stream, event) in &self.notes {
+            out.put_u8(match stream {
+                OwnStream::Failures => 0,
+                OwnStream::EmittedStreams => 1,
+            });
+            put_event(out, event);
+        }
+        put_len(out, self.truncated.len());
+        for (stream, before) in &self.truncated {
+            put_bytes(out, stream.as_bytes());
+            out.put_u64_le(before.get());
+        }
+        put_optional(out, self.attach.as_deref(), Inline::put);
     }
 
+    /// An upper bound.
     pub(crate) fn encoded_len(&self) -> usize {
         let view = |view: &View| 8 + view.state.len() + view.result.as_ref().map_or(0, Bytes::len);
         let views =
@@ -279,7 +270,11 @@ impl Step {
             let link = result.link.as_ref().map_or(0, |link| link.as_str().len());
             45 + result.partition.as_str().len() + result.stream.as_str().len() + link + result.event.size()
         });
-        41 + views.chain(emitted).chain(partitions).chain(results).sum::<usize>()
+        let notes = self.notes.iter().map(|(_, event)| 34 + event.size());
+        let truncated = self.truncated.iter().map(|(stream, _)| 12 + stream.as_str().len());
+        let lists: usize = views.chain(emitted).chain(partitions).chain(results).chain(notes).chain(truncated).sum();
+        let attach = self.attach.as_ref().map_or(0, |_| 4 + inline::DEFINITION_BYTES_MAX);
+        67 + lists + self.failures.len() * failed::ENCODED_BYTES_MAX + attach
     }
 
     pub(crate) fn read(input: &mut Input) -> Result<Step, DecodeError> {
@@ -312,15 +307,25 @@ impl Step {
             };
             step.results.push(ResultEvent { partition, stream, event: read_event(input)?, link });
         }
+        (step.version, step.events, step.failed) = (input.u32()?, input.u32()?, input.u32()?);
+        step.completes_results = input.flag()?;
+        step.failures = failed::read_all(input)?;
+        for _ in 0..input.count(34)? {
+            let stream = match input.u8()? {
+                0 => OwnStream::Failures,
+                1 => OwnStream::EmittedStreams,
+                other => return Err(DecodeError::tag("stream of a projection", other)),
+            };
+            step.notes.push((stream, read_event(input)?));
+        }
+        for _ in 0..input.count(12)? {
+            step.truncated.push((read_stream(input)?, read_revision(input)?));
+        }
+        step.attach = read_optional(input, Inline::read)?.map(Arc::new);
         Ok(step)
     }
 }
 
-fn read_partition(input: &mut Input) -> Result<Partition, DecodeError> {
-    Partition::new(input.text()?).map_err(|_| DecodeError::Invalid("the name of a partition out of bounds"))
-}
-
-/// A refusal names the event as [`Step::refused_event`] does.
 pub(crate) fn decide_step<H: Heads>(heads: &H, step: &Step) -> Result<Decision, H::Error> {
     if heads.registers().level() < Level::SECOND {
         return Ok(Decision::of(Outcome::Projection(Answer::RulesTooOld)));
@@ -333,36 +338,56 @@ pub(crate) fn decide_step<H: Heads>(heads: &H, step: &Step) -> Result<Decision, 
         return Ok(Decision::of(Outcome::Projection(Answer::Superseded(None))));
     };
     let before = generation.checkpoint;
-    let follows = before.position == step.after || seeded::is(Bug::S33);
-    let is_sound = step.after < step.through && step.through <= heads.tail();
-    if !(follows && is_sound && projection.status == RunStatus::Running) {
+    let follows = (before.position, projection.version) == (step.after, step.version) || seeded::is(Bug::S33);
+    let is_sound = step.after <= step.through && step.through <= heads.tail();
+    if !(follows && is_sound && projection.takes_steps(step.generation)) {
         let outcome = Outcome::Projection(Answer::Superseded(Some(before)));
         if seeded::is(Bug::S34) {
-            let events = place(heads, &step.plan(&projection.name))?.unwrap_or_default();
+            let events = place(heads, step, &projection.name)?.unwrap_or_default();
             return Ok(Decision { events, ..Decision::of(outcome) });
         }
         return Ok(Decision::of(outcome));
     }
-    let events = match place(heads, &step.plan(&projection.name))? {
+    let events = match place(heads, step, &projection.name)? {
         Ok(events) => events,
         Err(refused) => return Ok(Decision::of(refused)),
     };
     let checkpoint = Checkpoint { position: step.through, digest: step.digest_after(before.digest) };
-    let next = projection.at(step.generation, checkpoint);
+    let mut next = projection.with(Generation {
+        checkpoint,
+        events: generation.events.saturating_add(step.events.into()),
+        failed: step.failed,
+        results_due: generation.results_due && !step.completes_results,
+        ..*generation
+    });
+    if step.through == step.after {
+        next.version = next.version.wrapping_add(1);
+    }
+    next.inline = step.attach.clone().filter(|_| next.rebuild.is_none() && can_attach(heads, step.through));
     let folded = Folded {
         projection: step.projection,
         generation: step.generation,
         position: step.through,
         views: step.views.clone(),
+        failures: step.failures.clone(),
+        attaches: next.inline.is_some(),
     };
     let effects = Effects { registry: Some(registry.with(next.into())), removed: Vec::new(), folded: Some(folded) };
     let outcome = Outcome::Projection(Answer::Stepped(checkpoint));
     Ok(Decision { events, projections: Some(Box::new(effects)), ..Decision::of(outcome) })
 }
 
+/// True if `apply` can fold the events behind a checkpoint now: they are few, and none was reclaimed.
+fn can_attach<H: Heads>(heads: &H, checkpoint: Position) -> bool {
+    heads.projections().inline().len() < inline::PROJECTIONS_MAX
+        && heads.tail().get() - checkpoint.get() <= inline::ATTACH_EVENTS_MAX
+        && heads.registers().scavenge.is_none_or(|scavenge| scavenge.point <= checkpoint)
+}
+
 /// Places the events as an append without any expectation would. The error is the refusal: a stream
 /// has a tombstone.
-fn place<H: Heads>(heads: &H, plan: &Plan) -> Result<Result<Vec<Placed>, Outcome>, H::Error> {
+fn place<H: Heads>(heads: &H, step: &Step, name: &Name) -> Result<Result<Vec<Placed>, Outcome>, H::Error> {
+    let plan = step.plan(name);
     let mut targets = Vec::with_capacity(plan.streams.len());
     for WrittenStream { stream, first, .. } in &plan.streams {
         if state_of(heads, stream, &heads.head(stream)?)? == State::Tombstoned {
@@ -372,6 +397,9 @@ fn place<H: Heads>(heads: &H, plan: &Plan) -> Result<Result<Vec<Placed>, Outcome
         targets.push(Target { stream: stream.clone(), expected: Expected::Any, role: Role::Write });
     }
     let mut place = Placing::new(heads);
+    for (stream, before) in &step.truncated {
+        place.truncate(stream, *before)?;
+    }
     let mut written = Append { targets, events: Vec::new() };
     let mut last = None;
     for (index, entry) in &plan.events {

@@ -43,11 +43,11 @@ fn endless_scripts_are_stopped() {
 fn a_function_of_the_engine_that_runs_on_fails_afterwards() {
     // Smaller than those that take seconds: they all come back, too late.
     for handler in [
-        "s.x = 'x'.repeat(2e5).indexOf('x'.repeat(1e5) + 'y')",
+        "s.x = 'x'.repeat(4e4).indexOf('x'.repeat(2e4) + 'y')",
         "s.x = (new Array(2e6) + '').length",
         "s.x = 'a'.repeat(2e6).replaceAll('a', 'b').length",
     ] {
-        let (problem, used) = run(handler, 50);
+        let (problem, used) = run(handler, 5);
         assert_eq!(problem.kind(), ProblemKind::Time, "{handler}: {problem} after {used:?}");
     }
 }
@@ -92,8 +92,7 @@ fn one_event_can_emit_only_so_much() {
         "for (let i = 0; i < 10001; i++) emit('out', 'B', {})",
         "for (let i = 0; i < 17; i++) emit('out', 'B', ['x'.repeat(1e6)])",
     ] {
-        let mut caller = Caller::new(&format!("fromAll().when({{ A: () => {{ {handler} }} }})"));
-        let problem = caller.try_fold(&[event("s", "A", "{}")]).expect_err(handler).problem;
+        let (problem, _) = run(handler, 10_000);
         assert_eq!(problem.kind(), ProblemKind::Emitting, "{problem}");
     }
 }

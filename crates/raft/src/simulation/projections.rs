@@ -94,13 +94,7 @@ async fn work(world: &Arc<World>, random: &mut Random, host: u64, disturbs: bool
     let patience = random.duration(50..2_500);
     let found = projections.registry.named(NAME).cloned();
     let change = match found {
-        None => Change::Create {
-            name,
-            mode: Mode::Continuous,
-            emits: true,
-            definition: Bytes::from_static(b"{}"),
-            quiet_through: Position::START,
-        },
+        None => Change::Create { name, mode: Mode::Continuous, emits: true, definition: Bytes::from_static(b"{}") },
         Some(_) if disturbs && random.chance(500) => Change::Reset { name },
         Some(_) if disturbs => Change::Disable { name, abort: false },
         Some(projection) if projection.status != RunStatus::Running => Change::Enable { name },
@@ -143,7 +137,8 @@ fn fold(
     let node = world.node(host)?;
     let store = node.running()?.machine.store();
     let most = random.within(1..20) as usize;
-    let mut step = Step::new(projection.id, projection.live.number, after, after);
+    let mut step =
+        Step { version: projection.version, ..Step::new(projection.id, projection.live.number, after, after) };
     let mut changed = BTreeMap::new();
     while step.emitted.len() < most {
         let limit = PageLimit { records: 50, bytes: usize::MAX };

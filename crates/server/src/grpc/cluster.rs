@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use annals_core::head::State;
 use annals_core::scavenge::Phase;
-use annals_core::{Head, Position, Projection, Scavenge, StreamName, Timestamp};
+use annals_core::{Head, Position, Scavenge, StreamName, Timestamp};
 use annals_proto::annals::v1::cluster_server::{Cluster, ClusterServer};
 use annals_proto::annals::v1::{
     AddNodeRequest, Disk, HashReply, HashRequest, ListStreamsReply, ListStreamsRequest, Node as ToldNode, NodeReply,
@@ -17,7 +17,7 @@ use annals_proto::annals::v1::{
 };
 use annals_raft::{AdminError, AdminRequest, Member, Role};
 use annals_reading::ReadScope;
-use annals_store::Store;
+use annals_store::{Store, ViewError};
 use futures::Stream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -127,6 +127,11 @@ impl Cluster for Service {
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashReply>, Status> {
         self.known(&request, "node:hash").await?;
+        let (store, views) = (self.context.node.store().clone(), request.get_ref().views);
+        if views {
+            self.operator(&request, "node:hashViews").await?;
+        }
+        let projections = blocking(move || digests(&store, views)).await?.map_err(|error| broken(&error))?;
         let store = self.context.node.store().clone();
         let at = match request.into_inner().position {
             0 => store.tail(),
@@ -139,7 +144,7 @@ impl Cluster for Service {
                 position: at.get(),
                 hash: hash.to_string(),
                 node: self.context.node.status().node,
-                projections: self.context.node.store().projections().iter().flat_map(|own| digests(own)).collect(),
+                projections,
             })),
             None => {
                 Err(Status::out_of_range(format!("this node has no event at {at} yet: its newest one is at {tail}")))
@@ -350,13 +355,31 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     tokio::task::spawn_blocking(work).await.map_err(|_| Status::unavailable("this node is stopping"))
 }
 
-/// The digest of each generation of a projection.
-fn digests(projection: &Projection) -> impl Iterator<Item = ProjectionDigest> {
-    projection.generations().map(|generation| ProjectionDigest {
-        id: projection.id.get(),
-        name: projection.name.to_string(),
-        generation: generation.number,
-        position: generation.checkpoint.position.get(),
-        digest: generation.checkpoint.digest.to_string(),
-    })
+/// Returns the digest of each generation of all projections, and on demand the hash of its views. Blocking.
+fn digests(store: &Store, with_views: bool) -> Result<Vec<ProjectionDigest>, annals_store::Error> {
+    let mut digests = Vec::new();
+    for projection in store.projections().iter() {
+        for generation in projection.generations() {
+            let (checkpoint, views) = match with_views.then(|| store.hash_views(projection.id, generation.number)) {
+                Some(Ok((checkpoint, hash))) if checkpoint.digest == generation.checkpoint.digest => {
+                    (checkpoint, format!("{hash:032x}"))
+                }
+                Some(Err(ViewError::Store(error))) => return Err(error),
+                // It has moved meanwhile, or this node cannot show its views yet.
+                Some(Ok(_) | Err(ViewError::Gone { .. } | ViewError::Behind { .. })) | None => {
+                    (generation.checkpoint, String::new())
+                }
+            };
+            digests.push(ProjectionDigest {
+                id: projection.id.get(),
+                name: projection.name.to_string(),
+                generation: generation.number,
+                position: checkpoint.position.get(),
+                digest: checkpoint.digest.to_string(),
+                version: projection.version,
+                views,
+            });
+        }
+    }
+    Ok(digests)
 }

@@ -143,7 +143,7 @@ fn missing(field: &'static str) -> Failure {
     Failure::invalid(field, format!("{field} names neither a position nor a time"))
 }
 
-fn moment(place: Place, field: &'static str) -> Result<Moment, Failure> {
+pub(super) fn moment(place: Place, field: &'static str) -> Result<Moment, Failure> {
     match place.at {
         Some(At::Position(position)) => Ok(Moment::Position(Position::new(position))),
         Some(At::Time(ticks)) => Ok(Moment::Time(Timestamp::from_ticks(ticks))),

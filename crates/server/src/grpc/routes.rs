@@ -24,6 +24,7 @@ pub(crate) fn all(context: &Arc<Context>, streams: streams::Server) -> Router {
         .add_service(gossip::service(context.clone()))
         .add_service(server_features::service())
         .add_service(projections::service(context.clone()))
+        .add_service(projections::own::service(context.clone()))
         .add_service(operations::service(context.clone()))
         .add_service(monitoring::service(context.clone()))
         .add_service(cluster::service(context.clone()))

@@ -31,6 +31,7 @@ use crate::access::Caller;
 use crate::consistency;
 use crate::context::Context;
 use crate::deadline::Deadline;
+use crate::projections::awaited::{self, Awaited};
 use crate::status::Failure;
 use crate::status::v2::Recipient;
 
@@ -75,12 +76,12 @@ impl StreamsService for Service {
 impl Service {
     fn answer<T>(
         &self,
-        result: Result<T, Failure>,
+        result: Result<Response<T>, Failure>,
         writing: Writing,
         recipient: Recipient,
     ) -> Result<Response<T>, Status> {
         writing.finish(result.as_ref().map_or_else(Failure::label, |_| "ok"));
-        result.map(Response::new).map_err(|failure| consistency::refuse_v2(&self.context, &failure, recipient))
+        result.map_err(|failure| consistency::refuse_v2(&self.context, &failure, recipient))
     }
 
     async fn session(
@@ -88,8 +89,8 @@ impl Service {
         request: Request<Streaming<AppendRequest>>,
         route: Route,
         writing: &mut Writing,
-    ) -> Result<AppendSessionResponse, Failure> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> Result<Response<AppendSessionResponse>, Failure> {
+        let (deadline, awaited) = (Deadline::of(request.metadata()), Awaited::of(request.metadata())?);
         let caller = self.context.caller(&request).await?;
         let patience = self.context.config.request_timeout_max();
         // Without a time limit, a client that stops sending in the middle would hold memory for
@@ -108,7 +109,8 @@ impl Service {
             stream_revision: Some(revision_number(*revision)),
             position: None,
         });
-        Ok(AppendSessionResponse { output: output.collect(), position: Some(position_number(&appended)) })
+        let answer = AppendSessionResponse { output: output.collect(), position: Some(position_number(&appended)) };
+        Ok(awaited::answer(&self.context, awaited, appended.position, deadline, answer).await)
     }
 
     async fn receive(&self, mut requests: Streaming<AppendRequest>) -> Result<(Draft, EventBuffer), Failure> {
@@ -143,8 +145,8 @@ impl Service {
         request: Request<AppendRecordsRequest>,
         route: Route,
         writing: &mut Writing,
-    ) -> Result<AppendRecordsResponse, Failure> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> Result<Response<AppendRecordsResponse>, Failure> {
+        let (deadline, awaited) = (Deadline::of(request.metadata()), Awaited::of(request.metadata())?);
         let caller = self.context.caller(&request).await?;
         let request = request.into_inner();
         if request.records.is_empty() {
@@ -180,7 +182,9 @@ impl Service {
             stream: Some(names[target as usize].to_string()),
             revision: Some(revision_number(appended.revisions.get(target as usize).copied().flatten())),
         });
-        Ok(AppendRecordsResponse { revisions: revisions.collect(), position: Some(position_number(&appended)) })
+        let answer =
+            AppendRecordsResponse { revisions: revisions.collect(), position: Some(position_number(&appended)) };
+        Ok(awaited::answer(&self.context, awaited, appended.position, deadline, answer).await)
     }
 
     /// Gives an append to the node. The inner error is a refusal.

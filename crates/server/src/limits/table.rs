@@ -57,6 +57,7 @@ pub fn groups() -> Vec<LimitGroup> {
         LimitGroup { title: "Appends", limits: appends(&config) },
         LimitGroup { title: "Reads and subscriptions", limits: reads(&config) },
         LimitGroup { title: "Consumer groups", limits: consumers() },
+        LimitGroup { title: "Projections (those of scripts are on their own page)", limits: projections() },
         LimitGroup { title: "Backups and imports", limits: backups(&config) },
         LimitGroup { title: "Inside", limits: inside(&config) },
     ]
@@ -472,6 +473,34 @@ fn consumers() -> Vec<Limit> {
         "`core/group/settings`, when it is defined",
         "INTERNAL `persistent-subscription-failed`",
     )]
+}
+
+fn projections() -> Vec<Limit> {
+    use crate::projections::{awaited, definition, engines, query};
+    use annals_core::projection::{FAILED_PARTITIONS_MAX, PROJECTIONS_MAX, inline};
+    let (exhausted, invalid) = ("RESOURCE_EXHAUSTED", "INVALID_ARGUMENT");
+    vec![
+        limit("projections", count(PROJECTIONS_MAX as u64), None, "apply", exhausted),
+        limit(
+            "inline projections that run",
+            count(inline::PROJECTIONS_MAX as u64),
+            None,
+            "the request, and apply",
+            exhausted,
+        ),
+        limit("script", bytes(definition::SCRIPT_BYTES_MAX as u64), None, "the request", invalid),
+        limit(
+            "failed partitions of a projection",
+            count(FAILED_PARTITIONS_MAX as u64),
+            None,
+            "the runner",
+            "the projection is faulted",
+        ),
+        limit("projections that a call waits for", count(awaited::NAMES_MAX as u64), None, "the request", invalid),
+        limit("queries on a node", count(engines::QUERIES_MAX as u64), None, "the request", exhausted),
+        limit("time of a query", seconds(query::TIME_MAX), None, "between batches", exhausted),
+        limit("states of a query", bytes(query::STATES_BYTES_MAX as u64), None, "after each batch", exhausted),
+    ]
 }
 
 fn backups(config: &Config) -> Vec<Limit> {

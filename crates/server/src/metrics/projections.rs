@@ -1,7 +1,11 @@
 //! Metrics of projections, on the node that runs them.
 
+use std::time::Duration;
+
+use annals_core::Position;
+use annals_core::projection::Projection;
 use annals_store::Store;
-use prometheus::{IntCounterVec, IntGaugeVec};
+use prometheus::{CounterVec, GaugeVec, IntCounterVec, IntGaugeVec, Opts};
 
 use super::declare::{Declarator, gauge};
 use crate::projections::engines::Engines;
@@ -9,55 +13,116 @@ use crate::projections::engines::Engines;
 /// Metrics of projections, on the node that runs them.
 pub(super) struct ProjectionMetrics {
     faulted: IntGaugeVec,
+    failed_partitions: IntGaugeVec,
     lag: IntGaugeVec,
+    position: IntGaugeVec,
+    lag_seconds: GaugeVec,
     events: IntCounterVec,
+    emitted: IntCounterVec,
+    steps: IntCounterVec,
     killed: IntCounterVec,
+    missed: IntCounterVec,
+    engine_seconds: CounterVec,
 }
 
 impl ProjectionMetrics {
     pub(super) fn declare(d: &mut Declarator) -> Self {
         const LABELS: [&str; 1] = ["projection"];
         d.group = "projection";
+        let engine_seconds = Opts::new("annals_projection_engine_seconds_total", "CPU time that its script has taken.");
         ProjectionMetrics {
             faulted: d.gauges(
                 "annals_projection_faulted",
                 &LABELS,
-                "1 if it stands still because of an event that it cannot fold, else 0. Only the leader has the metrics of \
-                 projections.",
+                "1 if it stands still because of an event that it cannot fold, else 0. Only the node that runs a \
+                 projection has its metrics.",
+            ),
+            failed_partitions: d.gauges(
+                "annals_projection_failed_partitions",
+                &LABELS,
+                "Partitions that stand still because of an event, or catch up after that, while the others go on.",
             ),
             lag: d.gauges(
                 "annals_projection_lag_positions",
                 &LABELS,
                 "Positions of the log that it has still to go through; absent while it is stopped.",
             ),
+            position: d.gauges(
+                "annals_projection_position",
+                &LABELS,
+                "The position of the log up to which it has done everything.",
+            ),
+            lag_seconds: d.real_gauges(
+                "annals_projection_lag_seconds",
+                &LABELS,
+                "Age of the first event that it has not folded, 0 without one; absent while it is stopped.",
+            ),
             events: d.counters(
                 "annals_projection_events_total",
                 &LABELS,
-                "Events that it has folded since the leader began to run it.",
+                "Events that it has folded since this node began to run it, outside apply.",
+            ),
+            emitted: d.counters(
+                "annals_projection_emitted_total",
+                &LABELS,
+                "Events and links that its script has emitted.",
+            ),
+            steps: d.counters(
+                "annals_projection_steps_total",
+                &LABELS,
+                "Batches of events that it has written to the log.",
             ),
             killed: d.counters(
                 "annals_projection_engines_killed_total",
                 &LABELS,
                 "Times the process that folds its events ended, or was killed because a script could not be interrupted.",
             ),
+            missed: d.counters(
+                "annals_projection_missed_operations_total",
+                &LABELS,
+                "Operations of an inline projection that did nothing: a value was missing, of another type, or too large.",
+            ),
+            engine_seconds: d.declare("counter", CounterVec::new(engine_seconds, &LABELS).expect("a valid name")),
         }
     }
 
-    pub(super) fn refresh(&self, store: &Store, engines: &Engines) {
+    /// `progress` tells how far a projection is on its way to a position, and the age of its next event.
+    pub(super) fn refresh(
+        &self,
+        store: &Store,
+        engines: &Engines,
+        progress: impl Fn(&Projection, Position) -> Option<(Position, Duration)>,
+    ) {
         // Projections that are deleted, or run by another node by now, must not keep their last values.
-        [&self.faulted, &self.lag].into_iter().for_each(|gauges| gauges.reset());
-        [&self.events, &self.killed].into_iter().for_each(|counters| counters.reset());
+        [&self.faulted, &self.failed_partitions, &self.lag, &self.position].into_iter().for_each(IntGaugeVec::reset);
+        [&self.events, &self.emitted, &self.steps, &self.killed, &self.missed]
+            .into_iter()
+            .for_each(IntCounterVec::reset);
+        self.lag_seconds.reset();
+        self.engine_seconds.reset();
         let tail = store.tail();
         for projection in store.projections().iter() {
             let Some(stats) = engines.stats(projection.id) else { continue };
             let labels = [projection.name.as_str()];
-            self.faulted.with_label_values(&labels).set(i64::from(projection.is_faulted()));
-            if projection.is_running() {
-                let through = stats.through().max(projection.live.checkpoint.position);
+            self.faulted.with_label_values(&labels).set(projection.is_faulted().into());
+            self.failed_partitions.with_label_values(&labels).set(projection.live.failed.into());
+            let mut position = projection.live.checkpoint.position;
+            if projection.is_running()
+                && let Some((through, lag)) = progress(projection, tail)
+            {
+                position = through;
                 self.lag.with_label_values(&labels).set(gauge(tail.get().saturating_sub(through.get())));
+                self.lag_seconds.with_label_values(&labels).set(lag.as_secs_f64());
             }
-            self.events.with_label_values(&labels).inc_by(stats.events());
-            self.killed.with_label_values(&labels).inc_by(stats.engines_killed());
+            self.position.with_label_values(&labels).set(gauge(position.get()));
+            self.events.with_label_values(&labels).inc_by(stats.events.get());
+            self.emitted.with_label_values(&labels).inc_by(stats.emitted.get());
+            self.steps.with_label_values(&labels).inc_by(stats.steps.get());
+            self.killed.with_label_values(&labels).inc_by(stats.engines_killed.get());
+            self.missed.with_label_values(&labels).inc_by(stats.missed.get() + store.missed_operations(projection.id));
+            self.engine_seconds
+                .with_label_values(&labels)
+                .inc_by(Duration::from_micros(stats.engine_micros.get()).as_secs_f64());
         }
     }
 }

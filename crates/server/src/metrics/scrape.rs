@@ -6,6 +6,7 @@ use super::declare::gauge;
 use super::{Metrics, encode};
 use crate::context::Context;
 use crate::members;
+use crate::projections::progress::progress;
 
 impl Metrics {
     /// Returns the current metrics, also under the names of other products if that is configured.
@@ -38,7 +39,9 @@ impl Metrics {
             .with_label_values(&[&status.node.to_string(), status.role.as_str(), status.phase.as_str(), address])
             .set(1);
         inner.groups.refresh(&context.groups.stats());
-        inner.projections.refresh(node.store(), &context.projections);
+        inner.projections.refresh(node.store(), &context.projections, |projection, tail| {
+            progress(context, projection, tail).ok().map(|progress| (progress.through, progress.lag))
+        });
         inner.raft.refresh(&status);
         inner.raft.position.set(gauge(node.store().tail().get()));
         inner.disk.refresh(&context.config.data, context.config.disk_reserve_bytes, &node.store().statistics());

@@ -9,18 +9,23 @@ use std::io;
 use std::process::Stdio;
 use std::time::Duration;
 
+use annals_core::seeded::{self, Bug};
 use annals_projector::frames::{self, FrameError};
-use annals_projector::messages::{Answer, Call, Fold, Reply, Request, States, StoredState};
+use annals_projector::messages::{Answer, Call, Reply, Request, States};
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::Mutex;
 
+use super::states::StateSource;
 use crate::status::Failure;
 
 /// CPU time after which a call is cut off. The engine ends a batch after some milliseconds, and each
 /// call of a script after 250.
 const CPU_MAX: Duration = Duration::from_secs(2);
+
+/// The most that one read of a pipe returns.
+const PIPE_BYTES: usize = 64 * 1024;
 
 /// The interval at which the CPU time of a call is looked at.
 const TICK: Duration = Duration::from_millis(100);
@@ -32,7 +37,7 @@ const TICKS_PER_SECOND: u64 = 100;
 /// second mode.
 const PROGRAM: &str = "/proc/self/exe";
 
-/// An engine process. Calls take turns.
+/// An engine process. Calls take turns. The process is killed when this is dropped.
 #[derive(Default)]
 pub(super) struct EngineHost(Mutex<Option<EngineProcess>>);
 
@@ -49,66 +54,42 @@ pub(super) enum HostError {
     /// It used too much CPU time.
     #[error("the script took too long and could not be interrupted")]
     TooLong,
-    /// The process ended, or could not be started.
+    /// The process could not be started. No event is to blame for that.
+    #[error("the engine process cannot be started")]
+    NotStarted(#[source] io::Error),
+    /// The process ended.
     #[error("the engine process has ended")]
     Ended(#[from] io::Error),
     /// It sent something that is no answer.
     #[error("the engine process cannot be understood")]
     Confused(#[from] FrameError),
-    /// States that it asked for could not be read. The process goes on after the next definition.
+    /// States that it asked for could not be read.
     #[error("states could not be read: {0}")]
     States(Failure),
 }
 
 impl EngineHost {
-    /// Makes a call that is answered. `states` reads those that the engine lacks.
+    /// Makes a call that is answered. `states` has those that the engine lacks.
     ///
     /// # Errors
     /// [`HostError`].
-    pub(super) async fn call<F>(&self, call: Call, states: impl Fn(Vec<String>) -> F) -> Result<Reply, HostError>
-    where
-        F: Future<Output = Result<Vec<StoredState>, Failure>>,
-    {
-        self.exchange(frame(call)?.0, states).await
-    }
-
-    /// Folds events, and gives them back.
-    pub(super) async fn fold<F>(
-        &self,
-        fold: Fold,
-        states: impl Fn(Vec<String>) -> F,
-    ) -> (Fold, Result<Reply, HostError>)
-    where
-        F: Future<Output = Result<Vec<StoredState>, Failure>>,
-    {
-        match frame(Call::Fold(fold)) {
-            Ok((frame, Call::Fold(fold))) => (fold, self.exchange(frame, states).await),
-            Ok(_) => unreachable!("it gives back what it got"),
-            Err(error) => (Fold::default(), Err(error)),
-        }
-    }
-
-    async fn exchange<F>(&self, frame: BytesMut, states: impl Fn(Vec<String>) -> F) -> Result<Reply, HostError>
-    where
-        F: Future<Output = Result<Vec<StoredState>, Failure>>,
-    {
+    pub(super) async fn call(&self, call: Call, states: StateSource<'_>) -> Result<Reply, HostError> {
         let mut held = self.0.lock().await;
         // Taken out, so that a call that is dropped half-way leaves no process that waits for the rest.
         let mut process = match held.take() {
             Some(process) => process,
-            None => EngineProcess::start()?,
+            None => EngineProcess::start().map_err(HostError::NotStarted)?,
         };
-        process.input.write_all(&frame).await?;
+        process.send(call).await?;
         let id = process.child.id();
-        let began = id.and_then(cpu_time_of).unwrap_or_default();
         loop {
             let reply = tokio::select! {
                 reply = process.receive() => reply?,
-                () = used_up(id, began) => return Err(HostError::TooLong),
+                () = used_up(id) => return Err(HostError::TooLong),
             };
             match reply {
                 Reply::Lacks(lacks) => {
-                    let states = states(lacks.partitions).await.map_err(HostError::States)?;
+                    let states = states.load(lacks.partitions).await.map_err(HostError::States)?;
                     process.send(Call::States(States { states })).await?;
                 }
                 reply => {
@@ -128,11 +109,6 @@ impl EngineHost {
             *held = Some(process);
         }
     }
-
-    /// Ends the process.
-    pub(super) async fn end(&self) {
-        *self.0.lock().await = None;
-    }
 }
 
 impl EngineProcess {
@@ -141,6 +117,7 @@ impl EngineProcess {
             .arg("projector")
             .env_clear()
             .env("TZ", "UTC")
+            .envs(seeded::is(Bug::S46).then_some(("SEEDED_BUG", "S46")))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
@@ -151,7 +128,9 @@ impl EngineProcess {
     }
 
     async fn send(&mut self, call: Call) -> Result<(), HostError> {
-        self.input.write_all(&frame(call)?.0).await?;
+        let mut frame = BytesMut::new();
+        frames::encode(&Request { call: Some(call) }, &mut frame)?;
+        self.input.write_all(&frame).await?;
         Ok(())
     }
 
@@ -160,6 +139,7 @@ impl EngineProcess {
             if let Some(Answer { reply }) = frames::decode(&mut self.received)? {
                 return reply.ok_or_else(|| HostError::Ended(io::ErrorKind::InvalidData.into()));
             }
+            self.received.reserve(PIPE_BYTES);
             if self.output.read_buf(&mut self.received).await? == 0 {
                 return Err(HostError::Ended(io::ErrorKind::UnexpectedEof.into()));
             }
@@ -167,19 +147,14 @@ impl EngineProcess {
     }
 }
 
-/// Returns the bytes of a call, and the call.
-fn frame(call: Call) -> Result<(BytesMut, Call), HostError> {
-    let (request, mut frame) = (Request { call: Some(call) }, BytesMut::new());
-    frames::encode(&request, &mut frame)?;
-    Ok((frame, request.call.expect("it was put in")))
-}
-
-/// Returns when a process has used [`CPU_MAX`] since it had used `began`.
-async fn used_up(process: Option<u32>, began: Duration) {
+/// Returns when a process has used [`CPU_MAX`] more.
+async fn used_up(process: Option<u32>) {
+    // Most calls are answered before the first look.
+    let mut began = None;
     loop {
         tokio::time::sleep(TICK).await;
         let used = process.and_then(cpu_time_of);
-        if used.is_some_and(|used| used > began + CPU_MAX) {
+        if used.is_some_and(|used| used > *began.get_or_insert(used) + CPU_MAX) {
             return;
         }
     }

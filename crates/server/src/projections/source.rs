@@ -6,38 +6,40 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::sync::Arc;
 use std::time::SystemTime;
 
-use annals_core::{EventType, Metadata, Position, Revision, StreamName, Timestamp};
+use annals_core::{EventType, Metadata, Position, Principal, Revision, Right, StreamName, Timestamp};
 use annals_projector::messages::{Event, EventKind, Source};
 use annals_reading::{
-    Cursor, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent, Sink, Start, Wakeup, shows, view,
+    Cursor, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent, Sink, Start, Wakeup, permits, shows, view,
 };
 use annals_store::{IndexName, PageLimit, Record, Store, StreamView};
 
 use crate::grpc::streams::convert::custom_metadata;
 use crate::status::Failure;
 
-/// Lists that are merged. With more, the whole log is read.
+/// Categories or types that are merged. With more, the whole log is read.
 const LISTS_MAX: usize = 32;
+/// Streams that a script may name. Each read looks at all of them.
+const STREAMS_MAX: usize = 1_000;
 
 const DELETED: &str = "$streamDeleted";
 
-/// What a script selects.
+/// The events that a script selects.
 #[derive(Clone, Debug)]
 pub(super) struct SourceFilter {
     source: Source,
-    /// True if some of them are indexes, which also have events that their streams hide.
-    reads_indexes: bool,
+    /// True if events are chosen as `apply` chooses them: no link is followed, metadata is as stored.
+    pub(super) is_inline: bool,
     /// The streams and indexes to read. None: the whole log.
     lists: Option<Vec<StreamName>>,
 }
 
 /// The place of a projection in its source.
 pub(super) struct SourceReader {
-    filter: SourceFilter,
+    filter: Arc<SourceFilter>,
     cursor: Cursor,
-    options: ReadOptions,
 }
 
 /// The result of one read.
@@ -47,12 +49,14 @@ pub(super) struct Selected {
     pub(super) events: Vec<Event>,
     /// Everything up to here was looked at.
     pub(super) through: Position,
-    /// True if the end of the log was reached.
+    /// The number of events that were looked at, chosen or not.
+    pub(super) examined: usize,
+    /// True if the end of the read was reached.
     pub(super) at_end: bool,
 }
 
 /// Returns the name of the whole log.
-pub(super) fn log() -> StreamName {
+fn log() -> StreamName {
     StreamName::new("$all").expect("our own names are valid")
 }
 
@@ -61,7 +65,7 @@ impl SourceFilter {
     ///
     /// # Errors
     /// [`Failure::Invalid`]: it names a stream that cannot exist.
-    pub(super) fn of(source: &Source) -> Result<SourceFilter, Failure> {
+    pub(super) fn of(source: Source, is_inline: bool) -> Result<SourceFilter, Failure> {
         let named = |prefix: &str, names: &[String]| -> Result<Vec<StreamName>, Failure> {
             names.iter().map(|name| Ok(StreamName::new(format!("{prefix}{name}"))?)).collect()
         };
@@ -74,15 +78,34 @@ impl SourceFilter {
         if source.handles_deletions && !lists.is_empty() {
             lists.extend(named("$et-", &[EventType::METADATA.to_owned(), DELETED.to_owned()])?);
         }
-        let lists = Some(lists).filter(|lists| !lists.is_empty() && lists.len() <= LISTS_MAX);
-        let is_index = |name: &StreamName| IndexName::parse(name).is_some();
-        let reads_indexes = !source.all && lists.iter().flatten().any(is_index);
-        Ok(SourceFilter { source: source.clone(), reads_indexes, lists })
+        // Only its own list tells what is in an index that is named as a stream.
+        let are_few = lists.len() <= LISTS_MAX || !source.streams.is_empty();
+        if source.streams.len() > STREAMS_MAX {
+            return Err(Failure::invalid("query", format!("a script names at most {STREAMS_MAX} streams")));
+        }
+        let lists = Some(lists).filter(|lists| !lists.is_empty() && are_few);
+        Ok(SourceFilter { source, is_inline, lists })
     }
 
-    /// Returns the streams and indexes that its owner must be allowed to read.
-    pub(super) fn guarded(&self) -> Vec<StreamName> {
-        self.lists.clone().unwrap_or_else(|| vec![log()])
+    /// Checks that a principal may read it. Whoever reads an index has to be allowed to read the whole
+    /// log. Blocking.
+    ///
+    /// # Errors
+    /// [`Failure::AccessDenied`] names the stream.
+    pub(super) fn check(&self, store: &Store, owner: Option<&Principal>) -> Result<(), Failure> {
+        let Some(owner) = owner else { return Ok(()) };
+        for name in self.lists.clone().unwrap_or_else(|| vec![log()]) {
+            let asked = if IndexName::parse(&name).is_some() { log() } else { name };
+            if !permits(store, owner, Right::Read, &asked)? {
+                let (operation, stream) = (Right::Read.operation(), asked.to_string());
+                return Err(Failure::AccessDenied { operation, stream, who: Some(owner.name.clone()) });
+            }
+        }
+        Ok(())
+    }
+
+    fn has_category_of(&self, stream: &StreamName) -> bool {
+        stream.category().is_some_and(|own| self.source.categories.iter().any(|category| category == own))
     }
 
     /// Returns the event as the script gets it; none if it is not for the script.
@@ -92,11 +115,12 @@ impl SourceFilter {
         let SourceFilter { source, .. } = self;
         let event_type = record.event_type();
         if source.handles_deletions
+            && resolved.link.is_none()
             && let Some((stream, kind)) = deletion(record)
         {
             let is_selected = match source.all {
                 true => !stream.is_system(),
-                false => stream.category().is_some_and(|own| source.categories.iter().any(|category| category == own)),
+                false => self.has_category_of(&stream),
             };
             return is_selected.then(|| Event { stream: stream.to_string(), ..event(record, kind) });
         }
@@ -108,6 +132,13 @@ impl SourceFilter {
                 return None;
             }
         }
+        // The log, and the lists that tell of deletions, have events of all categories.
+        if let RecordedEvent::Written(original) = resolved.original()
+            && !source.categories.is_empty()
+            && !self.has_category_of(&original.stream_name())
+        {
+            return None;
+        }
         let is_wanted = source.all_events || source.event_types.iter().any(|own| own == event_type);
         let is_data = record.revision() != Revision::TOMBSTONE || source.all;
         if !is_wanted || !is_data {
@@ -118,12 +149,14 @@ impl SourceFilter {
             Some(RecordedEvent::Written(link)) => Some(custom_metadata(link).into_owned().into()),
             Some(RecordedEvent::Withheld(_) | RecordedEvent::Entry(_)) | None => None,
         };
+        let event = event(record, EventKind::Recorded);
         Some(Event {
+            metadata: if self.is_inline { record.metadata() } else { event.metadata },
             category: if source.categories.is_empty() { None } else { category() },
             link_metadata: link,
             // The place of a link is the place in the source.
             position: resolved.original().position().get(),
-            ..event(record, EventKind::Recorded)
+            ..event
         })
     }
 }
@@ -162,7 +195,7 @@ fn event(record: &Record, kind: EventKind) -> Event {
 struct Chosen<'s> {
     store: &'s Store,
     filter: &'s SourceFilter,
-    /// The streams of events that came from indexes.
+    /// The streams of the events.
     views: HashMap<StreamName, StreamView>,
     events: Vec<Event>,
     bytes: usize,
@@ -172,7 +205,7 @@ impl Chosen<'_> {
     /// True if the stream of an event still shows it. The log shows everything, indexes do not tell.
     fn shows(&mut self, resolved: &ResolvedEvent<&Record>) -> Result<bool, Failure> {
         let Some(RecordedEvent::Written(record)) = &resolved.event else { return Ok(true) };
-        if !self.filter.reads_indexes {
+        if self.filter.source.all {
             return Ok(true);
         }
         let view = match self.views.entry(record.stream_name()) {
@@ -210,16 +243,14 @@ impl SourceReader {
     ///
     /// # Errors
     /// The store cannot be read.
-    pub(super) fn open(store: &Store, filter: SourceFilter, after: Position) -> Result<SourceReader, Failure> {
+    pub(super) fn open(store: &Store, filter: Arc<SourceFilter>, after: Position) -> Result<SourceReader, Failure> {
         let start = if after == Position::START { Start::Beginning } else { Start::At(after) };
         let source = match &filter.lists {
             Some(lists) => annals_reading::Source::Merged { lists: lists.clone(), start },
             None => annals_reading::Source::All { start, selection: None },
         };
         let cursor = Cursor::subscription(store, source)?;
-        // The rights of the owner were checked for the whole source.
-        let options = ReadOptions { resolve_links: !filter.source.all, scope: ReadScope::ALL };
-        Ok(SourceReader { filter, cursor, options })
+        Ok(SourceReader { filter, cursor })
     }
 
     /// Returns what wakes its reader.
@@ -227,19 +258,28 @@ impl SourceReader {
         Wakeup::of(&self.cursor, store)
     }
 
-    /// Reads on. Blocking.
+    /// Reads on with the rights of the owner, at most up to a position, inclusive. Blocking.
     ///
     /// # Errors
     /// Nothing was read, and the next attempt begins where this one did.
-    pub(super) fn read(&mut self, store: &Store, limit: PageLimit) -> Result<Selected, Failure> {
+    pub(super) fn read(
+        &mut self,
+        store: &Store,
+        owner: Option<Arc<Principal>>,
+        until: Position,
+        limit: PageLimit,
+    ) -> Result<Selected, Failure> {
+        self.filter.check(store, owner.as_deref())?;
+        let resolve_links = !self.filter.source.all && !self.filter.is_inline;
+        let options = ReadOptions { resolve_links, scope: ReadScope::of(owner) };
         // Looked at first: what comes later is above it.
-        let tail = store.tail();
+        let tail = store.tail().min(until);
         let chosen = Chosen { store, filter: &self.filter, views: HashMap::new(), events: Vec::new(), bytes: 0 };
-        let mut page = Page::new(store, &self.options, Some(tail), limit, chosen);
+        let mut page = Page::new(store, &options, Some(tail), limit, chosen);
         let step = self.cursor.read(&mut page)?;
-        let events = page.into_sink().events;
+        let (examined, events) = (page.events(), page.into_sink().events);
         let passed = Position::new(self.cursor.passed().unwrap_or(0));
         let through = if step.at_end { passed.max(tail) } else { passed };
-        Ok(Selected { events, through, at_end: step.at_end })
+        Ok(Selected { events, through, examined, at_end: step.at_end })
     }
 }

@@ -1,50 +1,34 @@
-//! What the runner of a projection tells of itself.
+//! Counters of the runner of a projection.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use annals_core::Position;
-
-/// Numbers of one projection since it was begun on this node.
+/// Numbers of one projection since this node began to run it.
 #[derive(Default)]
 pub(crate) struct Stats {
-    events: AtomicU64,
-    passed: AtomicU64,
-    killed: AtomicU64,
+    /// Events that were folded.
+    pub(crate) events: Tally,
+    /// Events that were emitted.
+    pub(crate) emitted: Tally,
+    /// Steps that were carried out.
+    pub(crate) steps: Tally,
+    /// CPU time in engines.
+    pub(crate) engine_micros: Tally,
+    /// Times an engine ended while it folded.
+    pub(crate) engines_killed: Tally,
+    /// Operations of an inline projection that did nothing, outside `apply`.
+    pub(crate) missed: Tally,
 }
 
-impl Stats {
-    /// Notes that the projection does not run, and perhaps begins anew later.
-    pub(super) fn stopped(&self) {
-        self.events.store(0, Ordering::Relaxed);
-        self.passed.store(0, Ordering::Relaxed);
+/// A number that only grows.
+#[derive(Default)]
+pub(crate) struct Tally(AtomicU64);
+
+impl Tally {
+    pub(super) fn add(&self, more: u64) {
+        self.0.fetch_add(more, Ordering::Relaxed);
     }
 
-    pub(super) fn folded(&self, events: usize, through: Position) {
-        self.events.fetch_add(events as u64, Ordering::Relaxed);
-        self.passed(through);
-    }
-
-    /// Notes that everything up to a position is done.
-    pub(super) fn passed(&self, through: Position) {
-        self.passed.fetch_max(through.get(), Ordering::Relaxed);
-    }
-
-    pub(super) fn killed(&self) {
-        self.killed.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Returns the events that were folded since the projection was started here.
-    pub(crate) fn events(&self) -> u64 {
-        self.events.load(Ordering::Relaxed)
-    }
-
-    /// Returns how often the engine process ended while it folded events of this projection.
-    pub(crate) fn engines_killed(&self) -> u64 {
-        self.killed.load(Ordering::Relaxed)
-    }
-
-    /// Returns the position up to which everything is done, as far as this node knows.
-    pub(crate) fn through(&self) -> Position {
-        Position::new(self.passed.load(Ordering::Relaxed))
+    pub(crate) fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
     }
 }

@@ -1,16 +1,15 @@
 //! Steps: what the engine has made of some events, as a command.
 
-use annals_core::projection::{Partition, Projection, ResultEvent, Step, View, emitted_id};
+use annals_core::limits::MESSAGE_BYTES_MAX;
+use annals_core::projection::{Generation, Partition, Projection, ResultEvent, Step, emitted_id};
+use annals_core::seeded::{self, Bug};
 use annals_core::{Content, Event, EventId, EventType, Position, Properties, StreamName};
-use annals_projector::messages::{self, Folded, PartitionResult, Source};
-use annals_store::{Store, ViewAt, ViewError};
+use annals_projector::messages::{self, Emitted, Folded, Handling, Source};
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::Deserialize;
+use uuid::Uuid;
 
-use crate::status::Failure;
-
-/// The result of a partition that has none.
-pub(super) const NULL: &[u8] = b"null";
+use super::states::view_of;
 
 /// Events that projections may cause one after the other. Beyond it, one reads what it emits.
 const HOPS_MAX: u32 = 100;
@@ -18,91 +17,111 @@ const HOPS_MAX: u32 = 100;
 const RESULT: &str = "Result";
 const RESULT_REMOVED: &str = "ResultRemoved";
 
-/// A step that cannot be built.
-pub(super) enum NotBuilt {
-    /// The store failed.
-    Failure(Failure),
-    /// What came of an event cannot be written.
-    Event {
-        /// Its index.
-        index: usize,
-        /// The reason.
-        why: String,
-    },
+/// The number of a result among the events with one cause. A script emits fewer.
+const RESULT_NUMBER: u16 = u16::MAX;
+
+/// An event whose effects cannot be written.
+pub(super) struct NotBuilt {
+    /// Its index in the batch.
+    pub(super) index: usize,
+    pub(super) why: String,
 }
 
-/// Returns a step that moves the checkpoint and nothing else.
-pub(super) fn empty(projection: &Projection, through: Position) -> Step {
-    Step::new(projection.id, projection.live.number, projection.live.checkpoint.position, through)
-}
-
-/// Returns the view of a partition in the live generation. Blocking.
-pub(super) fn view(store: &Store, projection: &Projection, partition: &Partition) -> Result<ViewAt, Failure> {
-    match store.projection_view(projection.id, projection.live.number, partition) {
-        Ok(found) => Ok(found),
-        Err(ViewError::Store(error)) => Err(error.into()),
-        // Both pass by themselves.
-        Err(ViewError::Gone { .. } | ViewError::Behind { .. }) => Err(Failure::NotReady),
+/// Returns a step that leaves a generation as it is.
+pub(super) fn empty(projection: &Projection, generation: &Generation) -> Step {
+    let at = generation.checkpoint.position;
+    Step {
+        version: projection.version,
+        failed: generation.failed,
+        ..Step::new(projection.id, generation.number, at, at)
     }
 }
 
-/// Builds the step for some events. Blocking: it may read views.
+/// True if a generation writes no events for this cause: an earlier one has.
+pub(super) fn is_quiet(projection: &Projection, generation: &Generation, cause: Position) -> bool {
+    cause <= generation.quiet_through || (generation.number != projection.live.number && !seeded::is(Bug::S42))
+}
+
+/// Builds the step for some events, all but the checkpoint to which it leads.
 pub(super) fn build(
-    store: &Store,
     projection: &Projection,
+    generation: &Generation,
     source: &Source,
     events: &[messages::Event],
-    folded: Folded,
-    through: Position,
+    mut folded: Folded,
 ) -> Result<Step, NotBuilt> {
-    let mut step = empty(projection, through);
+    let mut step = empty(projection, generation);
+    let result_of = |partition, cause: &messages::Event, json| {
+        let at = Position::new(cause.position);
+        let id = emitted_id(projection.id, projection.epoch, at, RESULT_NUMBER);
+        result(projection, source, partition, (id, at, hops_after(cause)?), json)
+    };
     for (index, (event, outcome)) in events.iter().zip(folded.outcomes).enumerate() {
-        let wrong = |why: String| NotBuilt::Event { index, why };
-        let cause = Position::new(event.position);
-        let partition = partition(&outcome.partition).map_err(wrong)?;
-        if source.produces_results && outcome.is_new_partition && !partition.is_root() {
-            step.partitions.push(partition.clone());
+        let (cause, wrong) = (Position::new(event.position), |why| NotBuilt { index, why });
+        step.events += u32::from(outcome.handling() == Handling::Folded);
+        if is_quiet(projection, generation, cause) {
+            continue;
         }
-        if cause > projection.live.quiet_through {
-            let hops = if outcome.emitted.is_empty() { 0 } else { hops(&event.metadata) + 1 };
-            if hops > HOPS_MAX {
-                return Err(wrong(format!(
-                    "a projection feeds itself: {HOPS_MAX} events in a row were caused by projections"
-                )));
-            }
-            for (number, emitted) in (0..).zip(outcome.emitted) {
-                let stream = writable(&emitted.stream).map_err(wrong)?;
-                let id = emitted_id(projection.id, projection.epoch, cause, number);
-                let event_type = EventType::new(emitted.r#type).map_err(|error| wrong(error.to_string()))?;
-                let content = if emitted.is_json { Content::Json } else { Content::Binary };
-                let metadata = placed(projection, cause, hops, &emitted.metadata);
-                step.emitted
-                    .push((stream, Event::new(id, event_type, content, Properties::Opaque, metadata, emitted.data)));
-            }
+        if source.produces_results && outcome.is_new_partition && !outcome.partition.is_empty() {
+            step.partitions.push(partition(&outcome.partition).map_err(wrong)?);
+        }
+        for (number, emitted) in (0..RESULT_NUMBER).zip(outcome.emitted) {
+            step.emitted.push(emitted_event(projection, event, number, emitted).map_err(wrong)?);
         }
         if let Some(result) = outcome.result {
-            step.results.push(told(projection, source, partition, cause, &result).map_err(wrong)?);
+            let partition = partition(&outcome.partition).map_err(wrong)?;
+            step.results.push(result_of(partition, event, result.json).map_err(wrong)?);
         }
     }
+    // The same order for any number of engines.
+    folded.changes.sort_by_key(|change| change.last_event);
     for change in folded.changes {
-        let index = change.last_event as usize;
-        let wrong = |why: String| NotBuilt::Event { index, why };
+        let index = (change.last_event as usize).min(events.len() - 1);
+        let (cause, wrong) = (Position::new(events[index].position), |why| NotBuilt { index, why });
         let partition = partition(&change.partition).map_err(wrong)?;
-        let json = |result: &PartitionResult| result.json.clone().unwrap_or(Bytes::from_static(NULL));
-        let result = match (&change.result, source.transforms_state) {
-            (_, false) => None,
-            (Some(result), true) => Some(json(result)),
-            (None, true) => {
-                view(store, projection, &partition).map_err(NotBuilt::Failure)?.view.and_then(|view| view.result)
-            }
-        };
-        if let Some(result) = change.result.filter(|_| source.produces_results && !source.every_result) {
-            let cause = Position::new(events[index].position);
-            step.results.push(told(projection, source, partition.clone(), cause, &result).map_err(wrong)?);
+        step.views.push((partition.clone(), view_of(source, &change)));
+        if let Some(result) = change.result
+            && !source.every_result
+            && !is_quiet(projection, generation, cause)
+        {
+            step.results.push(result_of(partition, &events[index], result.json).map_err(wrong)?);
         }
-        step.views.push((partition, Some(View { state: change.state, result })));
     }
     Ok(step)
+}
+
+fn emitted_event(
+    projection: &Projection,
+    cause: &messages::Event,
+    number: u16,
+    emitted: Emitted,
+) -> Result<(StreamName, Event), String> {
+    let hops = hops_after(cause)?;
+    let cause = Position::new(cause.position);
+    let id = emitted_id(projection.id, projection.epoch, cause, number);
+    let event_type = EventType::new(emitted.r#type).map_err(|error| error.to_string())?;
+    let content = if emitted.is_json { Content::Json } else { Content::Binary };
+    let metadata = placed(projection, cause, hops, &emitted.metadata);
+    let event = Event::new(id, event_type, content, Properties::Opaque, metadata, emitted.data);
+    Ok((writable(&emitted.stream)?, readable(event)?))
+}
+
+/// Returns an event for a stream of the projection itself.
+pub(super) fn note(event_type: &'static str, data: Bytes, metadata: Bytes) -> Event {
+    let event_type = EventType::new(event_type).expect("our own types are valid");
+    Event::new(random_id(), event_type, Content::Binary, Properties::Opaque, metadata, data)
+}
+
+pub(super) fn random_id() -> EventId {
+    EventId::new(Uuid::new_v4()).expect("a UUID with a version is not nil")
+}
+
+/// Refuses an event that no client could have appended: clients might not be able to read it.
+fn readable(event: Event) -> Result<Event, String> {
+    if event.size() > MESSAGE_BYTES_MAX {
+        return Err(format!("it writes an event of {} bytes, more than {MESSAGE_BYTES_MAX}", event.size()));
+    }
+    Ok(event)
 }
 
 fn partition(name: &str) -> Result<Partition, String> {
@@ -117,13 +136,13 @@ fn writable(name: &str) -> Result<StreamName, String> {
     Ok(stream)
 }
 
-/// Returns the event that tells a result.
-fn told(
+/// Returns the event that tells a result, or that a partition has none any more.
+pub(super) fn result(
     projection: &Projection,
     source: &Source,
     partition: Partition,
-    cause: Position,
-    result: &PartitionResult,
+    (id, cause, hops): (EventId, Position, u32),
+    json: Option<Bytes>,
 ) -> Result<ResultEvent, String> {
     let root = match &source.result_stream {
         Some(name) => writable(name)?,
@@ -136,25 +155,15 @@ fn told(
             projection.name.results_of(&partition).ok_or("the name of its partition fits into no stream")?
         }
     };
-    let (event_type, data) = match &result.json {
-        Some(json) => (RESULT, json.clone()),
+    let (event_type, data) = match json {
+        Some(json) => (RESULT, json),
         None => (RESULT_REMOVED, Bytes::new()),
     };
-    // Differs from those of emitted events, which count from 0.
-    let id = result_id(projection, cause, &partition);
     let event_type = EventType::new(event_type).expect("our own types are valid");
-    let metadata = placed(projection, cause, 0, b"{}");
+    let metadata = placed(projection, cause, hops, b"{}");
     let event = Event::new(id, event_type, Content::Json, Properties::Opaque, metadata, data);
     let link = (!partition.is_root()).then_some(root);
-    Ok(ResultEvent { partition, stream, event, link })
-}
-
-fn result_id(projection: &Projection, cause: Position, partition: &Partition) -> EventId {
-    let hash = partition
-        .as_str()
-        .bytes()
-        .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(16_777_619));
-    emitted_id(projection.id, projection.epoch, cause, hash | 1 << 31)
+    Ok(ResultEvent { partition, stream, event: readable(event)?, link })
 }
 
 /// Returns the metadata of an emitted event with what only the server knows: the version of the
@@ -174,6 +183,15 @@ fn placed(projection: &Projection, cause: Position, hops: u32, metadata: &[u8]) 
         }
     }
     out.freeze()
+}
+
+/// Returns the number of events in a row that projections have caused, with one that this event causes.
+pub(super) fn hops_after(cause: &messages::Event) -> Result<u32, String> {
+    let before = hops(cause.link_metadata.as_deref().unwrap_or_default()).max(hops(&cause.metadata));
+    if before >= HOPS_MAX {
+        return Err(format!("a projection feeds itself: {HOPS_MAX} events in a row were caused by projections"));
+    }
+    Ok(before + 1)
 }
 
 /// Returns how many events before this one were caused by projections, in a row.

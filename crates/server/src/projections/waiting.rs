@@ -1,83 +1,190 @@
-//! Waiting until a state holds everything up to a position.
+//! Reading views, once they hold everything up to a position.
 //!
-//! A checkpoint moves with the events that a projection selects, and is behind the log where there are
-//! none. So a node looks itself whether there is one between the checkpoint and the position. That takes
-//! no word from whoever runs the projection, and works on any node.
+//! Positions are given in the order of commits. So when a projection has passed one, no earlier event can
+//! still appear. The position must be applied on this node. Whoever would wait for something that stands
+//! still is told at once.
 
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use annals_core::Position;
-use annals_core::projection::{Id, RunStatus};
-use annals_store::{PageLimit, Store};
+use annals_core::projection::{FailedPartition, Name, Partition, Projection, RunStatus};
+use annals_core::seeded::{self, Bug};
+use annals_store::{PageLimit, Store, ViewAt, ViewError, ViewPage};
 
-use super::definition::Definition;
-use super::source::{SourceFilter, SourceReader};
+use super::progress::done_through;
 use crate::blocking::blocking;
-use crate::context::Context;
+use crate::context::{Context, Shared};
 use crate::status::Failure;
 
-/// The limit of one read. One event is enough to know that the state is behind.
-const PAGE: PageLimit = PageLimit { records: 1_000, bytes: 1024 * 1024 };
+/// The pause before views are read again that were not there yet.
+const AGAIN_AFTER: Duration = Duration::from_millis(5);
 
-/// Returns once the views of a projection on this node hold everything up to a position, which must be
-/// applied here. Returns the position for which they stand, at least that one.
+/// The demand of a reader.
+#[derive(Clone, Copy)]
+pub(crate) struct AtLeast {
+    /// The position that the views have to hold, inclusive. The start of the log demands nothing.
+    pub(crate) position: Position,
+    /// The end of the wait.
+    pub(crate) deadline: Instant,
+}
+
+/// Returns the projection with this name, as this node has it.
+pub(crate) fn named(context: &Context, name: &str) -> Result<Arc<Projection>, Failure> {
+    // The name is repeated in a header.
+    let not_found = || Failure::ProjectionNotFound(name[..name.floor_char_boundary(Name::BYTES_MAX)].to_owned());
+    context.node.store().projections().named(name).cloned().ok_or_else(not_found)
+}
+
+/// Returns the view of a partition. Its position is that of the partition, also if that has failed.
 ///
 /// # Errors
-/// [`Failure::ProjectionRefused`]: the projection does not run, and would never come there.
-/// [`Failure::Behind`]: it did not come there in time. [`Failure::ProjectionNotFound`]: it was deleted.
-pub(crate) async fn reach(context: &Context, id: Id, wanted: Position, deadline: Instant) -> Result<Position, Failure> {
-    let mut registry = context.node.store().watch_projections();
+/// [`Failure::ProjectionRefused`]: it stands still before the position. [`Failure::ProjectionBehind`]: it did not
+/// come there in time. [`Failure::ProjectionNotFound`].
+pub(crate) async fn view(
+    context: &Shared,
+    name: &str,
+    partition: &Partition,
+    wanted: AtLeast,
+) -> Result<ViewAt, Failure> {
     loop {
-        let known = registry.borrow_and_update().get(id).cloned();
-        let Some(projection) = known else { return Err(Failure::ProjectionNotFound(id.to_string())) };
-        let checkpoint = projection.live.checkpoint.position;
-        if checkpoint >= wanted {
-            return Ok(checkpoint);
+        let own = partition.clone();
+        let view = move |store: &Store, of: &Projection| store.projection_view(of.id, of.live.number, &own);
+        let (projection, through, mut found) = read(context, name, wanted, view).await?;
+        found.as_of = match &found.failure {
+            Some(failure) => position_of(&projection, partition, failure, wanted)?,
+            None => found.as_of.max(through),
+        };
+        if found.as_of >= wanted.position {
+            return Ok(found);
         }
-        let (store, known) = (context.node.store().clone(), projection.clone());
-        let is_there = blocking(move || {
-            let definition = Definition::load(&store, &known)?;
-            Ok::<_, Failure>(!selects_between(&store, SourceFilter::of(&definition.source()?)?, checkpoint, wanted)?)
-        });
-        if is_there.await? {
-            return Ok(wanted);
+        pause(wanted, found.as_of).await?;
+    }
+}
+
+/// Returns views of partitions as [`Store::projection_views`] does. Failed ones are as they stand.
+///
+/// # Errors
+/// As [`view`].
+pub(crate) async fn page(
+    context: &Shared,
+    name: &str,
+    (prefix, after, limit): (String, Option<Partition>, PageLimit),
+    wanted: AtLeast,
+) -> Result<ViewPage, Failure> {
+    let page = move |store: &Store, of: &Projection| {
+        store.projection_views(of.id, of.live.number, &prefix, after.as_ref(), limit)
+    };
+    loop {
+        let (_, through, mut found) = read(context, name, wanted, page.clone()).await?;
+        found.as_of = found.as_of.max(through);
+        if found.as_of >= wanted.position {
+            return Ok(found);
         }
-        let name = &projection.name;
-        match &projection.status {
-            RunStatus::Running => {}
-            RunStatus::Stopped | RunStatus::Aborted => {
-                return Err(Failure::ProjectionRefused(format!(
-                    "Projection '{name}' is stopped before position {wanted}."
-                )));
-            }
-            RunStatus::Completed => {
-                return Err(Failure::ProjectionRefused(format!("Projection '{name}' ended before position {wanted}.")));
-            }
-            RunStatus::Faulted(reason) => {
-                return Err(Failure::ProjectionRefused(format!(
-                    "Projection '{name}' stands still before position {wanted}: {}",
-                    reason.as_str()
-                )));
-            }
+        pause(wanted, found.as_of).await?;
+    }
+}
+
+/// Returns once all partitions of a projection hold everything up to a position.
+///
+/// # Errors
+/// As [`view`]. A partition that has failed is told when the others are there.
+pub(crate) async fn all(context: &Shared, name: &str, wanted: AtLeast) -> Result<(), Failure> {
+    if reach(context, name, wanted).await?.live.failed == 0 {
+        return Ok(());
+    }
+    loop {
+        let failures = |store: &Store, of: &Projection| store.failed_partitions(of.id, of.live.number);
+        let (projection, _, failures) = read(context, name, wanted, failures).await?;
+        let mut through = wanted.position;
+        for (partition, failure) in &failures {
+            through = through.min(position_of(&projection, partition, failure, wanted)?);
         }
-        match tokio::time::timeout_at(deadline.into(), registry.changed()).await {
-            Ok(Ok(())) => {}
-            Ok(Err(_)) => return Err(Failure::ShuttingDown),
-            Err(_) => return Err(Failure::Behind { wanted, tail: checkpoint }),
+        if through == wanted.position {
+            return Ok(());
+        }
+        pause(wanted, through).await?;
+    }
+}
+
+/// Reads from the live generation once that has come to the position. Also returns a position up to which
+/// it lacks no event, whatever its checkpoint is.
+async fn read<T: Send + 'static>(
+    context: &Shared,
+    name: &str,
+    wanted: AtLeast,
+    read: impl Fn(&Store, &Projection) -> Result<T, ViewError> + Clone + Send + 'static,
+) -> Result<(Arc<Projection>, Position, T), Failure> {
+    loop {
+        let projection = reach(context, name, wanted).await?;
+        // Inline views tell their own position: they may have been stopped since.
+        let through = if projection.inline.is_some() { Position::START } else { wanted.position };
+        let (store, known, read) = (context.node.store().clone(), projection.clone(), read.clone());
+        match blocking(move || read(&store, &known)).await {
+            // A rebuild or a reset has replaced the generation.
+            Err(ViewError::Gone { .. }) => pause(wanted, Position::START).await?,
+            found => return Ok((projection, through, found?)),
         }
     }
 }
 
-/// True if a source has an event behind the first of these positions and not behind the second. Blocking.
-fn selects_between(store: &Store, filter: SourceFilter, after: Position, through: Position) -> Result<bool, Failure> {
-    let mut reader = SourceReader::open(store, filter, after)?;
+/// Returns a projection once it has passed a position.
+async fn reach(context: &Shared, name: &str, wanted: AtLeast) -> Result<Arc<Projection>, Failure> {
+    let mut registry = context.node.store().watch_projections();
     loop {
-        let page = reader.read(store, PAGE)?;
-        if let Some(first) = page.events.first() {
-            return Ok(first.position <= through.get());
+        let (projection, position) = (named(context, name)?, wanted.position);
+        if projection.live.checkpoint.position >= position || projection.inline.is_some() {
+            return Ok(projection);
         }
-        if page.at_end || page.through >= through {
-            return Ok(false);
+        let (here, known) = (context.clone(), projection.clone());
+        let through = blocking(move || done_through(&here, &known, position)).await?;
+        if through >= position {
+            return Ok(projection);
+        }
+        let refused = |why: String| Err(Failure::ProjectionRefused(format!("Projection '{name}' {why}")));
+        match &projection.status {
+            RunStatus::Running => {}
+            RunStatus::Stopped | RunStatus::Aborted => {
+                return refused(format!("is stopped before position {position}."));
+            }
+            RunStatus::Completed => return refused(format!("ended before position {position}.")),
+            RunStatus::Faulted(reason) => {
+                return refused(format!("stands still before position {position}: {}", reason.as_str()));
+            }
+        }
+        let moved = registry.wait_for(|now| now.get(projection.id).is_none_or(|now| !Arc::ptr_eq(now, &projection)));
+        match context.stopping.run_until_cancelled(tokio::time::timeout_at(wanted.deadline.into(), moved)).await {
+            Some(Ok(Ok(_))) if seeded::is(Bug::S38) => return Ok(projection.clone()),
+            Some(Ok(Ok(_))) if Instant::now() < wanted.deadline => {}
+            Some(Ok(Ok(_)) | Err(_)) => return Err(Failure::ProjectionBehind { wanted: position, through }),
+            Some(Ok(Err(_))) | None => return Err(Failure::ShuttingDown),
         }
     }
+}
+
+/// Returns the position of a failed partition, unless it stands still before the one that is wanted.
+fn position_of(
+    projection: &Projection,
+    partition: &Partition,
+    failure: &FailedPartition,
+    wanted: AtLeast,
+) -> Result<Position, Failure> {
+    if failure.through >= wanted.position || (failure.is_retried(projection.definition) && projection.is_running()) {
+        return Ok(failure.through);
+    }
+    Err(Failure::ProjectionRefused(format!(
+        "Partition '{}' of projection '{}' stands still at the event at position {}: {}",
+        partition.as_str(),
+        projection.name,
+        failure.through.next(),
+        failure.reason.as_str()
+    )))
+}
+
+async fn pause(wanted: AtLeast, through: Position) -> Result<(), Failure> {
+    if Instant::now() >= wanted.deadline {
+        return Err(Failure::ProjectionBehind { wanted: wanted.position, through });
+    }
+    tokio::time::sleep(AGAIN_AFTER).await;
+    Ok(())
 }

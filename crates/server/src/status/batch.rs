@@ -89,6 +89,8 @@ impl Failure {
             | Failure::ProjectionNotFound(_)
             | Failure::ProjectionExists(_)
             | Failure::ProjectionRefused(_)
+            | Failure::ProjectionBehind { .. }
+            | Failure::ProjectionLimit(_)
             | Failure::Broken => (Code::Internal, self.message(), empty()),
             Failure::Decided { failure, .. } => return failure.entry(),
         };

@@ -69,7 +69,7 @@ impl Failure {
             }
             Failure::NotReady | Failure::Overloaded | Failure::ShuttingDown => Code::Unavailable,
             Failure::TimedOut(_) | Failure::Interrupted => Code::Aborted,
-            Failure::Behind { .. } => Code::DeadlineExceeded,
+            Failure::Behind { .. } | Failure::ProjectionBehind { .. } => Code::DeadlineExceeded,
             Failure::Conflict(violation) => {
                 put("exception", "wrong-expected-version");
                 put("stream-name", violation.stream.as_str());
@@ -118,6 +118,7 @@ impl Failure {
             Failure::ProjectionNotFound(_) => Code::NotFound,
             Failure::ProjectionExists(_) => Code::AlreadyExists,
             Failure::ProjectionRefused(_) => Code::FailedPrecondition,
+            Failure::ProjectionLimit(_) => Code::ResourceExhausted,
             Failure::Broken => Code::Unknown,
             Failure::Decided { failure, .. } => return failure.v1(),
         };

@@ -155,6 +155,8 @@ impl Failure {
             | Failure::ProjectionNotFound(_)
             | Failure::ProjectionExists(_)
             | Failure::ProjectionRefused(_)
+            | Failure::ProjectionBehind { .. }
+            | Failure::ProjectionLimit(_)
             | Failure::Broken => (Code::Internal, server("SERVER_MALFUNCTION", None)),
             Failure::Decided { failure, .. } => return failure.v2(recipient),
         };

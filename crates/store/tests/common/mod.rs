@@ -496,7 +496,6 @@ fn any_change() -> impl Strategy<Value = Change> {
             mode: Mode::Continuous,
             emits: true,
             definition: Bytes::from_static(b"{}"),
-            quiet_through: Position::START,
         }),
         1 => name().prop_map(|name| Change::Update { name, definition: Bytes::from_static(b"{}"), emits: None }),
         2 => name().prop_map(|name| Change::Enable { name }),
@@ -530,7 +529,7 @@ fn any_step() -> impl Strategy<Value = Step> {
     let after = prop_oneof![2 => Just(0u64), 1 => Just(2), 1 => Just(4)];
     (id, generation, after, views, emitted).prop_map(|(id, generation, after, views, emitted)| {
         let step = Step::new(Id::new(id), generation, Position::new(after), Position::new(after + 2));
-        Step { views, emitted, ..step }
+        Step { views, emitted, version: generation - 1, ..step }
     })
 }
 
@@ -645,10 +644,10 @@ pub(crate) fn projecting_workload(entries: u64) -> Vec<Batch> {
     let (mut after, mut generation) = (0, 1);
     for (entry, batch) in (0..).zip(&mut batches) {
         if entry == 0 {
-            let (definition, quiet_through) = (Bytes::from_static(b"{}"), Position::START);
+            let definition = Bytes::from_static(b"{}");
             let (mode, name) = (Mode::Continuous, name.clone());
             batch.commands.push(Command::Housekeeping(Housekeeping::RaiseRules { to: Level::SECOND }));
-            batch.commands.push(change(Change::Create { name, mode, emits: true, definition, quiet_through }));
+            batch.commands.push(change(Change::Create { name, mode, emits: true, definition }));
             continue;
         }
         if entry % 150 == 0 {
@@ -656,6 +655,7 @@ pub(crate) fn projecting_workload(entries: u64) -> Vec<Batch> {
             (after, generation) = (0, generation + 1);
         }
         let mut step = Step::new(Id::new(1), generation, Position::new(after), Position::new(entry));
+        step.version = generation - 1;
         let partition = |number: u64| Partition::new(format!("x-{}", number % 40)).expect("short");
         let state = Bytes::from(vec![b'7'; 10 + entry as usize % 700]);
         step.views.push((partition(entry), Some(View { state, result: None })));

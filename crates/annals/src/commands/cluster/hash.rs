@@ -46,6 +46,7 @@ pub(super) async fn run(
     settings: &Settings,
     cluster: &Cluster,
     position: Option<u64>,
+    views: bool,
     format: Format,
 ) -> Result<(), Failure> {
     let members = cluster.status().await?.nodes;
@@ -63,7 +64,11 @@ pub(super) async fn run(
     }
     let (mut hashes, mut projections) = (Vec::new(), Vec::new());
     for peer in &peers {
-        let reply = peer.cluster.hash(Some(position)).await;
+        let reply = if views {
+            peer.cluster.hash_with_views(Some(position)).await
+        } else {
+            peer.cluster.hash(Some(position)).await
+        };
         if let Err(error) = &reply {
             eprintln!("warning: node {} at {}: {error}", peer.id, peer.address);
         }
@@ -71,6 +76,11 @@ pub(super) async fn run(
         hashes.push(reply.as_ref().map(|reply| reply.hash.clone()));
         projections.extend(reply.into_iter().flat_map(|reply| reply.projections));
     }
+    for projection in moving(&projections).iter().filter(|_| views) {
+        eprintln!("warning: the views of projection {projection} were not compared on all nodes: it moves");
+    }
+    let compared =
+        projections.iter().map(|own| own.id).collect::<BTreeSet<_>>().len().saturating_sub(moving(&projections).len());
     let differing = differing(projections);
     for projection in &differing {
         eprintln!("warning: the nodes have different views of projection {projection}");
@@ -92,6 +102,9 @@ pub(super) async fn run(
                 vec![peer.id.to_string(), peer.address.clone(), position.to_string(), hash]
             });
             output::table(&["NODE", "ADDRESS", "POSITION", "HASH"], rows.collect())?;
+            if views && equal {
+                output::line(&format!("projections with the same states on these nodes: {compared}"))?;
+            }
         }
     }
     if told.is_empty() {
@@ -107,12 +120,23 @@ pub(super) async fn run(
 /// same steps. Nodes that are at different positions cannot be compared.
 fn differing(told: Vec<ProjectionDigest>) -> BTreeSet<String> {
     let (mut known, mut differing) = (BTreeMap::new(), BTreeSet::new());
-    for ProjectionDigest { id, name, generation, position, digest } in told {
-        if *known.entry((id, generation, position)).or_insert_with(|| digest.clone()) != digest {
+    for ProjectionDigest { id, name, generation, position, digest, version, views } in told {
+        let (place, hashes) = ((id, generation, position, version, views.is_empty()), (digest, views));
+        if *known.entry(place).or_insert_with(|| hashes.clone()) != hashes {
             differing.insert(name);
         }
     }
     differing
+}
+
+/// Returns the projections whose views were not hashed at the same place on all nodes.
+fn moving(told: &[ProjectionDigest]) -> BTreeSet<&str> {
+    let mut places = BTreeMap::new();
+    let moves = |own: &&ProjectionDigest| {
+        let place = (own.position, own.version);
+        *places.entry((own.id, own.generation)).or_insert(place) != place || own.views.is_empty()
+    };
+    told.iter().filter(moves).map(|own| own.name.as_str()).collect()
 }
 
 /// Returns the newest position that all nodes that answer have.
@@ -139,8 +163,11 @@ mod tests {
             generation: 1,
             position,
             digest: digest.to_owned(),
+            ..ProjectionDigest::default()
         };
         assert!(differing(vec![at("p", 5, "a"), at("p", 6, "b"), at("p", 5, "a")]).is_empty());
         assert_eq!(differing(vec![at("p", 5, "a"), at("p", 5, "b")]), BTreeSet::from(["p".to_owned()]));
+        let with = |views: &str| ProjectionDigest { views: views.to_owned(), ..at("p", 5, "a") };
+        assert_eq!(differing(vec![with("x"), with("y")]).len(), 1);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use annals_client::{Client, Host, Settings};
+use annals_client::{Client, Host, Lifetimes, ProjectionInfo, Settings};
 use annals_proto::annals::v1::{Node, StatusReply};
 
 use super::clocks::{self, Clock};
@@ -19,6 +19,7 @@ const LAG_MAX: u64 = 10_000;
 const SERVER: Check = Check { name: "server", code: "ANN-3001" };
 const VERSIONS: Check = Check { name: "versions", code: "ANN-3005" };
 const LAG: Check = Check { name: "lag", code: "ANN-3007" };
+const PROJECTIONS: Check = Check { name: "projections", code: "ANN-3020" };
 const GROUPS: Check = Check { name: "groups", code: "ANN-3008" };
 
 pub(super) async fn look(settings: &Settings) -> Vec<Finding> {
@@ -59,6 +60,8 @@ pub(super) async fn look(settings: &Settings) -> Vec<Finding> {
         findings.push(stable(&status, &later));
         findings.extend(lag(&members, &later));
     }
+    // A call that fails is told by the other checks.
+    findings.extend(client.projections().list(Lifetimes::All).await.ok().map(|all| projections(&all)));
     match client.groups().list(None).await {
         Ok(groups) => findings.push(parked(
             groups
@@ -218,6 +221,18 @@ fn lag(members: &[ProbedMember], later: &StatusReply) -> Option<Finding> {
     } else {
         Finding::pass(LAG, format!("{behind} entries at most"))
     })
+}
+
+fn projections(all: &[ProjectionInfo]) -> Finding {
+    let failed: Vec<&str> = all.iter().filter(|own| !own.reason.is_empty()).map(|own| own.name.as_str()).collect();
+    if failed.is_empty() {
+        return Finding::pass(PROJECTIONS, "none has failed");
+    }
+    Finding::warn(
+        PROJECTIONS,
+        format!("something has failed in {}", failed.join(", ")),
+        "annals projection show NAME tells why",
+    )
 }
 
 fn parked(groups: impl Iterator<Item = (String, i64)>) -> Finding {

@@ -101,6 +101,10 @@ pub(super) async fn run(command: DryRun, client: &Client, format: Format) -> Res
     ensure_utc();
     let DryRun { file, stream, category, events, limit } = command;
     let script = read(&file).await?;
+    if serde_json::from_str::<serde_json::Value>(&script).is_ok_and(|json| json.get("inline").is_some()) {
+        let instead = format!("annals projection query --file {}", file.display());
+        return Err(problem::failure("an inline projection is no script; try it with: ", &instead));
+    }
     let explained = |what: &str, problem: &annals_projector::messages::Problem| {
         let text = problem.to_string();
         problem::failure(&format!("{what}: {text}"), &problem::pointer(&text, &script, &file).unwrap_or_default())

@@ -17,21 +17,23 @@ use tonic::{Request, Response, Streaming};
 use super::budget::{Budget, Held, append_bytes_max};
 use super::convert;
 use crate::consistency::{self, Stamp};
-use crate::context::Context;
+use crate::context::{Context, Shared};
 use crate::deadline::Deadline;
 use crate::metrics::Metrics;
+use crate::projections::awaited::{self, Awaited};
 use crate::status::Failure;
 
 /// Bytes that an event costs besides its content while it is held.
 const EVENT_OVERHEAD: usize = 256;
 
 pub(super) async fn append(
-    context: &Context,
+    context: &Shared,
     budget: &Budget,
     request: Request<Streaming<AppendReq>>,
 ) -> Result<Response<AppendResp>, Failure> {
     let (route, deadline) = (consistency::route(context, request.metadata()), Deadline::of(request.metadata()));
     let caller = context.caller(&request).await?;
+    let awaited = Awaited::of(request.metadata())?;
     let mut writing = Writing::new("append", context.metrics.clone());
     let patience = context.config.request_timeout_max();
     let receiving = receive(context, budget, request.into_inner(), &mut writing);
@@ -52,13 +54,13 @@ pub(super) async fn append(
         Err(failure) => Err(failure),
     };
     writing.finish(match &result {
-        Ok((_, Some(_))) => "wrong_expected_version",
-        Ok((_, None)) => "ok",
+        Ok((_, Err(_))) => "wrong_expected_version",
+        Ok((_, Ok(_))) => "ok",
         Err(failure) => failure.label(),
     });
-    result.map(|(answer, decided)| match decided {
-        Some(as_of) => Stamp::decided(context, as_of).answer(answer),
-        None => Response::new(answer),
+    Ok(match result? {
+        (answer, Ok(position)) => awaited::answer(context, awaited, position, deadline, answer).await,
+        (answer, Err(as_of)) => Stamp::decided(context, as_of).answer(answer),
     })
 }
 
@@ -138,14 +140,14 @@ impl EventBuffer {
     }
 }
 
-/// Returns the answer. For a refusal, also returns the position as of which it was decided.
-fn answer(outcome: Outcome) -> Result<(AppendResp, Option<Position>), Failure> {
+/// Returns the answer, with the position of the append or that as of which it was refused.
+fn answer(outcome: Outcome) -> Result<(AppendResp, Result<Position, Position>), Failure> {
     let (result, decided) = match outcome.into_append()? {
-        Ok(appended) => (append_resp::Result::Success(success(&appended)), None),
+        Ok(appended) => (append_resp::Result::Success(success(&appended)), Ok(appended.position)),
         Err(Refusal { as_of, violations }) => match Failure::refused(first(violations)?) {
             // A wrong expected revision is a normal answer in v1, not an error.
             Failure::Conflict(violation) => {
-                (append_resp::Result::WrongExpectedVersion(wrong_expected_version(&violation)), Some(as_of))
+                (append_resp::Result::WrongExpectedVersion(wrong_expected_version(&violation)), Err(as_of))
             }
             other => return Err(other.decided(as_of)),
         },
@@ -259,7 +261,7 @@ mod tests {
         let violation = Violation { target: 0, stream, expected, actual };
         let as_of = Position::new(7);
         let (answer, decided) = answer(Outcome::Refused(Refusal { as_of, violations: vec![violation] }))?;
-        assert_eq!(decided, Some(as_of));
+        assert_eq!(decided, Err(as_of));
         match answer.result {
             Some(append_resp::Result::WrongExpectedVersion(wrong)) => Ok(wrong),
             other => panic!("not a conflict: {other:?}"),

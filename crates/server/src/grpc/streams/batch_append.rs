@@ -36,6 +36,7 @@ use crate::consistency;
 use crate::context::Context;
 use crate::deadline::Deadline;
 use crate::limits::Quota;
+use crate::projections::awaited::Awaited;
 use crate::status::Failure;
 
 /// The largest number of appends of one call in flight. At this number, nothing more is read from
@@ -57,6 +58,7 @@ pub(super) async fn open(
         quota: context.quota(&caller, request.extensions()),
         caller,
         route: consistency::route(context, request.metadata()),
+        awaited: Awaited::of(request.metadata())?,
         requests: Some(request.into_inner()),
         leaving: context.leaving.token(),
         gathering: HashMap::new(),
@@ -84,6 +86,8 @@ struct Call {
     /// The quota of its caller.
     quota: Option<Arc<Quota>>,
     route: Route,
+    /// The projections that each append waits for. Its answer has no place to say that they are behind.
+    awaited: Option<Awaited>,
     /// None once the client has closed its side.
     requests: Option<Streaming<BatchAppendReq>>,
     gathering: HashMap<Uuid, Batch>,
@@ -218,7 +222,7 @@ impl Call {
     /// Hands a batch to the node.
     fn submit(&mut self, batch: Batch) -> Result<(), Failure> {
         let context = self.context.clone();
-        let (caller, route) = (self.caller.clone(), self.route);
+        let (caller, route, awaited) = (self.caller.clone(), self.route, self.awaited.clone());
         let mut writing = Writing::new("batch_append", context.metrics.clone());
         writing.count(&batch.events.events);
         let Batch { whom, stream, expected, deadline, events: EventBuffer { events, held, .. }, .. } = batch;
@@ -228,13 +232,18 @@ impl Call {
             let outcome = context.append(&caller, command, route, patience).await;
             drop(held);
             let result = match outcome.and_then(|outcome| Ok(outcome.into_append()?)) {
-                Ok(Ok(appended)) => Ok(success(&appended)),
+                Ok(Ok(appended)) => Ok(appended),
                 Ok(Err(refusal)) => Err(refused(refusal)),
                 Err(failure) => Err(failure),
             };
             writing.finish(result.as_ref().map_or_else(Failure::label, |_| "ok"));
             match result {
-                Ok(success) => Ok(whom.answer(Answered::Success(success))),
+                Ok(appended) => {
+                    if let Some(awaited) = awaited {
+                        Box::pin(awaited.reach(&context, appended.position, deadline)).await;
+                    }
+                    Ok(whom.answer(Answered::Success(success(&appended))))
+                }
                 Err(failure) => whom.refuse(&failure).ok_or(failure),
             }
         });

@@ -1,0 +1,122 @@
+//! `annals projection partitions` and `query`: many states at once.
+
+use std::path::PathBuf;
+
+use annals_client::{Place, Projections, QueryScript};
+use annals_proto::annals::v1::PartitionState;
+use anyhow::Context as _;
+use clap_complete::engine::ArgValueCandidates;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use super::{problem, progress_bar, read};
+use crate::complete;
+use crate::failure::Failure;
+use crate::output::{self, Format};
+use crate::when::when;
+
+#[derive(clap::Args)]
+pub(crate) struct Listing {
+    /// Name of the projection.
+    #[arg(add = ArgValueCandidates::new(complete::projections))]
+    name: String,
+    /// Only partitions whose names begin with this.
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    prefix: String,
+    /// Print at most so many. Default: all.
+    #[arg(long, value_name = "N")]
+    limit: Option<u32>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Asking {
+    /// Name of a projection whose script is to be folded.
+    #[arg(required_unless_present = "file", conflicts_with = "file")]
+    #[arg(add = ArgValueCandidates::new(complete::projections))]
+    name: Option<String>,
+    /// File with the script; - for standard input.
+    #[arg(long, value_name = "FILE|-")]
+    file: Option<PathBuf>,
+    /// Fold only this partition. Default: all.
+    #[arg(long, value_name = "NAME")]
+    partition: Option<String>,
+    /// Fold the log as it was at this moment: a position, a time with its zone, or an age such as 2h.
+    #[arg(long, value_name = "WHEN", value_parser = when)]
+    at: Option<Place>,
+}
+
+/// The state of a partition.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ListedState {
+    /// Name of the partition; empty for the whole projection.
+    partition: String,
+    /// Position up to which the state holds all events.
+    as_of: u64,
+    /// The state.
+    state: Box<RawValue>,
+    /// The result, if the script has transformBy or filterBy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    result: Option<Box<RawValue>>,
+}
+
+pub(super) async fn list(projections: &Projections, listing: Listing, format: Format) -> Result<(), Failure> {
+    let (mut after, mut left, mut rows) = (None, listing.limit.unwrap_or(u32::MAX), Vec::new());
+    while left > 0 {
+        let page = projections.partitions(&listing.name, &listing.prefix, after, left).await?;
+        left = left.saturating_sub(u32::try_from(page.partitions.len()).unwrap_or(u32::MAX));
+        print(page.partitions, format, &mut rows)?;
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    Ok(finish(rows, format)?)
+}
+
+pub(super) async fn query(projections: &Projections, asking: Asking, format: Format) -> Result<(), Failure> {
+    let (text, file) = match asking.file {
+        Some(file) => (read(&file).await?, file),
+        None => Default::default(),
+    };
+    let script = asking.name.as_deref().map_or(QueryScript::Text(&text), QueryScript::Of);
+    let refused = |error| problem::refused(error, &text, &file);
+    let mut answers = projections.query(script, asking.partition.as_deref(), asking.at).await.map_err(refused)?;
+    let (bar, mut rows) = (progress_bar(), Vec::new());
+    while let Some(answer) = answers.next().await.map_err(refused)? {
+        if answer.position < answer.as_of {
+            bar.set_length(answer.as_of);
+            bar.set_position(answer.position);
+        } else {
+            bar.finish_and_clear();
+            print(answer.partitions, format, &mut rows)?;
+        }
+    }
+    Ok(finish(rows, format)?)
+}
+
+/// Prints states as JSON, or adds them to the rows of a table.
+fn print(states: Vec<PartitionState>, format: Format, rows: &mut Vec<Vec<String>>) -> Result<(), Failure> {
+    let json = |bytes: &[u8]| serde_json::from_slice::<Box<RawValue>>(bytes).context("a state is no JSON");
+    for PartitionState { partition, state, result, as_of } in states {
+        let (state, result) = (json(&state)?, result.as_deref().map(json).transpose()?);
+        if format == Format::Json {
+            output::json(&ListedState { partition, as_of, state, result })?;
+            continue;
+        }
+        let name = if partition.is_empty() { "(whole projection)".to_owned() } else { partition };
+        rows.push(
+            [name, as_of.to_string(), state.to_string()].into_iter().chain(result.map(|own| own.to_string())).collect(),
+        );
+    }
+    Ok(())
+}
+
+fn finish(rows: Vec<Vec<String>>, format: Format) -> std::io::Result<()> {
+    match (format, rows.iter().map(Vec::len).max()) {
+        (Format::Json, _) => Ok(()),
+        (Format::Table, None) => output::line("there is no state"),
+        (Format::Table, Some(columns)) => output::table(&["PARTITION", "AS OF", "STATE", "RESULT"][..columns], rows),
+    }
+}

@@ -1,0 +1,172 @@
+//! The bytes of a change, in the replicated log.
+
+use bytes::{BufMut, BytesMut};
+
+use super::{Change, Ending};
+use crate::Position;
+use crate::command::{put_bytes, put_len};
+use crate::projection::registry::{put_optional, read_name, read_optional, read_partition};
+use crate::projection::{FailedPartition, Id, Mode, Name, REASON_BYTES_MAX, Reason, failed};
+use crate::wire::{DecodeError, Input};
+
+/// Each has a byte of its own; they are in the log.
+const CREATE: u8 = 1;
+const UPDATE: u8 = 2;
+const ENABLE: u8 = 3;
+const DISABLE: u8 = 4;
+const RESET: u8 = 5;
+const DELETE: u8 = 6;
+const END: u8 = 7;
+const REBUILD: u8 = 8;
+const CANCEL_REBUILD: u8 = 9;
+const SWITCH: u8 = 10;
+const RETRY: u8 = 11;
+const SKIP: u8 = 12;
+const ASSIGN: u8 = 13;
+
+impl Change {
+    pub(crate) fn put(&self, out: &mut BytesMut) {
+        match self {
+            Change::Create { name, mode, emits, definition } => {
+                begin(out, CREATE, name);
+                out.put_u8(mode.byte());
+                out.put_u8(u8::from(*emits));
+                put_bytes(out, definition);
+            }
+            Change::Update { name, definition, emits } => {
+                begin(out, UPDATE, name);
+                out.put_u8(emits.map_or(2, u8::from));
+                put_bytes(out, definition);
+            }
+            Change::Enable { name } => begin(out, ENABLE, name),
+            Change::Disable { name, abort } => {
+                begin(out, DISABLE, name);
+                out.put_u8(u8::from(*abort));
+            }
+            Change::Reset { name } => begin(out, RESET, name),
+            Change::Delete { name } => begin(out, DELETE, name),
+            Change::Rebuild { name, definition } => {
+                begin(out, REBUILD, name);
+                put_bytes(out, definition);
+            }
+            Change::CancelRebuild { name } => begin(out, CANCEL_REBUILD, name),
+            Change::Switch { name, version } => {
+                begin(out, SWITCH, name);
+                out.put_u32_le(*version);
+            }
+            Change::Retry { name, version, failures } => {
+                begin(out, RETRY, name);
+                out.put_u32_le(*version);
+                put_len(out, failures.len());
+                for (partition, failure) in failures {
+                    put_bytes(out, partition.as_bytes());
+                    put_bytes(out, &failure.encode());
+                }
+            }
+            Change::Skip { name, version } => {
+                begin(out, SKIP, name);
+                out.put_u32_le(*version);
+            }
+            Change::Assign(nodes) => {
+                out.put_u8(ASSIGN);
+                put_len(out, nodes.len());
+                for (projection, node) in nodes {
+                    out.put_u32_le(projection.get());
+                    put_optional(out, node.as_ref(), |node, out| out.put_u64_le(*node));
+                }
+            }
+            Change::End { projection, version, generation, after, ending } => {
+                out.put_u8(END);
+                out.put_u32_le(projection.get());
+                out.put_u32_le(*version);
+                out.put_u32_le(*generation);
+                out.put_u64_le(after.get());
+                match ending {
+                    Ending::Completed => out.put_u8(0),
+                    Ending::Faulted(reason) => {
+                        out.put_u8(1);
+                        reason.put(out);
+                    }
+                }
+            }
+        }
+    }
+
+    /// An upper bound.
+    pub(crate) fn encoded_len(&self) -> usize {
+        let own = match self {
+            Change::Create { definition, .. }
+            | Change::Update { definition, .. }
+            | Change::Rebuild { definition, .. } => definition.len(),
+            Change::Enable { .. }
+            | Change::Disable { .. }
+            | Change::Reset { .. }
+            | Change::Delete { .. }
+            | Change::CancelRebuild { .. }
+            | Change::Switch { .. }
+            | Change::Skip { .. } => 0,
+            Change::Retry { failures, .. } => failures.len() * failed::ENCODED_BYTES_MAX,
+            Change::Assign(nodes) => nodes.len() * 13,
+            Change::End { .. } => REASON_BYTES_MAX,
+        };
+        32 + self.name().map_or(0, |name| name.as_str().len()) + own
+    }
+
+    pub(crate) fn read(input: &mut Input) -> Result<Change, DecodeError> {
+        let tag = input.u8()?;
+        if tag == END {
+            return Ok(Change::End {
+                projection: Id::new(input.u32()?),
+                version: input.u32()?,
+                generation: input.u32()?,
+                after: Position::new(input.u64()?),
+                ending: match input.u8()? {
+                    0 => Ending::Completed,
+                    1 => Ending::Faulted(Reason::read(input)?),
+                    other => return Err(DecodeError::tag("ending of a projection", other)),
+                },
+            });
+        }
+        if tag == ASSIGN {
+            let nodes = (0..input.count(5)?).map(|_| Ok((Id::new(input.u32()?), read_optional(input, Input::u64)?)));
+            return nodes.collect::<Result<_, _>>().map(Change::Assign);
+        }
+        let name = read_name(input)?;
+        Ok(match tag {
+            CREATE => {
+                let (mode, emits) = (Mode::read(input)?, input.flag()?);
+                Change::Create { name, mode, emits, definition: input.bytes()? }
+            }
+            UPDATE => {
+                let emits = match input.u8()? {
+                    0 => Some(false),
+                    1 => Some(true),
+                    2 => None,
+                    other => return Err(DecodeError::tag("permission to emit", other)),
+                };
+                Change::Update { name, definition: input.bytes()?, emits }
+            }
+            ENABLE => Change::Enable { name },
+            DISABLE => Change::Disable { name, abort: input.flag()? },
+            RESET => Change::Reset { name },
+            DELETE => Change::Delete { name },
+            REBUILD => Change::Rebuild { name, definition: input.bytes()? },
+            CANCEL_REBUILD => Change::CancelRebuild { name },
+            SWITCH => Change::Switch { name, version: input.u32()? },
+            RETRY => {
+                let (version, mut failures) = (input.u32()?, Vec::new());
+                for _ in 0..input.count(8)? {
+                    failures.push((read_partition(input)?, FailedPartition::decode(input.bytes()?)?));
+                }
+                Change::Retry { name, version, failures }
+            }
+            SKIP => Change::Skip { name, version: input.u32()? },
+            other => return Err(DecodeError::tag("change of a projection", other)),
+        })
+    }
+}
+
+fn begin(out: &mut BytesMut, tag: u8, name: &Name) {
+    out.put_u8(tag);
+    put_bytes(out, name.as_bytes());
+}

@@ -1,0 +1,56 @@
+//! Ids of the events that projections write.
+//!
+//! An id says which projection wrote the event, and for which cause. Ids stay when an event is
+//! reclaimed, so the log always tells how far a projection has emitted ([`super::RegistryReplay`]).
+//!
+//! ```text
+//!  0 cause       48 bits of its position
+//!  6 hash        3 bytes, with the version (8) and the variant of the UUID
+//!  9 projection  16 bits of its id
+//! 11 number      u16
+//! 13 hash        3 bytes
+//! ```
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::Id;
+use crate::{EventId, Position};
+
+/// Returns the id of an emitted event: the same whenever the same cause is folded in the same epoch.
+/// `number` counts the events with one cause.
+pub fn emitted_id(projection: Id, epoch: u32, cause: Position, number: u16) -> EventId {
+    let mut seed = [0; 18];
+    seed[..4].copy_from_slice(&projection.get().to_le_bytes());
+    seed[4..8].copy_from_slice(&epoch.to_le_bytes());
+    seed[8..16].copy_from_slice(&cause.get().to_le_bytes());
+    seed[16..].copy_from_slice(&number.to_le_bytes());
+    let mut id = xxh3_128(&seed).to_be_bytes();
+    id[..6].copy_from_slice(&cause.get().to_be_bytes()[2..]);
+    id[9..11].copy_from_slice(&projection.get().to_be_bytes()[2..]);
+    id[11..13].copy_from_slice(&number.to_be_bytes());
+    EventId::new(uuid::Builder::from_custom_bytes(id).into_uuid()).expect("a UUID with a version is not nil")
+}
+
+/// Returns the position of the cause if this projection has made the id in this epoch.
+pub fn cause_of(id: EventId, projection: Id, epoch: u32) -> Option<Position> {
+    let bytes = id.uuid().into_bytes();
+    if bytes[9..11] != projection.get().to_be_bytes()[2..] {
+        return None;
+    }
+    let cause = Position::new(id.uuid().as_u64_pair().0 >> 16);
+    (emitted_id(projection, epoch, cause, u16::from_be_bytes([bytes[11], bytes[12]])) == id).then_some(cause)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_tells_its_cause_only_for_its_projection_and_epoch() {
+        let cause = Position::new((1 << 48) - 2);
+        let id = emitted_id(Id::new(7), 3, cause, 9_999);
+        assert_eq!(cause_of(id, Id::new(7), 3), Some(cause));
+        assert_eq!(cause_of(id, Id::new(7), 2), None);
+        assert_eq!(cause_of(id, Id::new(7 + (1 << 16)), 3), None);
+    }
+}

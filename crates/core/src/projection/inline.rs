@@ -1,0 +1,301 @@
+//! Inline projections: counters, sums and last values that `apply` keeps on every node.
+//!
+//! ```json
+//! { "inline": { "category": "order", "key": "/data/customer",
+//!     "on": { "OrderPlaced": { "orders": {"add": 1}, "spent": {"add": "/data/amount"} },
+//!             "CustomerErased": "remove" } } }
+//! ```
+//!
+//! Each partition has one flat [`Document`]. A runner folds the history with the same code, by steps. Its
+//! last step *attaches* the projection: `apply` folds the few events that came meanwhile, and from then
+//! on each event together with its append.
+//!
+//! - Nothing can fail, loop or grow. An operation that cannot be carried out does nothing and is counted.
+//! - The meaning of an operation is part of the log's format: a change needs a rules level.
+
+mod document;
+mod pointer;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::BytesMut;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+pub use self::document::{DOCUMENT_BYTES_MAX, Document, FIELDS_MAX};
+use self::document::{Operator, Scalar};
+pub use self::pointer::InlineEvent;
+use self::pointer::Pointer;
+use super::Partition;
+use crate::command::put_bytes;
+use crate::wire::{DecodeError, Input};
+
+/// Projections that `apply` folds. Every append waits for them.
+pub const PROJECTIONS_MAX: usize = 16;
+/// Operations for one type of event.
+pub const OPERATIONS_MAX: usize = 8;
+/// Bytes of a definition: it is part of the registry.
+pub const DEFINITION_BYTES_MAX: usize = 16 * 1024;
+/// Positions that `apply` reads to attach a projection: more than a busy log takes during one commit.
+pub(super) const ATTACH_EVENTS_MAX: u64 = 10_000;
+
+/// The definition of an inline projection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Inline {
+    text: String,
+    category: Option<String>,
+    key: Option<Pointer>,
+    handlers: BTreeMap<String, Handler>,
+}
+
+/// The effect of one type of event on a document.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Handler {
+    /// None removes the document.
+    operations: Option<Vec<(String, Operator, Operand)>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Operand {
+    Literal(Scalar),
+    Of(Pointer),
+}
+
+/// A text that does not define an inline projection.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidInline(String);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DefinitionJson {
+    inline: InlineJson,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct InlineJson {
+    category: Option<String>,
+    key: Option<String>,
+    on: BTreeMap<String, Box<RawValue>>,
+}
+
+impl Inline {
+    /// True if a text is meant as such a definition and not as a script: it begins like a JSON object.
+    pub fn is_meant(text: &str) -> bool {
+        text.trim_start().strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"'))
+    }
+
+    /// Parses a definition.
+    ///
+    /// # Errors
+    /// [`InvalidInline`] says what is wrong, for the author.
+    pub fn parse(text: &str) -> Result<Inline, InvalidInline> {
+        Inline::checked(text).map_err(|why| InvalidInline(format!("inline projection: {why}")))
+    }
+
+    fn checked(text: &str) -> Result<Inline, String> {
+        if text.len() > DEFINITION_BYTES_MAX {
+            return Err(format!("a definition has at most {DEFINITION_BYTES_MAX} bytes"));
+        }
+        let json: DefinitionJson = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        let InlineJson { category, key, on } = json.inline;
+        if category.as_ref().is_some_and(|name| name.is_empty() || name.contains('-') || name.starts_with('$')) {
+            return Err("a category is the text before the first - in the names of streams".to_owned());
+        }
+        if on.is_empty() || on.keys().any(|event_type| event_type.starts_with('$')) {
+            return Err("\"on\" names types of events, at least one, and none that begins with $".to_owned());
+        }
+        let mut handlers = BTreeMap::new();
+        for (event_type, json) in on {
+            let handler = Handler::parse(json.get()).map_err(|why| format!("{event_type}: {why}"))?;
+            handlers.insert(event_type, handler);
+        }
+        let operations = handlers.values().flat_map(|handler| handler.operations.iter().flatten());
+        if operations.map(|(field, ..)| field).collect::<BTreeSet<_>>().len() > FIELDS_MAX {
+            return Err(format!("a document has at most {FIELDS_MAX} fields"));
+        }
+        Ok(Inline { text: text.to_owned(), category, key: key.as_deref().map(Pointer::parse).transpose()?, handlers })
+    }
+
+    /// The category that it reads. None: all streams whose names do not begin with `$`.
+    pub fn category(&self) -> Option<&str> {
+        self.category.as_deref()
+    }
+
+    /// The types of the events that it folds.
+    pub fn event_types(&self) -> impl Iterator<Item = &str> {
+        self.handlers.keys().map(String::as_str)
+    }
+
+    /// Returns the handler for an event, if the projection selects it.
+    pub fn handler(&self, stream: &str, event_type: &str) -> Option<&Handler> {
+        let is_selected = match &self.category {
+            Some(category) => stream.strip_prefix(category).is_some_and(|rest| rest.starts_with('-')),
+            None => !stream.starts_with('$'),
+        };
+        self.handlers.get(event_type).filter(|_| is_selected)
+    }
+
+    /// Returns the partition of an event. None if its key is missing, too long, or neither text nor number.
+    pub fn partition(&self, event: &InlineEvent<'_>) -> Option<Partition> {
+        match &self.key {
+            None => Some(Partition::root()),
+            Some(key) => Partition::new(key.find(event)?.into_name()?).ok(),
+        }
+    }
+
+    pub(super) fn put(&self, out: &mut BytesMut) {
+        put_bytes(out, self.text.as_bytes());
+    }
+
+    pub(super) fn read(input: &mut Input) -> Result<Inline, DecodeError> {
+        Inline::parse(&input.text()?).map_err(|_| DecodeError::Invalid("an inline projection that is none"))
+    }
+}
+
+impl Handler {
+    fn parse(json: &str) -> Result<Handler, String> {
+        if json == r#""remove""# {
+            return Ok(Handler { operations: None });
+        }
+        let usage = r#"write "remove", or for each field one of set, set_once, add, min and max: {"n": {"add": 1}}"#;
+        let fields: BTreeMap<String, BTreeMap<Operator, &RawValue>> = serde_json::from_str(json).map_err(|_| usage)?;
+        if fields.len() > OPERATIONS_MAX {
+            return Err(format!("a type has at most {OPERATIONS_MAX} operations"));
+        }
+        let mut operations = Vec::new();
+        for (field, mut given) in fields {
+            let (operator, value) = given.pop_first().filter(|_| given.is_empty()).ok_or(usage)?;
+            let value =
+                Scalar::new(value.get()).ok_or("a value is a pointer, a number, a text, true, false or null")?;
+            let operand = match value.text().filter(|text| text.starts_with('/')) {
+                Some(pointer) => Operand::Of(Pointer::parse(&pointer)?),
+                None if operator == Operator::Add && !value.is_number() => {
+                    return Err(format!("{field}: add takes a number, or a pointer such as /data/amount"));
+                }
+                None => Operand::Literal(value),
+            };
+            operations.push((field, operator, operand));
+        }
+        Ok(Handler { operations: Some(operations) })
+    }
+
+    /// Folds an event into its partition's document. Returns the number of operations that did nothing
+    /// because a value is missing, is of another type, or does not fit.
+    pub fn fold(&self, document: &mut Document, event: &InlineEvent<'_>) -> u64 {
+        let Some(operations) = &self.operations else {
+            *document = Document::default();
+            return 0;
+        };
+        let mut missed = 0;
+        for (field, operator, operand) in operations {
+            let value = match operand {
+                Operand::Literal(value) => Some(value.clone()),
+                Operand::Of(pointer) => pointer.find(event),
+            };
+            missed += u64::from(value.and_then(|value| document.apply(field, *operator, value)).is_none());
+        }
+        missed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Position, Timestamp};
+
+    fn event(data: &str) -> InlineEvent<'_> {
+        InlineEvent {
+            stream: "order-1",
+            revision: 3,
+            position: Position::new(9),
+            event_type: "A",
+            created: Timestamp::default(),
+            data: data.as_bytes(),
+            metadata: br#"{"by":"ann"}"#,
+        }
+    }
+
+    /// Returns the document after events with these data, and the operations that did nothing.
+    fn folded(operations: &str, data: &[&str]) -> (String, u64) {
+        let inline = Inline::parse(&format!(r#"{{"inline":{{"on":{{"A":{operations}}}}}}}"#)).expect("valid");
+        let (mut document, mut missed) = (Document::default(), 0);
+        for data in data {
+            missed += inline.handler("order-1", "A").expect("selected").fold(&mut document, &event(data));
+            assert_eq!(Document::decode(&document.encode()), document);
+        }
+        (String::from_utf8(document.encode().to_vec()).expect("JSON"), missed)
+    }
+
+    #[test]
+    fn behaviour_105_sums_are_exact_for_integers_and_ieee_754_otherwise() {
+        let sum = |data: &[&str]| folded(r#"{"n":{"add":"/data"}}"#, data);
+        assert_eq!(sum(&["0.1"; 10]), (r#"{"n":0.9999999999999999}"#.into(), 0));
+        assert_eq!(sum(&["9007199254740992", "1"]), (r#"{"n":9007199254740993}"#.into(), 0));
+        assert_eq!(sum(&["9223372036854775807", "1"]), (r#"{"n":9.223372036854776e18}"#.into(), 0));
+        assert_eq!(sum(&["1e308", "1e308", "1e999"]), (r#"{"n":1e308}"#.into(), 2));
+        assert_eq!(sum(&["2", r#""3""#, "", "null", "{}", "4 x"]), (r#"{"n":2}"#.into(), 5));
+    }
+
+    #[test]
+    fn each_operator_keeps_its_value() {
+        let all = r#"{"a":{"set_once":"/data"},"b":{"set":"/data"},"c":{"min":"/data"},"d":{"max":"/data"}}"#;
+        assert_eq!(folded(all, &["9", "-1.5", "10", "3"]), (r#"{"a":9,"b":3,"c":-1.5,"d":10}"#.into(), 0));
+        assert_eq!(folded(all, &[r#""b""#, r#""c""#, "1"]), (r#"{"a":"b","b":1,"c":"b","d":"c"}"#.into(), 2));
+    }
+
+    #[test]
+    fn pointers_lead_into_data_metadata_and_the_event() {
+        let data = [r#"{"a/b":[1,{"c":true}],"x":1,"x":2,"half":"\ud800"}"#];
+        let found = |pointer: &str| folded(&format!(r#"{{"v":{{"set":"{pointer}"}}}}"#), &data).0;
+        assert_eq!(found("/data/a~1b/1/c"), r#"{"v":true}"#);
+        assert_eq!(found("/data/x"), r#"{"v":2}"#);
+        assert_eq!(found("/metadata/by"), r#"{"v":"ann"}"#);
+        assert_eq!(found("/streamId"), r#"{"v":"order-1"}"#);
+        assert_eq!(found("/position"), r#"{"v":9}"#);
+        assert_eq!(found("/created"), r#"{"v":"1970-01-01T00:00:00.0000000Z"}"#);
+        for nothing in ["/data/a~1b", "/data/a~1b/2", "/data/x/y", "/data/none", "/data/half"] {
+            assert_eq!(found(nothing), "{}", "{nothing}");
+        }
+    }
+
+    #[test]
+    fn a_document_does_not_grow_beyond_its_limit() {
+        let long = format!("{:?}", "x".repeat(3_000));
+        let (document, missed) = folded(r#"{"a":{"set":"/data"},"b":{"set":"/data"}}"#, &[&long, &long]);
+        assert_eq!((document, missed), (format!(r#"{{"a":{long}}}"#), 2));
+    }
+
+    #[test]
+    fn events_are_selected_by_category_and_type_and_partitioned_by_their_key() {
+        let inline =
+            Inline::parse(r#"{"inline":{"category":"order","key":"/data","on":{"A":"remove"}}}"#).expect("valid");
+        assert!(inline.handler("order-1", "A").is_some());
+        assert!(
+            inline
+                .handler("orders-1", "A")
+                .or(inline.handler("order", "A"))
+                .or(inline.handler("order-1", "B"))
+                .is_none()
+        );
+        let name = |data| inline.partition(&event(data)).map(|partition| partition.as_str().to_owned());
+        assert_eq!([r#""a\u0062""#, "42", "true"].map(name), [Some("ab".into()), Some("42".into()), None]);
+    }
+
+    #[test]
+    fn a_wrong_definition_is_refused_with_the_reason() {
+        for (inline, why) in [
+            (r#"{"on":{}}"#, "at least one"),
+            (r#"{"on":{"A":{"n":{"mul":2}}}}"#, "A: write"),
+            (r#"{"on":{"A":{"n":{"add":1,"set":2}}}}"#, "A: write"),
+            (r#"{"on":{"A":{"n":{"add":"data/x"}}}}"#, "add takes a number"),
+            (r#"{"on":{"A":{"n":{"set":[]}}}}"#, "a value is"),
+            (r#"{"key":"/customer","on":{"A":"remove"}}"#, "/customer"),
+            (r#"{"stream":"a","on":{"A":"remove"}}"#, "unknown field `stream`"),
+        ] {
+            let error = Inline::parse(&format!(r#"{{"inline":{inline}}}"#)).expect_err(inline).to_string();
+            assert!(error.contains(why), "{error}");
+        }
+    }
+}

@@ -1,0 +1,319 @@
+//! `annals.v1.Projections`: the calls for which the protocol of official clients has no words.
+
+use std::num::NonZero;
+use std::time::{Duration, Instant, SystemTime};
+
+use annals_core::projection::{Change, Mode, Partition, View};
+use annals_core::{Moment, Position};
+use annals_proto::annals::v1::projections_server::{Projections, ProjectionsServer};
+use annals_proto::annals::v1::{
+    DescribeReply, FailedReply, PartitionState, PartitionsReply, PartitionsRequest, ProjectionRequest, QueryReply,
+    QueryRequest, RebuildReply, RebuildRequest, RetryReply, RetryRequest, VersionsReply, WaitReply, WaitRequest,
+    describe_reply, failed_reply, query_request, versions_reply,
+};
+use annals_store::{Direction, PageLimit};
+use prost::Message as _;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use crate::access::audit::Decision;
+use crate::blocking::blocking;
+use crate::consistency::{Freshness, refuse_v1};
+use crate::context::Shared;
+use crate::deadline::Deadline;
+use crate::grpc::events::moment;
+use crate::grpc::streams::span;
+use crate::projections::awaited::{NAMES_MAX, at_least};
+use crate::projections::changes::{self, run_as};
+use crate::projections::definition::Definition;
+use crate::projections::placement;
+use crate::projections::progress::progress;
+use crate::projections::query::{LiveQuery, TIME_MAX};
+use crate::projections::waiting::{self, AtLeast, named};
+use crate::status::Failure;
+
+/// Partitions of a page: if the request does not say, and at most.
+const PAGE_DEFAULT: u32 = 1_000;
+const PAGE_MAX: u32 = 10_000;
+/// Bytes of an answer, unless one state is larger.
+const PAGE_BYTES: usize = 4 * 1024 * 1024;
+const VERSIONS_MAX: usize = 100;
+/// Bytes after which an answer to a query ends. With the largest state behind them, clients still take it.
+const QUERY_REPLY_BYTES: usize = 256 * 1024;
+const PROGRESS_EVERY: Duration = Duration::from_millis(250);
+
+/// The service.
+pub(crate) fn service(context: Shared) -> ProjectionsServer<Service> {
+    ProjectionsServer::new(Service(context)).max_decoding_message_size(crate::grpc::MESSAGE_BYTES_MAX)
+}
+
+pub(crate) struct Service(Shared);
+
+type QueryReplies = ReceiverStream<Result<QueryReply, Status>>;
+
+impl Service {
+    fn answer<T>(&self, result: Result<T, Failure>) -> Result<Response<T>, Status> {
+        result.map(Response::new).map_err(|failure| refuse_v1(&self.0, &failure))
+    }
+}
+
+#[tonic::async_trait]
+impl Projections for Service {
+    type QueryStream = QueryReplies;
+
+    async fn describe(&self, request: Request<ProjectionRequest>) -> Result<Response<DescribeReply>, Status> {
+        self.answer(describe(&self.0, request).await)
+    }
+
+    async fn partitions(&self, request: Request<PartitionsRequest>) -> Result<Response<PartitionsReply>, Status> {
+        self.answer(partitions(&self.0, request).await)
+    }
+
+    async fn wait(&self, request: Request<WaitRequest>) -> Result<Response<WaitReply>, Status> {
+        self.answer(wait(&self.0, request).await)
+    }
+
+    async fn failed(&self, request: Request<ProjectionRequest>) -> Result<Response<FailedReply>, Status> {
+        self.answer(failed(&self.0, request).await)
+    }
+
+    async fn query(&self, request: Request<QueryRequest>) -> Result<Response<QueryReplies>, Status> {
+        self.answer(query(&self.0, request).await)
+    }
+
+    async fn rebuild(&self, request: Request<RebuildRequest>) -> Result<Response<RebuildReply>, Status> {
+        self.answer(rebuild(&self.0, request).await)
+    }
+
+    async fn cancel_rebuild(&self, request: Request<ProjectionRequest>) -> Result<Response<RebuildReply>, Status> {
+        self.answer(cancel_rebuild(&self.0, request).await)
+    }
+
+    async fn retry(&self, request: Request<RetryRequest>) -> Result<Response<RetryReply>, Status> {
+        self.answer(retry(&self.0, request, false).await)
+    }
+
+    async fn skip(&self, request: Request<RetryRequest>) -> Result<Response<RetryReply>, Status> {
+        self.answer(retry(&self.0, request, true).await)
+    }
+
+    async fn versions(&self, request: Request<ProjectionRequest>) -> Result<Response<VersionsReply>, Status> {
+        self.answer(versions(&self.0, request).await)
+    }
+}
+
+/// Admits a read, and waits for the consistency that it demands of the log. Returns what it demands of views.
+async fn reading<T>(context: &Shared, request: &Request<T>, position: Option<Position>) -> Result<AtLeast, Failure> {
+    let (wanted, deadline) =
+        (Freshness::from_headers(request.metadata())?.with_at_least(position), Deadline::of(request.metadata()));
+    context.known(request, "projections:read").await?;
+    let stamp = wanted.reach(context).await?;
+    Ok(at_least(context, wanted.derived(&stamp).unwrap_or_default(), deadline))
+}
+
+async fn describe(context: &Shared, request: Request<ProjectionRequest>) -> Result<DescribeReply, Failure> {
+    reading(context, &request, None).await?;
+    let (projection, tail) = (named(context, &request.get_ref().name)?, context.node.store().tail());
+    let (here, known) = (context.clone(), projection.clone());
+    let progress = blocking(move || progress(&here, &known, tail)).await?;
+    let runs = projection.generations().any(|generation| projection.takes_steps(generation.number));
+    Ok(DescribeReply {
+        node: placement::node_of(&projection, &context.node.status()).filter(|_| runs).unwrap_or(0),
+        inline: projection.inline.is_some(),
+        generation: projection.live.number,
+        position: progress.through.get(),
+        tail: tail.get(),
+        lag_ms: u64::try_from(progress.lag.as_millis()).unwrap_or(u64::MAX),
+        failed_partitions: projection.live.failed,
+        rebuild: projection.rebuild.as_ref().map(|rebuild| describe_reply::Rebuilding {
+            generation: rebuild.generation.number,
+            position: rebuild.generation.checkpoint.position.get(),
+            events: rebuild.generation.events,
+            fault: rebuild.fault.as_ref().map(|reason| reason.as_str().to_owned()).unwrap_or_default(),
+        }),
+    })
+}
+
+async fn partitions(context: &Shared, request: Request<PartitionsRequest>) -> Result<PartitionsReply, Failure> {
+    let wanted = reading(context, &request, None).await?;
+    let PartitionsRequest { name, prefix, after, limit } = request.into_inner();
+    let after = after.map(Partition::new).transpose().map_err(|error| Failure::invalid("after", error.to_string()))?;
+    let records = if limit == 0 { PAGE_DEFAULT } else { limit.min(PAGE_MAX) } as usize;
+    let mut page =
+        waiting::page(context, &name, (prefix, after, PageLimit { records, bytes: PAGE_BYTES }), wanted).await?;
+    let next = page.views.last().map(|(last, _)| last.as_str().to_owned());
+    if named(context, &name)?.inline.is_some() {
+        // Documents that were removed while it was attached.
+        page.views.retain(|(_, view)| view.state != "{}");
+    }
+    let partitions = page.views.into_iter().map(|(partition, view)| {
+        let as_of = page.failures.get(&partition).map_or(page.as_of, |failure| failure.through);
+        state(partition.as_str().to_owned(), view, as_of)
+    });
+    Ok(PartitionsReply { partitions: partitions.collect(), as_of: page.as_of.get(), next })
+}
+
+fn state(partition: String, View { state, result }: View, as_of: Position) -> PartitionState {
+    PartitionState { partition, state, result, as_of: as_of.get() }
+}
+
+async fn wait(context: &Shared, request: Request<WaitRequest>) -> Result<WaitReply, Failure> {
+    let WaitRequest { names, position } = request.get_ref();
+    if !(1..=NAMES_MAX).contains(&names.len()) {
+        return Err(Failure::invalid("names", format!("name 1 to {NAMES_MAX} projections")));
+    }
+    let wanted = reading(context, &request, Some(Position::new(*position))).await?;
+    futures::future::try_join_all(names.iter().map(|name| waiting::all(context, name, wanted))).await?;
+    Ok(WaitReply {})
+}
+
+async fn failed(context: &Shared, request: Request<ProjectionRequest>) -> Result<FailedReply, Failure> {
+    reading(context, &request, None).await?;
+    let (store, projection) = (context.node.store().clone(), named(context, &request.get_ref().name)?);
+    let definition = projection.definition;
+    let failures = blocking(move || store.failed_partitions(projection.id, projection.live.number)).await?;
+    let failures = failures.into_iter().map(|(partition, failure)| failed_reply::Failure {
+        partition: partition.as_str().to_owned(),
+        position: failure.through.next().get(),
+        reason: failure.reason.as_str().to_owned(),
+        retried: failure.is_retried(definition),
+    });
+    Ok(FailedReply { failures: failures.collect() })
+}
+
+async fn query(context: &Shared, request: Request<QueryRequest>) -> Result<QueryReplies, Failure> {
+    let caller = context.operator(&request, "projections:query").await?;
+    let wanted = Freshness::from_headers(request.metadata())?;
+    let QueryRequest { of, partition, as_of } = request.into_inner();
+    let query = match of {
+        Some(query_request::Of::Script(script)) => script,
+        Some(query_request::Of::Name(name)) => changes::current(context, &name).await?.1.query,
+        None => return Err(Failure::invalid("script", "a query needs a script, or the name of a projection")),
+    };
+    let as_of = match as_of.map(|place| moment(place, "as_of")).transpose()? {
+        Some(Moment::Position(position)) => {
+            wanted.with_at_least(Some(position)).reach(context).await.map(|_| position)?
+        }
+        Some(time @ Moment::Time(_)) => {
+            wanted.linearizable().reach(context).await?;
+            let store = context.node.store().clone();
+            blocking(move || span::locate(&store, time)).await?.position
+        }
+        None => wanted.linearizable().reach(context).await?.as_of,
+    };
+    let definition = Definition { query, run_as: run_as(&caller), ..Definition::default() };
+    let query = LiveQuery::begin(context, definition, partition, as_of).await?;
+    let ((replies, receiver), context) = (mpsc::channel(1), context.clone());
+    tokio::spawn(async move {
+        let failure = tokio::select! {
+            sent = send(query, as_of, &replies) => match sent {
+                Ok(()) => return,
+                Err(failure) => failure,
+            },
+            () = replies.closed() => return,
+            () = context.stopping.cancelled() => Failure::ShuttingDown,
+            // A caller that takes nothing must not keep its turn.
+            () = tokio::time::sleep(2 * TIME_MAX) => {
+                Failure::ProjectionLimit("The answer was not taken in time.".to_owned())
+            }
+        };
+        let _ = replies.send(Err(refuse_v1(&context, &failure))).await;
+    });
+    Ok(ReceiverStream::new(receiver))
+}
+
+/// Folds a query and sends its progress, then its states.
+async fn send(
+    mut query: LiveQuery,
+    as_of: Position,
+    replies: &mpsc::Sender<Result<QueryReply, Status>>,
+) -> Result<(), Failure> {
+    let reply =
+        |position: Position, partitions| Ok(QueryReply { as_of: as_of.get(), position: position.get(), partitions });
+    let mut told = Instant::now();
+    while query.position() < as_of {
+        if told.elapsed() >= PROGRESS_EVERY && replies.try_send(reply(query.position(), Vec::new())).is_ok() {
+            told = Instant::now();
+        }
+        query.advance().await?;
+    }
+    loop {
+        let (mut partitions, mut bytes) = (Vec::new(), 0);
+        while bytes < QUERY_REPLY_BYTES
+            && let Some((partition, view)) = query.next_view()
+        {
+            let state = state(partition, view, as_of);
+            bytes += state.encoded_len();
+            partitions.push(state);
+        }
+        if replies.send(reply(as_of, partitions)).await.is_err() || bytes < QUERY_REPLY_BYTES {
+            return Ok(());
+        }
+    }
+}
+
+async fn rebuild(context: &Shared, request: Request<RebuildRequest>) -> Result<RebuildReply, Failure> {
+    const ACT: &str = "projections:rebuild";
+    let (caller, deadline) = (context.operator(&request, ACT).await?, Deadline::of(request.metadata()));
+    let RebuildRequest { name, script, events_per_second } = request.into_inner();
+    let (before, old) = changes::current(context, &name).await?;
+    if before.mode != Mode::Continuous || !(before.is_running() || before.is_faulted()) {
+        return Err(Failure::ProjectionRefused(format!(
+            "Projection '{name}' cannot be rebuilt: it has to be continuous, and enabled."
+        )));
+    }
+    let (query, rebuild_rate) = (script.unwrap_or(old.query), NonZero::new(events_per_second));
+    let definition = Definition { query, run_as: run_as(&caller), rebuild_rate, ..old };
+    let definition = changes::check(context, &name, definition, before.emits).await?;
+    let change = Change::Rebuild { name: before.name.clone(), definition };
+    let changed = changes::apply(context, change, deadline.patience(&context.config)).await?;
+    context.access.audit.administered(&caller, ACT, &name, Decision::Allowed);
+    Ok(RebuildReply { generation: changed.map_or(0, |projection| projection.last_generation) })
+}
+
+async fn cancel_rebuild(context: &Shared, request: Request<ProjectionRequest>) -> Result<RebuildReply, Failure> {
+    const ACT: &str = "projections:cancelRebuild";
+    let (caller, deadline) = (context.operator(&request, ACT).await?, Deadline::of(request.metadata()));
+    let name = changes::current(context, &request.get_ref().name).await?.0.name.clone();
+    changes::apply(context, Change::CancelRebuild { name }, deadline.patience(&context.config)).await?;
+    context.access.audit.administered(&caller, ACT, &request.get_ref().name, Decision::Allowed);
+    Ok(RebuildReply::default())
+}
+
+async fn retry(context: &Shared, request: Request<RetryRequest>, skips: bool) -> Result<RetryReply, Failure> {
+    let act = if skips { "projections:skip" } else { "projections:retry" };
+    let (caller, deadline) = (context.operator(&request, act).await?, Deadline::of(request.metadata()));
+    let RetryRequest { name, partition } = request.into_inner();
+    let positions =
+        changes::retry(context, &name, partition.as_deref(), skips, deadline.patience(&context.config)).await?;
+    context.access.audit.administered(&caller, act, &name, Decision::Allowed);
+    Ok(RetryReply { positions: positions.into_iter().map(Position::get).collect() })
+}
+
+async fn versions(context: &Shared, request: Request<ProjectionRequest>) -> Result<VersionsReply, Failure> {
+    context.operator(&request, "projections:versions").await?;
+    reading(context, &request, None).await?;
+    let (store, projection) = (context.node.store().clone(), named(context, &request.get_ref().name)?);
+    blocking(move || {
+        let stream = store.view(&projection.name.definitions(), SystemTime::now().into())?;
+        let limit = PageLimit { records: VERSIONS_MAX, bytes: PAGE_BYTES };
+        let newest = stream.head.last.unwrap_or(projection.definition);
+        let mut records = store.read_stream(&stream, newest, Direction::Backward, limit)?.records;
+        if !records.iter().any(|record| record.revision() == projection.definition) {
+            records.extend(store.record_at(&stream.stream, projection.definition)?);
+        }
+        let versions = records.iter().filter_map(|record| {
+            let definition: Definition = serde_json::from_slice(record.data_slice()).ok()?;
+            Some(versions_reply::Version {
+                revision: record.revision().get(),
+                created: record.created().ticks(),
+                user: definition.run_as.unwrap_or_default(),
+                script: definition.query,
+                current: record.revision() == projection.definition,
+            })
+        });
+        Ok(VersionsReply { versions: versions.collect() })
+    })
+    .await
+}

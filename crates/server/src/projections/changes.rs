@@ -1,0 +1,201 @@
+//! Changes of projections that callers ask for. The node that is asked checks them, the log decides.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use annals_core::projection::{
+    Answer, Change, FailedPartition, Inline, Mode, PROJECTIONS_MAX, Projection, Step, inline,
+};
+use annals_core::rules::Level;
+use annals_core::{Command, Expected, Housekeeping, Position, Revision};
+use annals_projector::messages::{Define, OnError};
+use annals_raft::{Patience, Route};
+use bytes::Bytes;
+use futures::future::try_join_all;
+
+use super::definition::{Definition, SCRIPT_BYTES_MAX};
+use super::folder::{Folder, NotFolded};
+use super::owner::owner;
+use super::waiting::named;
+use super::{emitted, failures, progress, step};
+use crate::access::Caller;
+use crate::blocking::blocking;
+use crate::context::{Context, Shared};
+use crate::deadline::Deadline;
+use crate::status::Failure;
+
+/// Checks a script, and that its owner may read what it selects. Returns the definition for the log.
+///
+/// # Errors
+/// [`Failure::Invalid`] has the error of the script.
+pub(crate) async fn check(
+    context: &Context,
+    name: &str,
+    definition: Definition,
+    emits: bool,
+) -> Result<Bytes, Failure> {
+    check_length(&definition)?;
+    let others = context.node.store().projections().inline().iter().filter(|other| other.name.as_str() != name).count();
+    if Inline::is_meant(&definition.query) && others >= inline::PROJECTIONS_MAX {
+        return Err(Failure::ProjectionLimit(format!("{others} inline projections run already.")));
+    }
+    let _turn = context.projections.checks.acquire().await.expect("it is never closed");
+    let define =
+        Define { name: name.to_owned(), script: definition.query.clone(), emit_enabled: emits, ..Define::default() };
+    let folder = Folder::new(define, vec![Arc::default()], Arc::default()).await.map_err(refusal)?;
+    if emits && folder.source().on_error() == OnError::Isolate {
+        return Err(Failure::invalid(
+            "query",
+            "a projection that may emit cannot have onError: \"isolate\": its events would be out of order",
+        ));
+    }
+    let definition = definition.with_source(folder.source());
+    let (store, filter) = (context.node.store().clone(), definition.filter()?);
+    let owner = owner(context, definition.run_as.as_deref())?;
+    blocking(move || filter.check(&store, owner.as_deref())).await?;
+    Ok(definition.encode())
+}
+
+pub(super) fn check_length(definition: &Definition) -> Result<(), Failure> {
+    if definition.query.len() > SCRIPT_BYTES_MAX {
+        return Err(Failure::invalid("query", format!("a script has at most {SCRIPT_BYTES_MAX} bytes")));
+    }
+    Ok(())
+}
+
+/// Returns the refusal of the request that brought a script.
+pub(super) fn refusal(error: NotFolded) -> Failure {
+    match error {
+        NotFolded::Script(why) | NotFolded::Event(why) => Failure::invalid("query", why),
+        NotFolded::Failure(failure) => failure,
+    }
+}
+
+/// Returns the login name with whose rights the scripts of a caller run; none without authentication.
+pub(crate) fn run_as(caller: &Caller) -> Option<String> {
+    Some(caller.name().to_owned()).filter(|name| !name.is_empty())
+}
+
+/// Returns a projection with every change that was acknowledged, and its definition.
+pub(crate) async fn current(context: &Context, name: &str) -> Result<(Arc<Projection>, Definition), Failure> {
+    context.node.read_barrier(Instant::now() + context.config.request_timeout()).await?;
+    let (store, projection) = (context.node.store().clone(), named(context, name)?);
+    let load = move || Definition::load(&store, &projection.name, projection.definition).map(|own| (projection, own));
+    blocking(load).await
+}
+
+/// Has a change carried out, and returns the projection as it is now. None if the change names a version
+/// that the projection does not have any more.
+pub(crate) async fn apply(
+    context: &Context,
+    change: Change,
+    patience: Patience,
+) -> Result<Option<Arc<Projection>>, Failure> {
+    let name = change.name().map(ToString::to_string).unwrap_or_default();
+    let outcome = context.node.append(Housekeeping::ChangeProjection(change).into(), Route::Forward, patience).await?;
+    match outcome.into_projection()?.map_err(|refusal| Failure::Inconsistent(refusal.violations))? {
+        Answer::Changed(projection) => {
+            // So that the caller's next read on this node shows it. The change is made either way.
+            let _ = context.node.read_barrier(patience.outcome.min(Instant::now() + patience.leader)).await;
+            Ok(Some(projection))
+        }
+        Answer::Superseded(_) => Ok(None),
+        Answer::NotFound => Err(Failure::ProjectionNotFound(name)),
+        Answer::NameTaken => Err(Failure::ProjectionExists(name)),
+        Answer::Runs => Err(still_runs()),
+        Answer::TooMany => Err(Failure::ProjectionLimit(format!("There are {PROJECTIONS_MAX} projections already."))),
+        Answer::RulesTooOld => Err(Failure::RulesTooOld { what: "projections", needed: Level::SECOND }),
+        Answer::Stepped(_) | Answer::Assigned => Err(Failure::Broken),
+    }
+}
+
+/// Moves the checkpoint of a projection over the events that it does not select, before it is stopped or
+/// gets a script that may select them. If this step is not carried out, the runner has just made one, or
+/// the disk is full.
+pub(crate) async fn checkpoint(context: &Shared, name: &str, patience: Patience) -> Result<(), Failure> {
+    let (projection, _) = current(context, name).await?;
+    if projection.mode != Mode::Continuous || !projection.takes_steps(projection.live.number) {
+        return Ok(());
+    }
+    let (here, empty) = (context.clone(), step::empty(&projection, &projection.live));
+    let through = blocking(move || progress::done_through(&here, &projection, here.node.store().tail())).await?;
+    if through > empty.after {
+        let _ = context.node.append(Command::Project(Step { through, ..empty }), Route::Forward, patience).await;
+    }
+    Ok(())
+}
+
+fn still_runs() -> Failure {
+    Failure::ProjectionRefused("Cannot delete a projection that hasn't been stopped or faulted.".to_owned())
+}
+
+/// Has what failed go on: a partition, or else the faulted projection, or else all failed partitions. With
+/// `skips`, each leaves out the event that failed. Returns the positions of these events.
+pub(crate) async fn retry(
+    context: &Context,
+    name: &str,
+    partition: Option<&str>,
+    skips: bool,
+    patience: Patience,
+) -> Result<Vec<Position>, Failure> {
+    while Instant::now() < patience.outcome {
+        let (projection, _) = current(context, name).await?;
+        let (name, version) = (projection.name.clone(), projection.version);
+        let (change, positions) = if partition.is_none() && projection.is_faulted() {
+            match (failures::faulted_at(&projection), skips) {
+                (at, false) => (Change::Enable { name }, Vec::from_iter(at)),
+                (Some(at), true) => (Change::Skip { name, version }, vec![at]),
+                (None, true) => {
+                    return Err(Failure::ProjectionRefused(format!(
+                        "Projection '{name}' is not faulted because of an event."
+                    )));
+                }
+            }
+        } else {
+            let (store, id, live) = (context.node.store().clone(), projection.id, projection.live.number);
+            let mut failed = blocking(move || store.failed_partitions(id, live)).await?;
+            failed.retain(|own, failure| {
+                partition.is_none_or(|asked| asked == own.as_str()) && !failure.is_retried(projection.definition)
+            });
+            if failed.is_empty() {
+                return Ok(Vec::new());
+            }
+            let positions = failed.values().map(|failure| failure.through.next()).collect();
+            let retried = |own: FailedPartition| FailedPartition {
+                through: own.through.plus(skips.into()),
+                failed_with: None,
+                ..own
+            };
+            let failures = failed.into_iter().map(|(partition, failure)| (partition, retried(failure))).collect();
+            (Change::Retry { name, version, failures }, positions)
+        };
+        if apply(context, change, patience).await?.is_some() {
+            return Ok(positions);
+        }
+    }
+    Err(Failure::ProjectionRefused(format!(
+        "Projection '{name}' is busy with another retry. Try again when that has ended."
+    )))
+}
+
+/// Deletes the streams that a stopped projection has tracked and nobody else has written to, with the
+/// rights of the caller. Can be repeated.
+pub(crate) async fn delete_emitted(context: &Context, caller: &Caller, name: &str) -> Result<(), Failure> {
+    let (projection, _) = current(context, name).await?;
+    if projection.is_running() {
+        return Err(still_runs());
+    }
+    let mut next = Some(Revision::FIRST);
+    while let Some(from) = next {
+        let (store, projection) = (context.node.store().clone(), projection.clone());
+        let page = blocking(move || emitted::deletable(&store, &projection, from)).await?;
+        // One that somebody has written to meanwhile is refused, and stays.
+        let deletions = page.streams.into_iter().map(|(stream, last)| {
+            let command = Command::Delete { stream, expected: Expected::Exactly(last) };
+            context.append(caller, command, Route::Forward, Deadline::NONE.patience(&context.config))
+        });
+        try_join_all(deletions).await?;
+        next = page.next;
+    }
+    Ok(())
+}

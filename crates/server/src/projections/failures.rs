@@ -1,0 +1,56 @@
+//! The treatment of an event that cannot be folded, and the words for it.
+
+use annals_core::projection::{Mode, OwnStream, Projection, Reason, RunStatus};
+use annals_core::{Event, EventType, Position};
+use annals_projector::messages::{self, OnError, Partitions, Source};
+
+use super::step;
+use crate::config::{Config, ProjectionsOnError};
+
+/// Returns the treatment of failed events; never [`OnError::Unset`].
+///
+/// A partition stops alone only where no other one could tell: what the others emit would overtake its
+/// events, and a shared state would lack them.
+pub(super) fn on_error(config: &Config, projection: &Projection, source: &Source) -> OnError {
+    let can_isolate = source.partitions() != Partitions::None
+        && !source.bi_state
+        && !projection.emits
+        && projection.mode == Mode::Continuous;
+    match source.on_error() {
+        OnError::Isolate if can_isolate => OnError::Isolate,
+        OnError::Unset if can_isolate && config.projections_on_error == ProjectionsOnError::Isolate => OnError::Isolate,
+        OnError::Unset | OnError::Isolate | OnError::Stop => OnError::Stop,
+        OnError::Skip => OnError::Skip,
+    }
+}
+
+/// Returns the reason why a projection stands still at an event, in the form that tools know.
+pub(super) fn fault(projection: &Projection, event: &messages::Event, why: &str) -> String {
+    let (name, at) = (&projection.name, Position::new(event.position));
+    // A reason is cut, and its position must stay.
+    let handler = &event.r#type[..event.r#type.floor_char_boundary(200)];
+    format!("The {name} projection failed to process an event.\nHandler: {handler}{}Message:\n{why}", position_line(at))
+}
+
+/// Returns the position of the event at which a projection is faulted; none if no event is the reason.
+pub(super) fn faulted_at(projection: &Projection) -> Option<Position> {
+    let RunStatus::Faulted(reason) = &projection.status else { return None };
+    Some(projection.live.checkpoint.position.next()).filter(|next| reason.as_str().contains(&position_line(*next)))
+}
+
+fn position_line(at: Position) -> String {
+    format!("\nEvent Position: C:{at}/P:{at}\n")
+}
+
+/// Returns the link by which an event that failed can be found later. None if failures have caused each
+/// other too often: a projection may read these links.
+pub(super) fn dead_letter(
+    event: &messages::Event,
+    partition: Option<&str>,
+    reason: &Reason,
+) -> Option<(OwnStream, Event)> {
+    let (hops, position, reason) = (step::hops_after(event).ok()?, event.position, reason.as_str());
+    let metadata = serde_json::json!({ "partition": partition, "position": position, "reason": reason, "$hops": hops });
+    let target = format!("{}@{}", event.revision, event.stream);
+    Some((OwnStream::Failures, step::note(EventType::LINK, target.into(), metadata.to_string().into())))
+}

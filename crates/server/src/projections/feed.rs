@@ -1,0 +1,117 @@
+//! The events of a source that are still to be folded. The next page is read while one is folded.
+
+use std::sync::Arc;
+
+use annals_core::Position;
+use annals_projector::messages::Event;
+use annals_reading::Wakeup;
+use annals_store::PageLimit;
+use tokio::task::JoinHandle;
+
+use super::definition::Definition;
+use super::owner::owner;
+use super::source::{Selected, SourceReader};
+use crate::blocking::blocking;
+use crate::context::Shared;
+use crate::status::Failure;
+
+const PAGE: PageLimit = PageLimit { records: 4_000, bytes: 4 * 1024 * 1024 };
+
+/// The end of a read that has none.
+pub(super) const NO_END: Position = Position::new(u64::MAX);
+
+/// A place in a source. After an error it is of no use.
+pub(super) struct Feed {
+    context: Shared,
+    run_as: Option<String>,
+    /// None while a page is read.
+    reader: Option<SourceReader>,
+    ahead: Option<JoinHandle<(SourceReader, Result<Selected, Failure>)>>,
+    wakeup: Wakeup,
+    page: Selected,
+    /// The number of events of the page that are done.
+    taken: usize,
+}
+
+impl Feed {
+    /// Opens the source of a definition behind a position.
+    pub(super) async fn open(context: &Shared, definition: &Definition, after: Position) -> Result<Feed, Failure> {
+        let (store, filter) = (context.node.store().clone(), Arc::new(definition.filter()?));
+        let reader = blocking(move || SourceReader::open(&store, filter, after)).await?;
+        Ok(Feed {
+            context: context.clone(),
+            run_as: definition.run_as.clone(),
+            wakeup: reader.wakeup(context.node.store()),
+            reader: Some(reader),
+            ahead: None,
+            page: Selected { through: after, ..Selected::default() },
+            taken: 0,
+        })
+    }
+
+    /// Reads a page if all events are done, at most up to a position, inclusive. Returns the number of
+    /// events that were looked at.
+    pub(super) async fn fill(&mut self, until: Position) -> Result<usize, Failure> {
+        if !self.events().is_empty() {
+            return Ok(0);
+        }
+        if self.page.through >= until {
+            self.page.at_end = true;
+            return Ok(0);
+        }
+        self.read_ahead(until);
+        let ahead = self.ahead.take().ok_or(Failure::ShuttingDown)?;
+        let (reader, page) = ahead.await.map_err(|_| Failure::ShuttingDown)?;
+        let page = page?;
+        self.page = Selected { through: page.through.max(self.page.through), ..page };
+        (self.reader, self.taken) = (Some(reader), 0);
+        if !self.page.at_end {
+            self.read_ahead(until);
+        }
+        Ok(self.page.examined)
+    }
+
+    fn read_ahead(&mut self, until: Position) {
+        let Some(mut reader) = self.reader.take() else { return };
+        // Anything that is applied from now on wakes once more.
+        self.wakeup.mark_seen();
+        let (context, run_as) = (self.context.clone(), self.run_as.clone());
+        self.ahead = Some(tokio::spawn(blocking(move || {
+            let owner = owner(&context, run_as.as_deref());
+            let page = owner.and_then(|owner| reader.read(context.node.store(), owner, until, PAGE));
+            (reader, page)
+        })));
+    }
+
+    /// Returns the events that were read and are not done.
+    pub(super) fn events(&self) -> &[Event] {
+        &self.page.events[self.taken..]
+    }
+
+    /// Returns the position up to which everything is done once so many more events are.
+    pub(super) fn through(&self, more: usize) -> Position {
+        self.events().get(more).map_or(self.page.through, |next| Position::new(next.position - 1))
+    }
+
+    /// Notes that the next events are done.
+    pub(super) fn take(&mut self, events: usize) {
+        self.taken += events;
+        if self.events().is_empty() {
+            (self.page.events, self.taken) = (Vec::new(), 0);
+        }
+    }
+
+    /// True if everything is done that was there when the last page was read.
+    pub(super) fn is_drained(&self) -> bool {
+        self.page.at_end && self.events().is_empty()
+    }
+
+    /// Returns when there may be more. Never returns unless it is drained: the wake-up would be used up by
+    /// the events of a page that was read before it.
+    pub(super) async fn changed(&mut self) {
+        // Without a wake-up the store is closed, and the process about to end.
+        if !self.is_drained() || !self.wakeup.changed().await {
+            std::future::pending().await
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Live queries: a script is folded on demand, in an engine of its own. Nothing is stored or emitted.
+//!
+//! Its clock and its random numbers follow from the events, so the same question has the same answer.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use annals_core::Position;
+use annals_core::projection::View;
+use annals_projector::messages::{Define, Fold, OnError, Only};
+use bytes::Bytes;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::changes::{check_length, refusal};
+use super::definition::Definition;
+use super::engines::QUERIES_MAX;
+use super::feed::Feed;
+use super::folder::{Folder, NotFolded};
+use super::states::{StateSource, bytes_of, view_of};
+use crate::context::Shared;
+use crate::status::Failure;
+
+/// The longest time that a query may fold.
+pub(crate) const TIME_MAX: Duration = Duration::from_secs(60);
+/// Bytes of the states of a query, which are in the node's memory.
+pub(crate) const STATES_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Bytes that a state costs besides its own.
+const STATE_OVERHEAD: usize = 160;
+
+/// A query under way. Dropping it ends its engine.
+pub(crate) struct LiveQuery {
+    folder: Folder,
+    feed: Feed,
+    scope: Fold,
+    partition: Option<String>,
+    as_of: Position,
+    views: BTreeMap<String, View>,
+    bytes: usize,
+    begun: Instant,
+    _turn: OwnedSemaphorePermit,
+}
+
+impl LiveQuery {
+    /// Begins to fold the events up to a position that is applied here: all, or those of one partition.
+    ///
+    /// # Errors
+    /// The script has an error, or too many queries run.
+    pub(crate) async fn begin(
+        context: &Shared,
+        definition: Definition,
+        partition: Option<String>,
+        as_of: Position,
+    ) -> Result<LiveQuery, Failure> {
+        check_length(&definition)?;
+        let turn = context.projections.queries.clone().try_acquire_owned();
+        let turn = turn.map_err(|_| {
+            Failure::ProjectionLimit(format!(
+                "This node runs {QUERIES_MAX} queries already. Try again, or ask another one."
+            ))
+        })?;
+        let (name, script) = ("query".to_owned(), definition.query.clone());
+        let define = Define { name, script, emit_enabled: true, deterministic: true, ..Define::default() };
+        let folder = Folder::new(define, vec![Default::default()], Default::default()).await.map_err(refusal)?;
+        let feed = Feed::open(context, &definition.with_source(folder.source()), Position::START).await?;
+        // A shared state needs the events of all partitions.
+        let only =
+            partition.clone().filter(|_| !folder.source().bi_state).map(|name| Only { after: [(name, 0)].into() });
+        let scope = Fold { only, ..Fold::default() };
+        Ok(LiveQuery {
+            folder,
+            feed,
+            scope,
+            partition,
+            as_of,
+            views: BTreeMap::new(),
+            bytes: 0,
+            begun: Instant::now(),
+            _turn: turn,
+        })
+    }
+
+    /// Returns the position up to which everything is folded.
+    pub(crate) fn position(&self) -> Position {
+        self.feed.through(0)
+    }
+
+    /// Folds the next batch.
+    ///
+    /// # Errors
+    /// An event has failed, a limit is reached, or the caller may not read the source.
+    pub(crate) async fn advance(&mut self) -> Result<(), Failure> {
+        if self.begun.elapsed() > TIME_MAX {
+            return Err(self.beyond(&format!("takes more than {} s", TIME_MAX.as_secs())));
+        }
+        self.feed.fill(self.as_of).await?;
+        let Some(first) = self.feed.events().first() else { return Ok(()) };
+        let folded = match self.folder.fold(self.feed.events(), &self.scope, StateSource::Memory(&self.views)).await {
+            Ok(folded) => folded,
+            Err(NotFolded::Event(_)) if self.folder.source().on_error() == OnError::Skip => {
+                self.feed.take(1);
+                return Ok(());
+            }
+            Err(NotFolded::Event(why)) => {
+                let (revision, stream, at) = (first.revision, &first.stream, first.position);
+                return Err(Failure::invalid(
+                    "query",
+                    format!("{revision}@{stream} at position {at} cannot be folded: {why}"),
+                ));
+            }
+            Err(other) => return Err(refusal(other)),
+        };
+        self.feed.take(folded.outcomes.len());
+        for change in folded.changes {
+            let cost = |view: &View| STATE_OVERHEAD + change.partition.len() + bytes_of(view);
+            self.bytes -= self.views.remove(&change.partition).as_ref().map_or(0, cost);
+            let Some(view) = view_of(self.folder.source(), &change) else { continue };
+            self.bytes += cost(&view);
+            if self.bytes > STATES_BYTES_MAX {
+                return Err(self.beyond(&format!("has more than {} MiB of states", STATES_BYTES_MAX >> 20)));
+            }
+            // Copied, or each would keep the whole answer of the engine in memory.
+            let (state, result) =
+                (Bytes::copy_from_slice(&view.state), view.result.as_deref().map(Bytes::copy_from_slice));
+            self.views.insert(change.partition, View { state, result });
+        }
+        Ok(())
+    }
+
+    /// Takes the next of the views that were asked for, in the order of their partitions.
+    pub(crate) fn next_view(&mut self) -> Option<(String, View)> {
+        match &self.partition {
+            Some(partition) => self.views.remove_entry(partition),
+            None => self.views.pop_first(),
+        }
+    }
+
+    fn beyond(&self, limit: &str) -> Failure {
+        let (position, end) = (self.position(), self.as_of);
+        Failure::ProjectionLimit(format!(
+            "The query {limit}, at position {position} of {end}. A one-time projection has no such limit."
+        ))
+    }
+}

@@ -1,0 +1,234 @@
+//! One generation on its way through its source.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use annals_core::projection::{FAILED_PARTITIONS_MAX, FailedPartition, Partition, Reason, Step};
+use annals_core::seeded::{self, Bug};
+use annals_core::{Position, Revision};
+use annals_projector::messages::{Define, Event, Fold, OnError};
+
+use super::proposals::{Interruption, Proposals};
+use crate::blocking::blocking;
+use crate::projections::definition::Definition;
+use crate::projections::emitted::{self, RecentTargets};
+use crate::projections::feed::Feed;
+use crate::projections::folder::{Folder, NotFolded};
+use crate::projections::states::StateSource;
+use crate::projections::step::{self, NotBuilt};
+use crate::projections::{failures, owner};
+use crate::status::Failure;
+
+/// Events that may be read and passed over before the checkpoint moves all the same. Whoever asks how
+/// far a projection is reads them again.
+const PASSED_MAX: usize = 1_000;
+
+pub(super) struct Lane {
+    /// The number of the generation.
+    pub(super) number: u32,
+    pub(super) definition: Definition,
+    pub(super) folder: Folder,
+    pub(super) feed: Feed,
+    /// The partitions that stand before the checkpoint.
+    pub(super) failures: BTreeMap<Partition, FailedPartition>,
+    targets: RecentTargets,
+    /// Events that were read since the last step.
+    passed: usize,
+}
+
+/// The fate of a batch.
+pub(super) enum BatchFate {
+    /// So many of its first events are in the log's views.
+    Done(usize),
+    /// Its first event cannot be folded, for this reason.
+    Failed(String),
+}
+
+impl Lane {
+    pub(super) async fn begin(log: &Proposals, number: u32, definition: Revision) -> Result<Lane, Interruption> {
+        let (context, projection) = (log.context(), log.projection());
+        let (store, id, name) = (context.node.store().clone(), projection.id, projection.name.clone());
+        let load = move || {
+            Ok::<_, Failure>((Definition::load(&store, &name, definition)?, store.failed_partitions(id, number)?))
+        };
+        let (definition, failures) = blocking(load).await?;
+        let define = Define {
+            name: projection.name.to_string(),
+            script: definition.query.clone(),
+            emit_enabled: projection.emits,
+            deterministic: number != projection.live.number,
+            ..Define::default()
+        };
+        let folder = Folder::new(define, context.projections.shared(id), log.stats().clone()).await;
+        let folder = folder.map_err(|error| interruption(number, error))?;
+        let feed = Feed::open(context, &definition, log.generation(number).checkpoint.position).await?;
+        Ok(Lane { number, definition, folder, feed, failures, targets: RecentTargets::default(), passed: 0 })
+    }
+
+    /// Folds the next batch, if there is one up to a position. Returns the number of its events.
+    pub(super) async fn advance(
+        &mut self,
+        log: &mut Proposals,
+        until: Position,
+        events_max: usize,
+    ) -> Result<usize, Interruption> {
+        self.passed += self.feed.fill(until).await.map_err(|failure| self.stopped_by(failure))?;
+        if self.feed.events().is_empty() {
+            if self.passed >= PASSED_MAX || !self.feed.is_drained() {
+                self.checkpoint(log).await?;
+            }
+            return Ok(0);
+        }
+        let blocked = self.failures.keys().map(|partition| partition.as_str().to_owned()).collect();
+        let scope = Fold { blocked, ..Fold::default() };
+        let done = match self.fold(log, None, events_max, &scope, |step, through| step.through = through).await? {
+            BatchFate::Done(events) => events,
+            BatchFate::Failed(why) => self.pass_failed(log, &why).await.map(|()| 1)?,
+        };
+        self.feed.take(done);
+        Ok(done)
+    }
+
+    /// Folds the next events of a feed, or of its own, and has the step carried out. `finish` gets the
+    /// step and the position up to which the feed is done with it.
+    pub(super) async fn fold(
+        &mut self,
+        log: &mut Proposals,
+        feed: Option<&Feed>,
+        events_max: usize,
+        scope: &Fold,
+        finish: impl Fn(&mut Step, Position),
+    ) -> Result<BatchFate, Interruption> {
+        loop {
+            let feed = feed.unwrap_or(&self.feed);
+            let events = &feed.events()[..feed.events().len().min(events_max)];
+            let states = StateSource::Stored(log.context().node.store(), log.projection().id, self.number);
+            let folded = match self.folder.fold(events, scope, states).await {
+                Ok(folded) => folded,
+                Err(NotFolded::Event(why)) => return Ok(BatchFate::Failed(why)),
+                Err(other) => return Err(interruption(self.number, other)),
+            };
+            let done = folded.outcomes.len();
+            let built =
+                step::build(log.projection(), log.generation(self.number), self.folder.source(), events, folded);
+            let (fewer, why) = match built {
+                Err(NotBuilt { index, why }) => (index, why),
+                Ok(mut step) => {
+                    finish(&mut step, feed.through(done));
+                    match self.try_commit(log, step).await {
+                        Ok(Ok(())) => return Ok(BatchFate::Done(done)),
+                        // Halves find the event whose effects the log refuses.
+                        Ok(Err(why)) => (done / 2, why),
+                        Err(Interruption::Failed(_)) if seeded::is(Bug::S36) => continue,
+                        Err(interruption) => return Err(interruption),
+                    }
+                }
+            };
+            self.folder.take_back(fewer).await;
+            if fewer == 0 {
+                return Ok(BatchFate::Failed(why));
+            }
+        }
+    }
+
+    /// Moves the checkpoint behind the next event, which has failed, or stops right before it.
+    async fn pass_failed(&mut self, log: &mut Proposals, why: &str) -> Result<(), Interruption> {
+        let (projection, event) = (log.projection().clone(), self.feed.events()[0].clone());
+        let on_error = failures::on_error(&log.context().config, &projection, self.folder.source());
+        let partition = if on_error == OnError::Stop { None } else { self.partition_of(&event).await? };
+        // A rebuild is shown whole or not at all.
+        let can_isolate = self.number == projection.live.number && self.failures.len() < FAILED_PARTITIONS_MAX;
+        let (mut step, reason) =
+            (Step { through: self.feed.through(1), ..log.empty_step(self.number) }, Reason::new(why));
+        if !step::is_quiet(&projection, log.generation(self.number), Position::new(event.position)) {
+            step.notes.extend(failures::dead_letter(&event, partition.as_ref().map(Partition::as_str), &reason));
+        }
+        match (on_error, partition) {
+            // It stands at an earlier event, and comes to this one when it is retried.
+            (_, Some(partition)) if self.failures.contains_key(&partition) => step.notes.clear(),
+            (OnError::Skip, _) => {}
+            (OnError::Isolate, Some(partition)) if can_isolate => {
+                let (name, position) = (&projection.name, event.position);
+                tracing::warn!(projection = %name, position, reason = reason.as_str(), "a partition stands still");
+                let failure =
+                    FailedPartition { through: self.feed.through(0), reason, failed_with: Some(projection.definition) };
+                step.failures.push((partition, Some(failure)));
+            }
+            (OnError::Isolate | OnError::Stop | OnError::Unset, _) => {
+                self.checkpoint(log).await?;
+                return Err(self.fault(failures::fault(&projection, &event, why)));
+            }
+        }
+        self.commit(log, step).await
+    }
+
+    /// Returns the partition of an event; none if the script cannot tell.
+    pub(super) async fn partition_of(&mut self, event: &Event) -> Result<Option<Partition>, Interruption> {
+        let name = self.folder.partition_of(event).await.map_err(|error| interruption(self.number, error))?;
+        Ok(name.and_then(|name| Partition::new(name).ok()))
+    }
+
+    /// Moves the checkpoint over the events that were passed.
+    pub(super) async fn checkpoint(&mut self, log: &mut Proposals) -> Result<(), Interruption> {
+        let step = Step { through: self.feed.through(0), ..log.empty_step(self.number) };
+        if step.through > step.after { self.commit(log, step).await } else { Ok(()) }
+    }
+
+    /// Has a step carried out for whose refusal no event is to blame.
+    pub(super) async fn commit(&mut self, log: &mut Proposals, step: Step) -> Result<(), Interruption> {
+        self.try_commit(log, step).await?.map_err(|why| self.fault(why))
+    }
+
+    /// Completes a step and has it carried out. The inner error is the reason why the log refuses it.
+    async fn try_commit(&mut self, log: &mut Proposals, mut step: Step) -> Result<Result<(), String>, Interruption> {
+        let owner = owner::owner(log.context(), self.definition.run_as.as_deref())
+            .map_err(|failure| self.stopped_by(failure))?;
+        let tracks = self.definition.track_emitted_streams;
+        let targets = if tracks || log.projection().epoch > 0 { self.targets.others(&step) } else { BTreeSet::new() };
+        if !targets.is_empty() {
+            let (store, projection, targets) =
+                (log.context().node.store().clone(), log.projection().clone(), targets.clone());
+            step = blocking(move || emitted::prepare(&store, &projection, tracks, &targets, &mut step).map(|()| step))
+                .await?;
+        }
+        let (failures, moves) = (step.failures.clone(), step.through > step.after);
+        for (partition, failure) in &failures {
+            step.failed = (step.failed + u32::from(failure.is_some()))
+                .saturating_sub(self.failures.contains_key(partition).into());
+        }
+        if seeded::is(Bug::S35) && !step.emitted.is_empty() {
+            let emitted = std::mem::take(&mut step.emitted);
+            log.step(step, owner.clone()).await?.map_err(|why| self.fault(why))?;
+            step = Step { emitted, ..log.empty_step(self.number) };
+        }
+        if let Err(why) = log.step(step, owner).await? {
+            return Ok(Err(why));
+        }
+        for (partition, failure) in failures {
+            match failure {
+                Some(failure) => self.failures.insert(partition, failure),
+                None => self.failures.remove(&partition),
+            };
+        }
+        self.targets.extend(targets);
+        if moves {
+            self.passed = 0;
+        }
+        Ok(Ok(()))
+    }
+
+    pub(super) fn fault(&self, why: String) -> Interruption {
+        Interruption::Fault { generation: self.number, why }
+    }
+
+    /// Tells failures that pass by themselves from rights that the owner lacks.
+    pub(super) fn stopped_by(&self, failure: Failure) -> Interruption {
+        owner::fault(&failure).map_or(Interruption::Failed(failure), |why| self.fault(why))
+    }
+}
+
+fn interruption(generation: u32, error: NotFolded) -> Interruption {
+    match error {
+        NotFolded::Script(why) | NotFolded::Event(why) => Interruption::Fault { generation, why },
+        NotFolded::Failure(failure) => Interruption::Failed(failure),
+    }
+}

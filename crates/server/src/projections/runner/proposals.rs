@@ -1,0 +1,161 @@
+//! The commands of a runner, and the entry of the registry that they follow.
+//!
+//! A step counts as done when it is applied on this node, which need not lead. So the views that the
+//! runner reads are never older than its checkpoint.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use annals_core::projection::{Answer, Change, Ending, Generation, Projection, Reason, Step};
+use annals_core::{Command, Denied, Housekeeping, Outcome, Principal, access};
+use annals_raft::{AppendError, Patience, Route};
+use tokio::sync::watch;
+
+use crate::context::Shared;
+use crate::deadline::LEADERLESS_MAX;
+use crate::projections::stats::Stats;
+use crate::projections::step;
+use crate::status::Failure;
+
+/// The longest time that a command may take.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// The reason why a runner begins anew.
+pub(super) enum Interruption {
+    /// The projection was changed, or another runner was faster.
+    Changed,
+    /// A generation cannot go on until somebody changes something.
+    Fault { generation: u32, why: String },
+    /// The surroundings failed.
+    Failed(Failure),
+}
+
+impl From<Failure> for Interruption {
+    fn from(failure: Failure) -> Self {
+        Interruption::Failed(failure)
+    }
+}
+
+/// The way of one projection into the log.
+pub(super) struct Proposals {
+    context: Shared,
+    entry: watch::Receiver<Arc<Projection>>,
+    /// The entry as the runner's own last step left it.
+    projection: Arc<Projection>,
+    stats: Arc<Stats>,
+}
+
+impl Proposals {
+    pub(super) fn new(context: Shared, entry: watch::Receiver<Arc<Projection>>, stats: Arc<Stats>) -> Proposals {
+        let projection = entry.borrow().clone();
+        Proposals { context, entry, projection, stats }
+    }
+
+    pub(super) fn context(&self) -> &Shared {
+        &self.context
+    }
+
+    pub(super) fn projection(&self) -> &Arc<Projection> {
+        &self.projection
+    }
+
+    pub(super) fn stats(&self) -> &Arc<Stats> {
+        &self.stats
+    }
+
+    pub(super) fn generation(&self, number: u32) -> &Generation {
+        self.projection.generation(number).expect("a runner begins anew when a generation goes")
+    }
+
+    pub(super) fn empty_step(&self, generation: u32) -> Step {
+        step::empty(&self.projection, self.generation(generation))
+    }
+
+    /// Returns when the entry on this node is not the runner's any more.
+    pub(super) async fn changed(&mut self) -> Interruption {
+        let own = &self.projection;
+        // An error says that it is deleted, or runs elsewhere.
+        let _ = self.entry.wait_for(|now| now.version != own.version || now.generations().ne(own.generations())).await;
+        Interruption::Changed
+    }
+
+    /// Has a step carried out with the rights of the owner. The inner error is the reason why the log
+    /// refuses one of its events.
+    pub(super) async fn step(
+        &mut self,
+        step: Step,
+        owner: Option<Arc<Principal>>,
+    ) -> Result<Result<(), String>, Interruption> {
+        let (number, events, emitted) = (step.generation, step.events, step.emitted.len());
+        let version = step.version.wrapping_add(u32::from(step.after == step.through));
+        let may_not_write = |stream| Ok(Err(format!("its owner may not write to the stream {stream}")));
+        let command = Command::Project(step);
+        let command = match owner {
+            // As for appends: what the server believes is written by administrators alone.
+            Some(owner) if let Some((stream, _)) = access::reserved(&owner, &command) => return may_not_write(stream),
+            Some(owner) => Command::For { principal: (*owner).clone(), command: Box::new(command) },
+            None => command,
+        };
+        let answer = match self.propose(command).await {
+            Ok(Outcome::Denied(Denied::Right { stream, .. })) => return may_not_write(stream),
+            // This node has not applied a change of the account yet.
+            Ok(Outcome::Denied(Denied::Account { .. })) => return Err(Failure::NotReady.into()),
+            Ok(outcome) => outcome.into_projection().map_err(Failure::from)?,
+            Err(error @ AppendError::TooLarge { .. }) => return Ok(Err(error.to_string())),
+            Err(error) => return Err(Failure::from(error).into()),
+        };
+        let checkpoint = match answer {
+            Ok(Answer::Stepped(checkpoint)) => checkpoint,
+            Ok(_) => return Err(self.applied().await),
+            Err(refusal) => {
+                let stream =
+                    refusal.violations.first().map(|violation| violation.stream.to_string()).unwrap_or_default();
+                return Ok(Err(format!("it writes to the stream {stream}, which was deleted for ever")));
+            }
+        };
+        self.stats.steps.add(1);
+        self.stats.events.add(events.into());
+        self.stats.emitted.add(emitted as u64);
+        let changed = self.applied().await;
+        let now = self.entry.borrow().clone();
+        let expected = |own: &Generation| if own.number == number { checkpoint } else { own.checkpoint };
+        if now.version != version
+            || now.generations().map(|own| own.checkpoint).ne(self.projection.generations().map(expected))
+        {
+            return Err(changed);
+        }
+        self.projection = now;
+        Ok(Ok(()))
+    }
+
+    /// Stops a generation because it cannot go on.
+    pub(super) async fn fault(&mut self, generation: u32, why: &str) -> Interruption {
+        let (projection, reason) = (&self.projection.name, Reason::new(why));
+        tracing::warn!(%projection, generation, reason = reason.as_str(), "a projection stands still");
+        self.end(generation, Ending::Faulted(reason)).await
+    }
+
+    pub(super) async fn end(&mut self, generation: u32, ending: Ending) -> Interruption {
+        let (projection, version) = (self.projection.id, self.projection.version);
+        let after = self.generation(generation).checkpoint.position;
+        self.change(Change::End { projection, version, generation, after, ending }).await
+    }
+
+    /// Proposes a change. If that has no effect, somebody else has made one.
+    pub(super) async fn change(&mut self, change: Change) -> Interruption {
+        match self.propose(Housekeeping::ChangeProjection(change).into()).await {
+            Ok(_) => self.applied().await,
+            Err(error) => Interruption::Failed(error.into()),
+        }
+    }
+
+    /// Waits until this node has applied a change of the entry that the leader has.
+    async fn applied(&mut self) -> Interruption {
+        tokio::time::timeout(PATIENCE, self.changed()).await.unwrap_or(Interruption::Failed(Failure::NotReady))
+    }
+
+    async fn propose(&self, command: Command) -> Result<Outcome, AppendError> {
+        let patience = Patience { outcome: Instant::now() + PATIENCE, leader: LEADERLESS_MAX };
+        self.context.node.append(command, Route::Forward, patience).await
+    }
+}

@@ -1,0 +1,61 @@
+//! A second generation that follows the live one, and takes its place when it has caught up.
+//!
+//! It never passes the live one, which has emitted for everything up to there. For the last stretch the
+//! live one gets no turn, so that both come to the same checkpoint.
+
+use std::num::NonZero;
+use std::time::Duration;
+
+use annals_core::projection::Change;
+use annals_core::seeded::{self, Bug};
+use tokio::time::Instant;
+
+use super::lane::Lane;
+use super::proposals::{Interruption, Proposals};
+
+/// Batches in a second where the rate is limited.
+const BATCHES_PER_SECOND: u32 = 10;
+
+pub(super) struct Rebuilding {
+    lane: Lane,
+    due: Instant,
+}
+
+impl Rebuilding {
+    /// None if there is no rebuild that goes on.
+    pub(super) async fn begin(log: &Proposals) -> Result<Option<Rebuilding>, Interruption> {
+        let Some(rebuild) = log.projection().running_rebuild() else { return Ok(None) };
+        let lane = Lane::begin(log, rebuild.generation.number, rebuild.definition).await?;
+        Ok(Some(Rebuilding { lane, due: Instant::now() }))
+    }
+
+    /// Returns the time of its next turn.
+    pub(super) fn due(&self) -> Instant {
+        self.due
+    }
+
+    /// Takes a turn if one is due. `live` is none while that generation is faulted.
+    pub(super) async fn advance(&mut self, log: &mut Proposals, live: Option<&mut Lane>) -> Result<(), Interruption> {
+        let (now, rate) = (Instant::now(), self.lane.definition.rebuild_rate.map_or(u32::MAX, NonZero::get));
+        if now < self.due {
+            return Ok(());
+        }
+        let goal = live.as_ref().map_or(log.projection().live.checkpoint.position, |live| live.feed.through(0));
+        let events = self.lane.advance(log, goal, rate.div_ceil(BATCHES_PER_SECOND) as usize).await?;
+        self.due = now + Duration::from_secs(events as u64) / rate;
+        // After a restart the live one may still have to pass events that it had passed before.
+        let is_ahead = live.is_some() && self.lane.feed.through(0) > goal;
+        if (!self.lane.feed.is_drained() || is_ahead) && !seeded::is(Bug::S41) {
+            return Ok(());
+        }
+        while self.lane.feed.through(0) < goal && !seeded::is(Bug::S41) {
+            self.lane.advance(log, goal, usize::MAX).await?;
+        }
+        self.lane.checkpoint(log).await?;
+        if let Some(live) = live {
+            live.checkpoint(log).await?;
+        }
+        let (name, version) = (log.projection().name.clone(), log.projection().version);
+        Err(log.change(Change::Switch { name, version }).await)
+    }
+}
