@@ -47,3 +47,38 @@ test("a projection folds, emits, and is read", async () => {
   await client.disableProjection(name);
   await client.deleteProjection(name);
 });
+
+test("an application that enables $by_category reads its categories", async () => {
+  await client.enableProjection("$by_category");
+  const category = fresh().replaceAll("-", "");
+  await client.appendToStream(`${category}-1`, events(2), { streamState: ANY });
+  assert.equal((await read(client, `$ce-${category}`)).length, 2);
+});
+
+test("a projection is managed, and one partition fails alone", async () => {
+  const [stream, name] = [fresh(), fresh()];
+  const script = (statement) => `fromStream('${stream}').partitionBy((e) => e.sequenceNumber % 2).when({
+    $init: () => ({ n: 0 }),
+    $any: (s, e) => { ${statement}; s.n++; },
+  }).transformBy((s) => ({ total: s.n }))`;
+  await assert.rejects(client.createProjection(name, "fromAll("), /SyntaxError/);
+  await client.createProjection(name, script("if (e.sequenceNumber === 3) throw new Error('no way')"));
+  await assert.rejects(client.createProjection(name, script("")), /exists/);
+  const { position } = await client.appendToStream(stream, events(6), { streamState: ANY });
+  const result = (partition) => client.getProjectionResult(`$atleast-${position.commit}@${name}`, { partition });
+  assert.deepEqual(await result("0"), { total: 3 });
+  await assert.rejects(result("1"), /no way/);
+  await client.updateProjection(name, script(""));
+  assert.deepEqual(await result("1"), { total: 3 });
+  await assert.rejects(client.deleteProjection(name), /Cannot delete/);
+  await client.abortProjection(name);
+  assert.match((await client.listProjections()).find((own) => own.name === name).projectionStatus, /Aborted/);
+  await client.resetProjection(name);
+  assert.deepEqual(await client.getProjectionState(name, { partition: "0" }), {});
+  await client.enableProjection(name);
+  await client.restartSubsystem();
+  assert.deepEqual(await result("0"), { total: 3 });
+  await client.disableProjection(name);
+  await client.deleteProjection(name);
+  await assert.rejects(client.getProjectionStatus(name), /not found/);
+});

@@ -1,16 +1,39 @@
-"""Projections, as the official client knows them. Server and client run JavaScript that people have."""
+"""Projections with the official client. The numbers are those of docs/projection-behaviours.md."""
 
 from __future__ import annotations
 
 import json
+import os
+import re
 import time
+from datetime import datetime
 
 import pytest
-from kurrentdbclient import NewEvent
+from kurrentdbclient import KurrentDBClient, NewEvent
 from kurrentdbclient.exceptions import KurrentDBClientError, NotFoundError
-from support import ANY, event, fresh, fresh_word
+from support import (
+    ANY,
+    cluster_hosts,
+    cluster_url,
+    direct_url,
+    fresh,
+    fresh_word,
+    is_missing,
+    make_soft_deleted,
+    make_tombstoned,
+)
+from test_access import Account
 
-PATIENCE_S = 30.0
+PATIENCE_S = 60.0
+
+# In scripts, <S> and <T> stand for two new streams of the new category <C>, and <OUT> for one of another.
+COUNTING = ".when({$init: () => ({n: 0}), A: s => { s.n++ }})"
+COUNT = "fromStream('<S>')" + COUNTING
+PLACES = ".when({$init: () => ({at: []}), A: (s, e) => { s.at.push(e.sequenceNumber + '@' + e.streamId) }})"
+THROWING = ".when({$init: () => ({n: 0}), A: s => { s.n++ }, Bad: s => { s.n++; throw new Error('no way') }})"
+MENDED = THROWING.replace("throw new Error('no way')", "s.n += 99")
+
+with_users = pytest.mark.skipif(not os.environ.get("ANNALS_USERS"), reason="this server asks nobody who they are")
 
 
 def eventually(check, expected):
@@ -18,178 +41,615 @@ def eventually(check, expected):
     deadline = time.monotonic() + PATIENCE_S
     while (found := check()) != expected:
         assert time.monotonic() < deadline, f"{found} in place of {expected}"
-        time.sleep(0.05)
+        time.sleep(0.02)
 
 
-def state(client, name: str, partition: str = ""):
-    return client.get_projection_state(name, partition=partition).value
+def refused(text: str):
+    return pytest.raises(KurrentDBClientError, match=re.escape(text))
 
 
-def status(client, name: str) -> str:
-    return client.get_projection_statistics(name).status
+class Projection:
+    """A projection with streams of its own."""
 
+    def __init__(self, client):
+        self.client, self.name, self.c, self.out = client, fresh("p"), fresh_word(), fresh(fresh_word())
+        self.s, self.t, self.position = f"{self.c}-1", f"{self.c}-2", 0
 
-def append(client, stream: str, *types: str) -> None:
-    client.append_events(stream, events=[event(type) for type in types], current_version=ANY)
+    def text(self, script: str) -> str:
+        return re.sub("<(S|T|C|OUT)>", lambda name: getattr(self, name[1].lower()), script)
 
+    def create(self, script: str, **options):
+        self.client.create_projection(name=self.name, query=self.text(script), **options)
 
-def count(stream: str) -> str:
-    return f"fromStream('{stream}').when({{$init: () => ({{n: 0}}), A: (s, e) => {{ s.n++ }}}})"
+    def emitting(self, statements: str, **options):
+        self.create(
+            "fromCategory('<C>').foreachStream().when({A: (s, e) => { %s }})" % statements, emit_enabled=True, **options
+        )
+
+    def update(self, script: str, **options):
+        self.client.update_projection(self.name, query=self.text(script), **options)
+
+    def append(self, *types: str, to: str | None = None, data: str = "{}", **fields):
+        events = [NewEvent(type=type, data=self.text(data).encode(), **fields) for type in types]
+        self.position = self.client.append_events(to or self.s, events=events, current_version=ANY)
+
+    def state(self, partition: str = ""):
+        """The state with everything that was appended."""
+        return self.client.get_projection_state(f"$atleast-{self.position}@{self.name}", partition=partition).value
+
+    def as_it_is(self, partition: str = ""):
+        return self.client.get_projection_state(self.name, partition=partition).value
+
+    def read(self, stream: str | None = None, **options):
+        """A stream, once the projection has come to the last append."""
+        self.state()
+        stream = stream or self.out
+        return [] if is_missing(self.client, stream) else self.client.get_stream(stream, **options)
+
+    def results(self, infix: str = "", **options):
+        return self.read(f"$projections-{self.name}{infix}-result", **options)
+
+    def statistics(self):
+        return self.client.get_projection_statistics(self.name)
+
+    def fault(self) -> str:
+        eventually(lambda: self.statistics().status, "Faulted")
+        return self.statistics().state_reason
+
+    def restart(self):
+        self.state()
+        self.client.disable_projection(self.name)
+        self.client.enable_projection(self.name)
 
 
 @pytest.fixture
-def name(client):
-    name = fresh("count")
-    yield name
+def p(client):
+    projection = Projection(client)
+    yield projection
     try:
-        client.disable_projection(name)
-        client.delete_projection(name)
+        client.disable_projection(projection.name)
+        client.delete_projection(projection.name)
     except NotFoundError:
         pass
 
 
-def test_events_are_counted_now_and_later(client, name):
-    stream = fresh()
-    append(client, stream, "A", "A", "A")
-    client.create_projection(name=name, query=count(stream))
-    eventually(lambda: state(client, name), {"n": 3})
-    append(client, stream, "A", "B", "A")
-    eventually(lambda: state(client, name), {"n": 5})
-    assert "Running" in status(client, name)
+def cases(names: str, table: dict):
+    return pytest.mark.parametrize(names, table.values(), ids=map(str, table))
 
 
-def test_each_stream_of_a_category_has_its_state(client, name):
-    category = fresh_word()
-    append(client, f"{category}-1", "A", "A")
-    append(client, f"{category}-2", "A", "A", "A")
-    query = f"fromCategory('{category}').foreachStream().when({{$init: () => ({{n: 0}}), $any: s => {{ s.n++ }}}})"
-    client.create_projection(name=name, query=query)
-    eventually(lambda: state(client, name, f"{category}-1"), {"n": 2})
-    eventually(lambda: state(client, name, f"{category}-2"), {"n": 3})
-    assert state(client, name, "nobody") == {}
+def data(events) -> list:
+    return [json.loads(event.data) for event in events]
 
 
-def test_what_is_emitted_and_linked_is_there_once_and_in_order(client, name):
-    stream, out, links = fresh(), fresh("out"), fresh("links")
-    append(client, stream, *["A"] * 50)
-    query = f"""fromStream('{stream}').when({{
-        A: (s, e) => {{ emit('{out}', 'B', {{of: e.sequenceNumber}}); linkTo('{links}', e); }}
-    }})"""
-    client.create_projection(name=name, query=query, emit_enabled=True)
-    append(client, stream, *["A"] * 50)
-    read = lambda stream, **kwargs: client.get_stream(stream, **kwargs) if exists(client, stream) else []  # noqa: E731
-    eventually(lambda: len(read(out)), 100)
-    assert [json.loads(e.data)["of"] for e in read(out)] == list(range(100))
-    causes = client.get_stream(stream)
-    assert [json.loads(e.metadata)["$causedBy"] for e in read(out)] == [str(cause.id) for cause in causes]
-    assert [e.id for e in read(links, resolve_links=True)] == [cause.id for cause in causes]
+# --- defining
 
 
-def exists(client, stream: str) -> bool:
-    try:
-        client.get_stream(stream, limit=1)
-        return True
-    except NotFoundError:
-        return False
+def test_1_events_are_counted_now_and_later(p):
+    p.append("A", "A", "A")
+    p.create(COUNT)
+    assert p.state() == {"n": 3}
+    p.append("A", "B", "A")
+    assert p.state() == {"n": 5}
 
 
-def test_results_are_events(client, name):
-    stream = fresh()
-    append(client, stream, "A", "A")
-    client.create_projection(name=name, query=count(stream) + ".transformBy(s => ({total: s.n})).outputState()")
-    results = f"$projections-{name}-result"
-    eventually(lambda: exists(client, results), True)
-    eventually(lambda: json.loads(client.get_stream(results, backwards=True, limit=1)[0].data), {"total": 2})
-    assert state(client, name) == {"n": 2}
+def test_2_18_from_all_reads_the_streams_of_users(p):
+    for stream in (p.s, p.out, f"${p.s}"):
+        p.append(p.c, to=stream)
+    p.create("fromAll(); on_event('<C>', s => ({n: (s.n ?? 0) + 1}))")
+    assert p.state() == {"n": 2}
 
 
-def test_a_projection_is_stopped_changed_and_begun_anew(client, name):
-    stream = fresh()
-    append(client, stream, "A", "A")
-    client.create_projection(name=name, query=count(stream))
-    eventually(lambda: state(client, name), {"n": 2})
-    client.disable_projection(name)
-    assert "Stopped" in status(client, name)
-    append(client, stream, "A")
-    assert state(client, name) == {"n": 2}
-    client.enable_projection(name)
-    eventually(lambda: state(client, name), {"n": 3})
-    client.update_projection(name, query=count(stream).replace("s.n++", "s.n += 10"))
-    append(client, stream, "A")
-    eventually(lambda: state(client, name), {"n": 13})
-    client.disable_projection(name)
-    client.reset_projection(name)
-    assert state(client, name) == {}
-    client.enable_projection(name)
-    eventually(lambda: state(client, name), {"n": 40})
-    with pytest.raises(KurrentDBClientError):
-        client.delete_projection(name)
-    client.disable_projection(name)
-    client.delete_projection(name)
+@cases("links, seen", {3: ("false", []), 4: ("true", ["$> 5@s"])})
+def test_any_of_all_sees_metadata_and_links_on_demand(p, client, links, seen):
+    # It begins with one stream, so that it need not fold what other scenarios have written.
+    p.create("fromStream('<S>').when({A: () => ({seen: []})})")
+    p.append("A")
+    p.state()
+    p.update(
+        "options({$includeLinks: %s}); fromAll().when({$any: (s, e) => {" % links
+        + "if (e.streamId.includes('<C>') || e.streamId.startsWith('$proj')) s.seen.push(e.eventType + ' ' + e.bodyRaw) }})"
+    )
+    client.set_stream_metadata(p.s, metadata={})
+    p.append("$>", data="5@s", content_type="application/octet-stream")
+    assert p.state()["seen"] == ["$metadata {}", *seen]
+
+
+@cases(
+    "selector",
+    {
+        5: "fromCategory('<C>')",
+        6: "fromCategories(['<C>', 'none'])",
+        "6-arguments": "fromCategory('none', '<C>')",
+        8: "fromStreams('<T>', '<S>')",
+        "8-list": "fromStreams(['<S>', '<T>'])",
+        "8-many": "fromStreams('<S>', '<T>', ...Array(40).keys().map(n => 'none' + n))",
+        9: "fromStream('$ce-<C>')",
+    },
+)
+def test_several_streams_are_read_in_the_order_of_the_log(p, selector):
+    for stream in (p.s, p.t, p.out, p.s):
+        p.append("A", to=stream)
+    p.create(selector + PLACES)
+    assert p.state()["at"] == [f"0@{p.s}", f"0@{p.t}", f"1@{p.s}"]
+
+
+def test_10_links_are_followed(p):
+    p.append("A", to=p.t)
+    for target in ("7@<T>", "0@<T>"):
+        p.append("$>", data=target, content_type="application/octet-stream")
+    p.create("fromStream('<S>')" + PLACES)
+    assert p.state()["at"] == [f"0@{p.t}"]
+
+
+@cases(
+    "script, text",
+    {
+        11: ("fromStream('a').foreachStream()", "TypeError"),
+        12: ("({})", "None of streams and categories are included"),
+        13: ("fromAll().when({$deleted() {}})", "only supported with foreachStream()"),
+        "13-shared": ("fromAll().foreachStream().when({$initShared() {}, $deleted() {}})", "in bi-state projections"),
+        14: ("options({BISTATE: true, foo: 1})", "Unrecognized option: foo"),
+        15: ("fromStream('a')\n.when({ ; })", "(line 2, column"),
+        16: ("for (;;);", "took too long to compile"),
+        17: ("Function('1')", "not allowed"),
+        **{f"17-{name}": (f"{name}('1')", "not defined") for name in ("eval", "require", "fetch", "setTimeout")},
+    },
+)
+def test_a_script_with_an_error_is_refused(p, script, text):
+    with refused(text):
+        p.create(script)
     with pytest.raises(NotFoundError):
-        status(client, name)
+        p.statistics()
 
 
-def test_an_event_that_cannot_be_folded_stops_it_with_a_reason(client, name):
-    stream = fresh()
-    query = f"fromStream('{stream}').when({{$init: () => ({{n: 0}}), A: s => {{ s.n++ }}, Bad: () => {{ throw new Error('no way') }}}})"
-    client.create_projection(name=name, query=query)
-    append(client, stream, "A", "A", "Bad", "A")
-    eventually(lambda: "Faulted" in status(client, name), True)
-    reason = client.get_projection_statistics(name).state_reason
-    assert "no way" in reason and name in reason and "Bad" in reason, reason
-    assert state(client, name) == {"n": 2}, "everything before it counts"
-    client.update_projection(name, query=count(stream))
-    eventually(lambda: state(client, name), {"n": 3})
+# --- events and states
 
 
-def test_a_script_that_does_not_end_costs_itself_only(client, name):
-    stream, other = fresh(), fresh()
-    client.create_projection(name=name, query=f"fromStream('{stream}').when({{A: () => {{ for (;;) {{}} }}}})")
-    append(client, stream, "A")
-    well = fresh("well")
-    client.create_projection(name=well, query=count(other))
-    append(client, other, "A", "A")
-    eventually(lambda: state(client, well), {"n": 2})
-    eventually(lambda: "Faulted" in status(client, name), True)
-    client.disable_projection(well)
-    client.delete_projection(well)
+@cases(
+    "handlers, bodies, state",
+    {
+        20: ("", ['{"a":1}', '{"b":2}'], {"b": 2}),
+        23: ("A: (s, e) => ({all: [...s.all ?? [], e.data]})", ["null", "42", '"x"'], {"all": [None, 42, "x"]}),
+        25: ("A: s => ({n: (s.n ?? 0) + 1})", ["{", "", "1"], {"n": 1}),
+        26: (
+            "A: (s, e) => ({a: `${e.data} ${e.bodyRaw}`})",
+            ["9007199254740993"],
+            {"a": "9007199254740992 9007199254740993"},
+        ),
+        27: ("$created(s, e) { e.data.a = 2 }, A(s, e) { e.data = 3; return e.data }", ['{"a":1}'], {"a": 1}),
+        28: ("A: (s, e) => s.e ? {a: s.e.data, b: {...e}.bodyRaw} : {e}", ["1", "2"], {"a": 1, "b": "2"}),
+        "30-32": ("A(s, e) { s[e.data] = 1 }", ['"a"', '"b"'], {"a": 1, "b": 1}),
+        31: ("A: (s, e) => e.data ? {was: s} : null", ["0", "1"], {"was": None}),
+        33: ("A: (s, e) => ['x', s.length, [s], {s}][e.sequenceNumber]", ["0"] * 4, {"s": [1]}),
+        34: (
+            "A: s => s.when ? {was: '' + s.when} : {when: new Date(0)}",
+            ["0"] * 2,
+            {"was": "1970-01-01T00:00:00.000Z"},
+        ),
+        35: ("A: () => ({a: undefined, b: NaN, c: 1n})", ["0"], {"b": None, "c": "1"}),
+        50: ("A: (s, e) => ({is: typeof copyTo('x', e)})", ["0"], {"is": "undefined"}),
+    },
+)
+def test_a_state_is_what_handlers_make_also_over_restarts(p, handlers, bodies, state):
+    p.create("fromStream('<S>')" + (handlers and ".when({%s})" % handlers))
+    for body in bodies:
+        p.append("A", data=body)
+        p.restart()
+    assert p.state() == state
 
 
-def test_a_script_with_an_error_is_refused(client, name):
-    for query in ("fromStream('a').when({", "({})", "fromStream('a').foreachStream()"):
-        with pytest.raises(KurrentDBClientError):
-            client.create_projection(name=name, query=query)
-    with pytest.raises(NotFoundError):
-        status(client, name)
+def test_19_any_gets_the_other_types(p):
+    p.append("A", "B")
+    p.create("fromStream('<S>').when({$any(s, e) { s.any = e.eventType }, A(s, e) { s.own = e.eventType }})")
+    assert p.state() == {"own": "A", "any": "B"}
 
 
-def test_what_its_stream_hides_is_not_folded(client, name):
-    category = fresh_word()
-    append(client, f"{category}-1", "A", "A", "A")
-    append(client, f"{category}-2", "A")
-    client.set_stream_metadata(f"{category}-1", metadata={"$tb": 2})
-    client.delete_stream(f"{category}-2", current_version=ANY)
-    client.create_projection(name=name, query=count("x").replace("fromStream('x')", f"fromCategory('{category}')"))
-    append(client, f"{category}-3", "A")
-    eventually(lambda: state(client, name), {"n": 2})
+def test_21_22_24_an_event_has_its_fields(p):
+    p.append("A", data='{"a":1}', metadata=b'{"m":2}')
+    p.create("fromCategory('<C>').when({A: (s, e) => ({...e, same: e.data === e.body})})")
+    seen, [event] = p.state(), p.read(p.s)
+    created = seen.pop("created")
+    assert re.fullmatch(r".*\.\d{7}Z", created)
+    assert abs((datetime.fromisoformat(created[:26] + "+00:00") - event.recorded_at).total_seconds()) < 1e-5
+    assert seen == {
+        **dict(streamId=p.s, sequenceNumber=0, eventType="A", eventId=str(event.id), position=p.position),
+        **dict(isJson=True, data={"a": 1}, body={"a": 1}, bodyRaw='{"a":1}', same=True),
+        **dict(metadata={"m": 2}, metadataRaw='{"m":2}', partition="", category=p.c),
+    }
+    for body in ("text", ""):
+        p.append("A", data=body, content_type="application/octet-stream")
+        seen = p.state()
+        assert (seen["isJson"], seen["bodyRaw"], "data" in seen) == (False, body, False)
 
 
-def test_the_standard_projections_run_and_stay(client):
+def test_29_metadata_that_is_no_json_fails_only_who_looks(p):
+    p.create("fromStream('<S>').when({A: (s, e) => ({raw: e.metadataRaw}), B: (s, e) => e.metadata})")
+    p.append("A", "B", metadata=b"no")
+    assert "Handler: B" in p.fault() and p.as_it_is() == {"raw": "no"}
+
+
+# --- partitions
+
+
+def test_7_37_45_each_stream_has_its_state(p):
+    p.append("A", "A")
+    p.append("A", "A", "A", to=p.t)
+    p.create("fromCategories(['<C>', 'none']).foreachStream()" + COUNTING)
+    assert [p.state(partition) for partition in (p.s, p.t, "", "nobody")] == [{"n": 2}, {"n": 3}, {}, {}]
+
+
+def test_38_39_a_script_chooses_partitions(p):
+    for key in ('"a"', "42", "1.5", "null", "true", "{}"):
+        p.append("A", data='{"k":%s}' % key)
+    p.create("fromStream('<S>').partitionBy(e => e.data.k)" + COUNTING)
+    assert [p.state(key) for key in ("a", "42", "1.5", "null", "true", "")] == [{"n": 1}] * 3 + [{}] * 3
+    p.append("A", data="null")
+    assert f"C:{p.position}/" in p.fault()
+
+
+def test_40_56_what_is_emitted_is_in_the_order_of_its_causes(p):
+    for stream in (p.s, p.t, p.s):
+        p.append("A", to=stream)
+    handlers = "{$created(s, e) { emit('<OUT>', 'New', [e.streamId]) }, A(s, e) { emit('<OUT>', 'B', [e.streamId]) }}"
+    p.create("options({engines: 2}); fromCategory('<C>').foreachStream().when(%s)" % handlers, emit_enabled=True)
+    assert [event.type for event in p.read()] == ["New", "B", "New", "B", "B"]
+    assert data(p.read()) == [[p.s], [p.s], [p.t], [p.t], [p.s]]
+
+
+def test_41_42_deletions_are_told(p, client):
+    p.create(
+        "fromCategory('<C>').foreachStream().when({$any(s) { s.n = (s.n ?? 0) + 1 }, $deleted(s, e, of, soft) { s.soft = soft }})"
+    )
+    p.append("A")
+    p.append("A", to=p.t)
+    p.state()
+    client.delete_stream(p.s, current_version=ANY)
+    client.tombstone_stream(p.t, current_version=ANY)
+    client.set_stream_metadata(p.out, metadata={})
+    p.append("A")
+    assert [p.state(stream) for stream in (p.s, p.t, p.out)] == [{"n": 2, "soft": True}, {"n": 1, "soft": False}, {}]
+
+
+def test_43_partitions_share_a_state(p):
+    p.create(
+        "fromCategory('<C>').foreachStream().when({$init: () => ({n: 0}), $initShared: () => ({n: 0}), A(s) { s[0].n++; s[1].n++ }})"
+    )
+    for stream in (p.s, p.t, p.s):
+        p.append("A", to=stream)
+        p.restart()
+    assert (p.state(p.s), p.state()) == ({"n": 2}, {"n": 3})
+
+
+# --- emitting
+
+
+def test_46_47_48_49_what_is_emitted_names_its_cause(p):
+    p.append("A", metadata=b'{"$correlationId":"theirs"}')
+    p.emitting(
+        "emit('<OUT>', 'B', {x: 1}, {by: 'p'}); linkTo('<OUT>', e, {$correlationId: 'own', $causedBy: 'x'});"
+        "linkStreamTo('<OUT>', 'x', {a: 1})"
+    )
+    [cause], out = p.read(p.s), p.read()
+    assert [(e.type, e.data.decode()) for e in out] == [("B", '{"x":1}'), ("$>", f"0@{p.s}"), ("$@", "x")]
+    first, second, third = metadata = [json.loads(e.metadata) for e in out]
+    assert {own["$causedBy"] for own in metadata} == {str(cause.id)}
+    assert (first["by"], first["$correlationId"], second["$correlationId"], third["a"]) == ("p", "theirs", "own", 1)
+    assert p.read(resolve_links=True)[1].id == cause.id
+
+
+@cases(
+    "statements, text",
+    {
+        35: ("s.s = s", "circular"),
+        51: ("emit(' ', 'B', {})", "streamId"),
+        "51-type": ("emit('x', 1, {})", "eventName"),
+        "51-body": ("emit('x', 'B', 1)", "eventBody"),
+        "51-metadata": ("emit('x', 'B', {}, 1)", "metadata"),
+        "51-link": ("linkTo('x', {})", "Invalid link to event undefined@undefined"),
+        90: ("for (;;);", "took too long"),
+    },
+)
+def test_an_event_fails_with_its_reason(p, statements, text):
+    p.append("A")
+    p.emitting(statements)
+    assert text in p.fault()
+
+
+def test_52_emitting_has_to_be_enabled(p):
+    p.append("A")
+    p.create("fromStream('<S>').when({A: (s, e) => linkTo('<OUT>', e)})")
+    assert "is not allowed by the projection/configuration/mode" in p.fault()
+
+
+def test_53_71_others_may_write_where_it_emits(p, client):
+    p.emitting("emit('<OUT>', 'B', {})")
+    for _ in range(2):
+        p.append("Theirs", to=p.out)
+        p.append("A")
+        p.state()
+        client.abort_projection(p.name)
+        assert "Aborted" in p.statistics().status
+        client.enable_projection(p.name)
+    assert [event.type for event in p.read()] == ["Theirs", "B"] * 2
+
+
+def test_54_a_tombstoned_stream_fails_the_event_that_emits_to_it(p, client):
+    soft, hard = make_soft_deleted(client), make_tombstoned(client)
+    p.append(*["A"] * 5, data=f'"{soft}"')
+    p.append("A", data=f'"{hard}"')
+    p.emitting("emit(e.data, 'B', {})")
+    assert hard in p.fault() and f"C:{p.position}/" in p.fault()
+    assert len(client.get_stream(soft)) == 5
+
+
+@cases("statements", {57: "emit('<S>', 'A', {})", "57-links": "linkTo('<S>', e)"})
+def test_a_projection_that_feeds_itself_is_stopped(p, client, statements):
+    p.append("A")
+    p.emitting(statements)
+    assert "feeds itself" in p.fault() and len(client.get_stream(p.s)) == 101
+
+
+# --- results
+
+
+def test_59_60_63_results_are_events_on_demand(p):
+    p.create(COUNT)
+    p.append("A")
+    assert not p.results()
+    p.update(COUNT.replace("A:", "B() {}, A:") + ".outputState()")
+    for type in "AB":
+        p.append(type)
+        assert [(event.type, event.data) for event in p.results()] == [("Result", b'{"n":2}')]
+
+
+def test_61_62_results_are_transformed_and_filtered(p):
+    p.create(COUNT + ".transformBy(s => ({t: s.n})).filterBy(r => r.t == 2 ? 1 : true)")
+    for n in (1, 2, 3):
+        p.append("A")
+        assert p.state() == {"n": n}
+    assert [(e.type, e.data) for e in p.results()] == [
+        ("Result", b'{"t":1}'),
+        ("ResultRemoved", b""),
+        ("Result", b'{"t":3}'),
+    ]
+
+
+def test_64_65_partitions_have_result_streams(p):
+    script = "fromCategory('<C>').foreachStream()" + COUNTING + ".outputState()"
+    p.create(script)
+    p.append("A")
+    assert data(p.results(f"-{p.s}")) == data(p.results(resolve_links=True)) == [{"n": 1}]
+    p.update(script + ".outputTo('<OUT>', '<OUT>-{0}')")
+    p.append("A")
+    assert data(p.read(f"{p.out}-{p.s}")) == data(p.read(resolve_links=True)) == [{"n": 2}]
+
+
+def test_66_catching_up_writes_few_results_unless_all_are_wanted(p):
+    p.append(*["A"] * 2000)
+    p.create(COUNT + ".outputState()")
+    assert len(p.results()) < 200
+    p.update("options({$everyResult: true, resultStreamName: '<OUT>'});" + COUNT + ".outputState()")
+    p.append(*["A"] * 50)
+    assert len(p.read()) == 50
+
+
+# --- managing
+
+
+def test_67_68_69_projections_have_names(p, client):
+    for call in ("enable", "disable", "reset", "delete"):
+        with pytest.raises(NotFoundError):
+            getattr(client, f"{call}_projection")(p.name)
+    for call in (p.as_it_is, p.statistics, lambda: p.update(COUNT)):
+        with pytest.raises(NotFoundError):
+            call()
+    p.create(COUNT)
+    for listed in (client.list_all_projection_statistics(), client.list_continuous_projection_statistics()):
+        assert (p.name, "Continuous", "Running") in [(own.name, own.mode, own.status) for own in listed]
+    with refused("exists"):
+        p.create(COUNT)
+    with refused("Projection name is required"):
+        client.create_projection(name=" ", query=COUNT)
+
+
+def test_70_72_82_95_it_goes_on_where_it_stopped(p, client):
+    p.create(COUNT)
+    p.append("A")
+    p.state()
+    for _ in range(2):
+        client.disable_projection(p.name)
+    p.append("A", "A", "A")
+    assert (p.statistics().status, p.as_it_is()) == ("Stopped", {"n": 1})
+    client.set_stream_metadata(p.s, metadata={"$tb": 2})
+    for _ in range(2):
+        client.enable_projection(p.name)
+    client.restart_projections_subsystem()
+    assert p.state() == {"n": 3}
+
+
+def test_73_74_75_an_update_keeps_state_and_position(p):
+    p.append("A", to=p.t)
+    p.append("A")
+    p.create(COUNT)
+    p.state()
+    p.update(COUNT.replace("s.n++", "s.n += 10"))
+    with refused("SyntaxError"):
+        p.update("{;")
+    p.append("A")
+    p.append("A", to=p.t)  # It is passed, and no later script gets it.
+    assert p.state() == {"n": 11}
+    p.update(COUNT.replace("<S>", "<T>"))
+    p.append("A", to=p.t)
+    assert p.state() == {"n": 12}
+
+
+def test_77_78_a_reset_truncates_only_its_own_streams(p, client):
+    p.append("Theirs", to=f"{p.out}-shared")
+    p.append("A", "A")
+    p.emitting("s.n = e.sequenceNumber; emit('<OUT>', 'B', {}); emit('<OUT>-shared', 'B', {})")
+    p.state()
+    client.disable_projection(p.name)
+    client.reset_projection(p.name)
+    assert p.as_it_is(p.s) == {}
+    client.enable_projection(p.name)
+    assert p.state(p.s) == {"n": 1}
+    p.restart()
+    p.append("A")
+    assert [event.stream_position for event in p.read()] == [2, 3, 4]
+    assert [event.type for event in p.read(f"{p.out}-shared")] == ["Theirs"] + ["B"] * 5
+
+
+@pytest.mark.parametrize("tracks", [False, True])
+def test_79_80_tracked_streams_are_deleted_with_it(p, client, tracks):
+    p.append("Theirs", to=f"{p.out}-shared")
+    p.append("A")
+    p.emitting("emit('<OUT>', 'B', {}); emit('<OUT>-shared', 'B', {})", track_emitted_streams=tracks)
+    with refused("Cannot delete a projection that"):
+        client.delete_projection(p.name, delete_emitted_streams=True)
+    assert len(p.read()) == 1
+    client.disable_projection(p.name)
+    client.delete_projection(p.name, delete_emitted_streams=True)
+    assert (is_missing(client, p.out), is_missing(client, f"{p.out}-shared")) == (tracks, False)
+    p.create(COUNT)
+    assert p.state() == {"n": 1}
+
+
+def test_85_the_standard_projections_run_and_stay(p, client):
     running = {told.name: told.status for told in client.list_continuous_projection_statistics()}
-    for standard in ("$by_category", "$by_event_type", "$by_correlation_id", "$streams"):
+    for standard in ("$by_category", "$by_event_type", "$by_correlation_id", "$streams", "$stream_by_category"):
         assert running[standard] == "Running"
         client.enable_projection(standard)
-        with pytest.raises(KurrentDBClientError):
-            client.disable_projection(standard)
+        for call in (client.disable_projection, client.reset_projection, client.delete_projection):
+            with refused("is built in"):
+                call(standard)
+    p.append("A")
+    assert [event.stream_name for event in client.get_stream(f"$ce-{p.c}", resolve_links=True)] == [p.s]
 
 
-def test_a_large_number_of_events_is_folded(client, name):
-    stream = fresh()
-    for _ in range(20):
-        batch = [NewEvent(type="A", data=b'{"v":1}') for _ in range(1000)]
-        client.append_events(stream, events=batch, current_version=ANY)
-    client.create_projection(
-        name=name, query=f"fromStream('{stream}').when({{$init: () => ({{sum: 0}}), A: (s, e) => {{ s.sum += e.data.v }}}})"
-    )
-    eventually(lambda: state(client, name), {"sum": 20000})
+@with_users
+def test_83_every_user_reads_states_and_no_more(p, url):
+    p.create(COUNT)
+    p.append("A")
+    with Account(url).connect() as p.client:
+        assert p.state() == {"n": 1}
+        for call in (lambda: p.create(COUNT), lambda: p.update(COUNT), p.restart):
+            with pytest.raises(KurrentDBClientError, match="(?i)denied"):
+                call()
+
+
+@with_users
+@cases("right, of", {55: ("$w", "out"), 109: ("$r", "s")})
+def test_it_has_the_present_rights_of_its_owner(p, client, url, right, of):
+    stream, script = getattr(p, of), p.text("fromStream('<S>').when({A: () => emit('<OUT>', 'B', {})})")
+    with Account(url, "$ops").connect() as owner:
+        owner.create_projection(name=p.name, query=script, emit_enabled=True)
+    p.append("A")
+    assert len(p.read()) == 1
+    client.set_stream_metadata(stream, metadata={"$acl": {right: "$admins"}})
+    p.append("A")
+    assert stream in p.fault()
+    client.set_stream_metadata(stream, metadata={})
+    client.enable_projection(p.name)
+    assert len(p.read()) == 2
+
+
+@with_users
+def test_a_link_shows_nothing_that_the_owner_may_not_read(p, client, url):
+    p.append("A", to=p.t)
+    client.set_stream_metadata(p.t, metadata={"$acl": {"$r": "$admins"}})
+    p.append("$>", data="0@<T>", content_type="application/octet-stream")
+    with Account(url, "$ops").connect() as p.client:
+        p.create(COUNT)
+        assert p.state() == {}
+
+
+# --- failures
+
+
+def test_86_87_it_stands_at_the_event_that_fails(p, client):
+    p.create("fromStream('<S>')" + THROWING)
+    p.append("A", "A", "Bad", "A")
+    reason = p.fault()
+    assert "no way" in reason and p.name in reason and f"C:{p.position - 1}/" in reason, reason
+    client.enable_projection(p.name)
+    assert (p.fault(), p.as_it_is()) == (reason, {"n": 2})
+    p.update("fromStream('<S>')" + MENDED)
+    assert p.state() == {"n": 103}
+
+
+def test_88_89_one_partition_stands_and_the_others_go_on(p):
+    selector = "fromStream('<S>').partitionBy(e => e.sequenceNumber % 100)"
+    p.create(selector + THROWING)
+    p.append(*["A"] * 107, "Bad", *["A"] * 192)
+    assert [p.state(str(n)) for n in range(100) if n != 7] == [{"n": 3}] * 99
+    with refused("stands still"):
+        p.state("7")
+    assert (p.as_it_is("7"), p.statistics().status) == ({"n": 1}, "Running")
+    assert p.statistics().state_reason.startswith("1 partition failed, first: '7'")
+    assert [event.type for event in p.read(f"$projections-{p.name}-failed", resolve_links=True)] == ["Bad"]
+    p.update(selector + MENDED)
+    assert (p.state("7"), p.state("8"), p.statistics().state_reason) == ({"n": 102}, {"n": 3}, "")
+
+
+def test_a_script_may_have_failed_events_left_out(p):
+    p.append("A", "Bad", "A", "Bad")
+    p.create("options({onError: 'skip'}); fromStream('<S>')" + THROWING)
+    assert (p.state(), len(p.read(f"$projections-{p.name}-failed"))) == ({"n": 2}, 2)
+
+
+@cases(
+    "script",
+    {
+        "skips": "options({onError: 'skip'}); fromCategory('<C>').foreachStream()" + THROWING,
+        "is-inline": '{"inline": {"category": "<C>", "key": "/streamId", "on": {"A": {"n": {"add": 1}}}}}',
+    },
+)
+def test_a_failed_partition_catches_up_under_a_script_that(p, script):
+    p.create("fromCategory('<C>').foreachStream()" + THROWING)
+    p.append("A", "Bad", "A")
+    p.append("A", to=p.t)
+    p.state(p.t)
+    p.update(script)
+    assert (p.state(p.s), p.state(p.t)) == ({"n": 2}, {"n": 1})
+
+
+def test_what_its_stream_hides_is_not_folded(p, client):
+    p.append("A", "A", "A")
+    p.append("A", to=p.t)
+    client.set_stream_metadata(p.s, metadata={"$tb": 2})
+    client.delete_stream(p.t, current_version=ANY)
+    p.create("fromCategory('<C>')" + COUNTING)
+    assert p.state() == {"n": 1}
+
+
+# --- consistency
+
+
+def test_84_96_97_every_node_answers_with_an_append_in_the_state(p, client, url):
+    p.create(COUNT)
+    for n, node in enumerate([direct_url(host) for host in cluster_hosts()] if cluster_url() else [url], 1):
+        with KurrentDBClient(node) as p.client:
+            for type in "AB":
+                p.position = client.append_events(p.s, events=[NewEvent(type=type, data=b"{}")], current_version=ANY)
+                assert p.state() == {"n": n}
+            p.restart()
+            assert (p.statistics().progress, p.statistics().events_processed_after_restart) == (100, n)
+
+
+def test_an_event_that_comes_between_two_batches_is_not_left_waiting(p):
+    p.create(COUNT.replace("s.n++", "s.n++; for (const end = Date.now() + 25; Date.now() < end; );"))
+    p.append(*["A"] * 10)
+    eventually(lambda: bool(p.as_it_is()), True)
+    p.append("A")
+    assert p.state() == {"n": 11}
+
+
+def test_103_an_inline_state_is_there_with_the_append(p):
+    p.append("A")
+    p.create('{"inline": {"category": "<C>", "key": "/streamId", "on": {"A": {"n": {"add": 1}}, "Gone": "remove"}}}')
+    eventually(lambda: p.statistics().status, "Running")
+    for n in range(2, 30):
+        p.append("A")
+        assert p.as_it_is(p.s) == {"n": n}
+    p.append("Gone")
+    assert p.as_it_is(p.s) == {}

@@ -44,6 +44,15 @@ async fn a_projection_is_created_changed_and_read() {
     state(json!({ "n": 13.0 })).await;
     let status = projections.get_status(&name, &Default::default()).await.expect("a status").expect("there");
     assert!(status.status.contains("Running"), "{}", status.status);
+    projections.abort(&name, &Default::default()).await.expect("aborted");
+    projections.reset(&name, &Default::default()).await.expect("reset");
+    state(json!({})).await;
+    projections.enable(&name, &Default::default()).await.expect("enabled");
+    projections.restart_subsystem(&Default::default()).await.expect("restarted");
+    state(json!({ "n": 40.0 })).await;
+    let result = projections.get_result::<_, Value>(&name, &Default::default()).await;
+    assert_eq!(result.expect("a result").expect("JSON"), json!({ "n": 40.0 }));
+    projections.delete(&name, &Default::default()).await.expect_err("it runs");
     projections.disable(&name, &Default::default()).await.expect("stopped");
     projections.delete(&name, &Default::default()).await.expect("deleted");
 }
