@@ -184,6 +184,8 @@ pub(crate) struct Projecting<'h> {
     pub(crate) reads: Vec<&'h StateRead>,
     /// The times at which it stood still because of an event.
     pub(crate) faulted: Vec<&'h Faulted>,
+    /// The editions of its script whose rebuilds were acknowledged.
+    pub(crate) editions: HashSet<u64>,
     /// The time from which on it was left alone.
     pub(crate) released: Option<&'h Released>,
     /// All that it has emitted.
@@ -198,6 +200,7 @@ impl<'h> Projecting<'h> {
             ProjectionStep::Defined(script) => self.defined.push(script),
             ProjectionStep::State(read) => self.reads.push(read),
             ProjectionStep::Faulted(faulted) => self.faulted.push(faulted),
+            ProjectionStep::Rebuilding(edition) => self.editions.extend([edition]),
             ProjectionStep::Released(released) => self.released = Some(released),
             ProjectionStep::Emitted(emitted) => self.emitted = Some(emitted),
             ProjectionStep::States(states) => {

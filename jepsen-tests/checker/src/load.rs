@@ -119,6 +119,7 @@ impl Names {
                 ProjectionStep::State(read) => self.share(&mut read.partition),
                 ProjectionStep::Defined(_)
                 | ProjectionStep::Faulted(_)
+                | ProjectionStep::Rebuilding(_)
                 | ProjectionStep::Released(_)
                 | ProjectionStep::Emitted(_)
                 | ProjectionStep::States(_) => {}

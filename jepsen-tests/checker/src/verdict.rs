@@ -64,11 +64,15 @@ pub enum Property {
     P19,
     /// Projections go on when faults are over, and stand still only where their scripts make them.
     P20,
+    /// A state of a projection holds the position that was waited for.
+    P21,
+    /// A rebuild replaces the states of a projection in one moment.
+    P22,
 }
 
 impl Property {
     /// All of them.
-    pub const ALL: [Property; 20] = [
+    pub const ALL: [Property; 22] = [
         Property::P1,
         Property::P2,
         Property::P3,
@@ -89,6 +93,8 @@ impl Property {
         Property::P18,
         Property::P19,
         Property::P20,
+        Property::P21,
+        Property::P22,
     ];
 
     /// A few words for tables.
@@ -114,6 +120,8 @@ impl Property {
             Property::P18 => "states of projections",
             Property::P19 => "same states on all nodes",
             Property::P20 => "projections go on",
+            Property::P21 => "waiting for projections",
+            Property::P22 => "rebuilds",
         }
     }
 }

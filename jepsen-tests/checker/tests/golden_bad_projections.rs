@@ -2,7 +2,7 @@
 
 mod golden;
 
-use annals_checker::Property::{P2, P17, P18, P19, P20};
+use annals_checker::Property::{P2, P17, P18, P19, P20, P21, P22};
 use annals_checker::history::{EmittedKind, Installed, Record, Seen, Source};
 use annals_checker::{Settings, Validity, check};
 use golden::projections::*;
@@ -151,4 +151,34 @@ fn a_projection_goes_on() {
     };
     good("not yet after 9 s", &standing(9));
     bad(P20, "not yet after 11 s", &standing(11));
+}
+
+#[test]
+fn a_state_has_the_events_of_its_position_and_those_that_were_waited_for() {
+    let at = |invoke, linearizable, positions: &[u64], as_of, at_least| {
+        total(vec![with(read(1, invoke, linearizable, "", positions), |read| {
+            (read.as_of, read.at_least) = (Some(as_of), at_least)
+        })])
+    };
+    good("what was waited for is not selected", &at(52, false, &[1], 1, Some(2)));
+    bad(P18, "less than it says", &at(52, false, &[1], 3, None));
+    bad(P18, "more than it says", &at(52, false, &[1, 3], 2, None));
+    bad(P21, "without what was waited for", &at(52, false, &[1], 2, Some(3)));
+    bad(P21, "without what came before that", &at(52, false, &[], 0, Some(2)));
+    good("the append is under way", &at(45, true, &[1], 2, None));
+    bad(P21, "the append was acknowledged", &at(52, true, &[1], 2, None));
+}
+
+#[test]
+fn a_rebuild_is_shown_whole_and_for_good() {
+    // An edition adds its number to each position.
+    let of = |invoke, edition, numbers: &[u64]| {
+        with(read(1, invoke, true, "", numbers), |read| read.state.edition = edition)
+    };
+    let (first, second) = (|invoke| of(invoke, 1, &[2, 4, 5]), |invoke| of(invoke, 2, &[3, 5, 6]));
+    good("one after the other", &total(vec![rebuilding(1), first(90), second(100)]));
+    bad(P22, "half of each", &total(vec![of(90, 1, &[1, 4, 5])]));
+    bad(P22, "the original again", &total(vec![first(90), of(100, 0, &[1, 3, 4])]));
+    bad(P22, "the first rebuild again", &total(vec![rebuilding(1), second(90), first(100)]));
+    good("one without an answer comes late", &total(vec![second(90), first(100)]));
 }

@@ -10,7 +10,9 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use annals_checker::Property::{self, P1, P2, P3, P4, P5, P6, P8, P9, P10, P11, P13, P15, P16, P17, P18};
+use annals_checker::Property::{
+    self, P1, P2, P3, P4, P5, P6, P8, P9, P10, P11, P13, P15, P16, P17, P18, P19, P21, P22,
+};
 use anyhow::{Result, ensure};
 
 use crate::harness::{self, Job, Report};
@@ -62,6 +64,25 @@ const BUGS: &[Bug] = &[
     bug("S32", "a read of the past begins at the present end", "calm", 0, &[P16], ""),
     bug("S33", "a step of a projection does not name its checkpoint", "projections", 1, &[P17, P18], ""),
     bug("S34", "what a projection emits is written without its checkpoint", "projections", 1, &[P17], ""),
+    bug("S35", "the checkpoint is written before what is emitted", "projections", 1, &[P17], ""),
+    bug("S36", "the engine keeps the states of a step that failed", "projections", 1, &[P18], ""),
+    bug(
+        "S37",
+        "views and their checkpoint are flushed apart",
+        "projections",
+        1,
+        &[P17, P18, P19],
+        "its generation stands at",
+    ),
+    bug("S38", "a wait ends before all events are folded", "projections", 1, &[P21], ""),
+    bug("S39", "views do not come with a catch-up", "projections", 2, &[P18, P19], ""),
+    bug("S40", "views are shown too early after a catch-up", "projections", 2, &[P18], ""),
+    bug("S41", "a rebuild switches at two positions", "projections", 1, &[P17, P18, P22], ""),
+    bug("S42", "a rebuild emits again", "projections", 1, &[P17], ""),
+    bug("S43", "an inline view gets events that it has", "projections", 2, &[P18, P19], ""),
+    bug("S44", "a retry drops the event that failed", "projections", 1, &[P18], ""),
+    bug("S45", "a source is folded stream by stream", "projections", 1, &[P17, P18], ""),
+    bug("S46", "a state is not what its JSON says", "projections", 1, &[P18], ""),
 ];
 
 const fn bug(

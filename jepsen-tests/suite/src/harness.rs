@@ -46,7 +46,7 @@ pub(crate) struct Job {
     pub(crate) older: Option<PathBuf>,
     /// The directory in which the run's directory is made.
     pub(crate) out: PathBuf,
-    /// The mistake that the server is told to make: `S1` … `S34`.
+    /// The mistake that the server is told to make: `S1` … `S46`.
     pub(crate) seeded_bug: Option<String>,
 }
 

@@ -96,7 +96,7 @@ enum Command {
         /// The factor by which drawn faults are shorter than usual.
         #[arg(long, default_value_t = 1.0)]
         hurry: f64,
-        /// The mistake that the server is told to make: S1 … S34. Needs a program built with the
+        /// The mistake that the server is told to make: S1 … S46. Needs a program built with the
         /// feature seeded-bugs.
         #[arg(long)]
         seeded_bug: Option<String>,
@@ -135,7 +135,7 @@ enum Command {
     Bugs {
         #[command(flatten)]
         common: Common,
-        /// The mistakes to try: S1 … S34. None: all.
+        /// The mistakes to try: S1 … S46. None: all.
         bugs: Vec<String>,
         /// The first seed to try.
         #[arg(long, default_value_t = 1)]

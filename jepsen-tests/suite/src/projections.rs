@@ -1,12 +1,12 @@
-//! Projections under faults (P17 to P20).
+//! Projections under faults (P17 to P22).
 //!
 //! 1. Leaders end while the network is slow. Their last steps are in the log of the others and not yet
-//!    in force when the next leader begins to fold. So two runners take the same step.
+//!    in force when the runners begin anew, or move. So the same step is taken twice.
 //! 2. Kills, pauses and partitions in turn, as drawn from the seed.
-//! 3. In longer runs, a node is away until the log that it misses was purged. It gets its states from
+//! 3. A node is away until the log that it misses was purged. It gets its states from
 //!    another node.
 //!
-//! All the while the engine of the leader is killed every few seconds.
+//! All the while the engines of a node are killed every few seconds.
 
 use std::time::Duration;
 
@@ -32,8 +32,8 @@ const DELAY: Duration = Duration::from_millis(60);
 const SLOW: Duration = Duration::from_secs(9);
 const KILLING: Duration = Duration::from_secs(7);
 
-/// Faults from which on a run also has a long absence, which takes up to a minute.
-const LONG_RUN: usize = 5;
+/// Faults from which on a run also has a long absence, which takes half a minute.
+const WITH_ABSENCE: usize = 2;
 
 pub(crate) async fn run(job: Job, amount: Amount, settings: Settings) -> Result<Report> {
     let mut harness = Harness::start(job, Shape::small()).await?;
@@ -51,7 +51,7 @@ pub(crate) async fn run(job: Job, amount: Amount, settings: Settings) -> Result<
     tokio::time::sleep(CALM).await;
     replace_slowly(&harness).await;
     make_faults(&mut harness, &["F1", "F2", "F3"], amount).await;
-    if amount.faults >= LONG_RUN {
+    if amount.faults >= WITH_ABSENCE {
         let away = Move::LongOutage { target: Target::Follower(0), time: Duration::from_secs(45), kill: None };
         harness.note(nemesis::perform(&harness.testbed, &away, &harness.recorder.clock()).await);
     }
@@ -81,12 +81,14 @@ async fn replace_slowly(harness: &Harness) {
     harness.note(slow);
 }
 
-/// Kills the engine of the leader every few seconds.
+/// Kills the engines of a follower every few seconds.
 async fn kill_engines(testbed: Testbed, recorder: Recorder, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed ^ 0x656e_6769_6e65);
     loop {
         tokio::time::sleep(Duration::from_millis(rng.random_range(2_000..6_000))).await;
-        let fault = nemesis::perform(&testbed, &Move::Engine(Target::Leader), &recorder.clock()).await;
+        let fault =
+            nemesis::perform(&testbed, &Move::Engine(Target::Follower(rng.random_range(0..2))), &recorder.clock())
+                .await;
         recorder.record(Record::Fault(fault));
     }
 }

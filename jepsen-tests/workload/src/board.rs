@@ -31,7 +31,7 @@ const RACERS: u32 = 4;
 /// Streams that were left and are still read at times.
 const REMEMBERED: usize = 64;
 
-const COLD: [&str; 4] = ["order", "cart", "user", "audit"];
+pub(crate) const COLD: [&str; 4] = ["order", "cart", "user", "audit"];
 
 /// The classes of streams that a slot can be of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The property of a v2 event.
 pub(crate) const TAG: &str = "tag";
 
-const TYPES: [&str; 4] = ["Placed", "Paid", "Shipped", "Noted"];
+pub(crate) const TYPES: [&str; 4] = ["Placed", "Paid", "Shipped", "Noted"];
 
 /// An event to be sent.
 #[derive(Clone, Debug)]

@@ -1,14 +1,8 @@
 //! Projections over the streams that clients write to.
 //!
-//! | name | reads | does |
-//! |---|---|---|
-//! | `counts` | `order` | a state for each stream |
-//! | `links` | `cart` | links every event to one stream |
-//! | `echoes` | `user` | emits one or two events for each |
-//! | `loops` | `audit` | never returns from some events, until its script is replaced |
-//!
-//! Meanwhile somebody disables and enables them and gives them their own scripts again, and others
-//! read their states from all nodes, in both modes ([`keeper`]).
+//! Twelve of them count, link, emit, share a state, loop, throw, or are inline ([`scripts`]). Meanwhile
+//! somebody disables, enables, updates, resets and rebuilds them, and others read their states from all
+//! nodes: as they are, linearizably, and after waiting for an append ([`keeper`]).
 //!
 //! When all faults are over they are released: nobody changes them any more. At the end, when nobody
 //! appends any more, every node must have all events in its states.
@@ -30,6 +24,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use self::scripts::Style;
 use crate::calls::{Query, Terms, query};
 use crate::wire::Wire;
 use crate::{Endpoints, Recorder};
@@ -57,7 +52,7 @@ impl Default for ProjectionPlan {
             seed: 1,
             timeout: Duration::from_secs(3),
             connect_timeout: Duration::from_secs(1),
-            readers: 3,
+            readers: 6,
             read_every: Duration::from_millis(60),
             change_every: Duration::from_secs(4),
         }
@@ -79,6 +74,9 @@ struct Projecting {
     script: Script,
     /// Up to this position its script returns from every event.
     spared: AtomicU64,
+    style: Style,
+    /// Held during an update, so that an earlier script does not overtake the last one.
+    updating: tokio::sync::Mutex<()>,
 }
 
 impl Projecting {
@@ -88,7 +86,7 @@ impl Projecting {
 
     /// Its script, in JavaScript.
     fn source(&self) -> String {
-        scripts::source(&self.script, self.spared.load(Ordering::Relaxed))
+        scripts::source(&self.script, self.style, self.spared.load(Ordering::Relaxed), 0)
     }
 }
 
@@ -153,8 +151,9 @@ impl Projections {
     pub async fn start(plan: ProjectionPlan, endpoints: &Endpoints, recorder: &Recorder) -> Result<Projections> {
         let shared = Arc::new(Shared { plan, endpoints: endpoints.clone(), recorder: recorder.clone() });
         let mut projections = Vec::new();
-        for (number, script) in (0..).zip(scripts::all()) {
-            let projecting = Arc::new(Projecting { number, script, spared: AtomicU64::new(0) });
+        for (number, (script, style)) in (0..).zip(scripts::all()) {
+            let projecting =
+                Arc::new(Projecting { number, script, spared: AtomicU64::new(0), style, updating: Default::default() });
             let deadline = Instant::now() + CREATING;
             let create = |wire| calls::create(wire, &projecting);
             let created = shared.insist(&mut keeper::rng(&shared, number.into()), deadline, create).await;
@@ -165,11 +164,16 @@ impl Projections {
         let (released, _) = watch::channel(false);
         let (mut changing, mut mending, mut reading) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
         for projecting in &projections {
-            changing.spawn(keeper::change(shared.clone(), projecting.clone(), released.subscribe()));
+            if projecting.style != Style::Untouched {
+                changing.spawn(keeper::change(shared.clone(), projecting.clone(), released.subscribe()));
+            }
             mending.spawn(keeper::mend(shared.clone(), projecting.clone()));
         }
         for number in 0..plan.readers {
             reading.spawn(keeper::read(shared.clone(), projections.clone(), number));
+        }
+        for number in 0..2 {
+            changing.spawn(keeper::write_and_read(shared.clone(), projections.clone(), number, released.subscribe()));
         }
         Ok(Projections { shared, projections, released, changing, mending, reading })
     }
@@ -187,7 +191,11 @@ impl Projections {
             let mut rng = keeper::rng(&self.shared, 100 + u64::from(projecting.number));
             projecting.spared.store(u64::MAX, Ordering::Relaxed);
             let run = async |wire: Wire| {
-                calls::update(wire.clone(), projecting).await?;
+                if projecting.style == Style::Rebuilt {
+                    calls::cancel_rebuild(wire.clone(), projecting).await?;
+                } else if projecting.script.loops_at.is_some() {
+                    calls::update(wire.clone(), projecting).await?;
+                }
                 calls::enable(wire, projecting).await?;
                 self.version(projecting).await
             };
@@ -207,7 +215,7 @@ impl Projections {
             newest = newest.max(Some((told.version, told.status)));
         }
         let (version, status) = newest.context("there is no node")?;
-        ensure!(status == "Running", "it is {status}");
+        ensure!(status.starts_with("Running"), "it is {status}");
         Ok(version)
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use annals_checker::history::NodeNumber;
 use annals_proto::annals::v1::cluster_client::ClusterClient;
+use annals_proto::annals::v1::projections_client::ProjectionsClient as OwnProjectionsClient;
 use annals_proto::event_store::client::operations::operations_client::OperationsClient;
 use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;
 use annals_proto::event_store::client::projections::projections_client::ProjectionsClient;
@@ -92,6 +93,11 @@ impl Wire {
     /// Projections.
     pub fn projections(&self) -> ProjectionsClient<Channel> {
         ProjectionsClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// The calls about projections that only Annals has.
+    pub fn own_projections(&self) -> OwnProjectionsClient<Channel> {
+        OwnProjectionsClient::new(self.channel.clone())
     }
 
     /// The operators' calls.

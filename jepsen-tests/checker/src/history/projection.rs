@@ -29,6 +29,8 @@ pub enum ProjectionStep {
     State(StateRead),
     /// It was seen to stand still because of an event.
     Faulted(Faulted),
+    /// A rebuild with this edition of its script was asked for once, and acknowledged.
+    Rebuilding(u64),
     /// It runs, all faults are over, and nobody changes it from now on.
     Released(Released),
     /// All that it has emitted, in the order of the stream.
@@ -38,7 +40,7 @@ pub enum ProjectionStep {
 }
 
 /// The script of a projection, as far as the checker has to know it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Script {
     /// The name of the projection, for people.
     pub name: String,
@@ -49,10 +51,16 @@ pub struct Script {
     /// The events that it emits, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub emits: Option<Emits>,
-    /// Its handler never returns for events whose revision has this remainder, until the script is
+    /// Its handler fails for events whose revision has this remainder, until the script is
     /// replaced: the divisor, and the remainder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loops_at: Option<(u64, u64)>,
+    /// True if it is inline. In place of an order, its states have the sum of the positions.
+    #[serde(default)]
+    pub inline: bool,
+    /// True if it is reset now and then, so that its states go back.
+    #[serde(default)]
+    pub is_reset: bool,
 }
 
 /// The events that a script emits.
@@ -81,8 +89,11 @@ pub struct Folded {
     /// The number of events in it.
     pub events: u64,
     /// A number for their order. It is 0 without events. With each one it is multiplied by 31,
-    /// increased by the position, and divided by 1,000,003; what remains is the new number.
+    /// increased by the position and the edition, and divided by 1,000,003; what remains is the new number.
     pub order: u64,
+    /// The edition of the script that has made it. Each rebuild brings the next one.
+    #[serde(default)]
+    pub edition: u64,
 }
 
 /// A state was read.
@@ -100,6 +111,13 @@ pub struct StateRead {
     pub partition: Arc<str>,
     /// The state.
     pub state: Folded,
+    /// The position for which the state stands, as the answer says.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<u64>,
+    /// A position that it has to hold: the read demanded it, or the node has said since `invoke` that the
+    /// projection is there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_least: Option<u64>,
 }
 
 /// A projection stood still because of an event.
@@ -157,7 +175,10 @@ impl ProjectionStep {
     /// When it happened, as far as it has a time.
     pub fn time(&self) -> Option<Nanos> {
         match self {
-            ProjectionStep::Defined(_) | ProjectionStep::Emitted(_) | ProjectionStep::States(_) => None,
+            ProjectionStep::Defined(_)
+            | ProjectionStep::Rebuilding(_)
+            | ProjectionStep::Emitted(_)
+            | ProjectionStep::States(_) => None,
             ProjectionStep::State(read) => Some(read.time),
             ProjectionStep::Faulted(faulted) => Some(faulted.time),
             ProjectionStep::Released(released) => Some(released.time),

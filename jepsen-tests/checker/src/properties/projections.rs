@@ -1,14 +1,18 @@
-//! P17 to P20: projections, compared with a fold of the log that is made here.
+//! P17 to P22: projections, compared with a fold of the log that is made here.
 //!
 //! - P17: the stream to which a projection emits has exactly what its script emits, for each event of
 //!   its source once, in the order of the causes, and names the cause.
-//! - P18: a state is that of the first events of its partition, however many. A linearizable read has
+//! - P18: a state is that of the first events of its partition: exactly those up to the position that
+//!   it tells, also where the partition has failed. A linearizable read has
 //!   at least the events that anybody has seen in a state before it began. A node does not go back
 //!   while its process lives. At the end every state has all events.
 //! - P19: at the end all nodes have the same states.
-//! - P20: a projection stands still only because of an event from which its script never returns, and
-//!   not after it was given one that always returns. Once faults are over and nobody changes it, a
+//! - P20: a projection stands still only because of an event at which its script fails, and
+//!   not after it was given one that never does. Once faults are over and nobody changes it, a
 //!   linearizable read has every event that was acknowledged 10 s before.
+//! - P21: a state holds the position that its read demanded, or that was waited for on the same node. A
+//!   linearizable read has every event that was acknowledged before it began.
+//! - P22: a state is made by one edition of a script alone, and none comes back after a later one.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -48,19 +52,28 @@ struct Partition {
     states: Vec<Folded>,
     /// For each event, when it was acknowledged; the end of time if never.
     acked: Vec<Nanos>,
+    positions: Vec<u64>,
+    /// For each state, what an edition adds to its order.
+    weights: Vec<u64>,
 }
 
 impl Default for Partition {
     fn default() -> Self {
-        Partition { states: vec![Folded::default()], acked: Vec::new() }
+        Partition { states: vec![Folded::default()], acked: Vec::new(), positions: Vec::new(), weights: vec![0] }
     }
 }
 
 impl Partition {
-    fn fold(&mut self, event: &Seen, acked: Nanos) {
-        let Folded { events, order } = self.last();
-        let order = (order * ORDER_FACTOR + event.position) % ORDER_MODULUS;
-        self.states.push(Folded { events: events + 1, order });
+    fn fold(&mut self, script: &Script, event: &Seen, acked: Nanos) {
+        let Folded { events, order, edition } = self.last();
+        let order = if script.inline {
+            order + event.position
+        } else {
+            (order * ORDER_FACTOR + event.position) % ORDER_MODULUS
+        };
+        self.states.push(Folded { events: events + 1, order, edition });
+        self.weights.push((self.weights[self.positions.len()] * ORDER_FACTOR + 1) % ORDER_MODULUS);
+        self.positions.push(event.position);
         self.acked.push(acked);
     }
 
@@ -70,7 +83,22 @@ impl Partition {
 
     /// True if a state is that of the first events.
     fn has(&self, state: Folded) -> bool {
-        usize::try_from(state.events).is_ok_and(|events| self.states.get(events) == Some(&state))
+        let Some(events) = usize::try_from(state.events).ok().filter(|events| *events < self.states.len()) else {
+            return false;
+        };
+        let order = self.states[events].order;
+        state.order
+            == if state.edition == 0 { order } else { (order + state.edition * self.weights[events]) % ORDER_MODULUS }
+    }
+
+    /// The number of its events up to a position.
+    fn through(&self, position: u64) -> u64 {
+        self.positions.partition_point(|own| *own <= position) as u64
+    }
+
+    /// The number of its events up to the last one that was acknowledged before a time.
+    fn acked_before(&self, time: Nanos) -> u64 {
+        self.acked.iter().rposition(|acked| *acked < time).map_or(0, |at| at as u64 + 1)
     }
 }
 
@@ -95,7 +123,11 @@ impl<'a, 'h> Judge<'a, 'h> {
                 continue;
             }
             let partition = if script.by_stream { &*event.stream } else { "" };
-            judge.partitions.entry(partition).or_default().fold(event, case.replay.batches[*batch as usize].complete);
+            judge.partitions.entry(partition).or_default().fold(
+                script,
+                event,
+                case.replay.batches[*batch as usize].complete,
+            );
             judge.source.push(event);
         }
         judge
@@ -174,17 +206,42 @@ impl<'a, 'h> Judge<'a, 'h> {
         let nothing = Partition::default();
         let mut by_partition: BTreeMap<&str, Vec<&StateRead>> = BTreeMap::new();
         for read in &self.projecting.reads {
-            if !self.partitions.get(&*read.partition).unwrap_or(&nothing).has(read.state) {
-                self.violation(Property::P18, Some(read.invoke), findings, || {
+            let partition = self.partitions.get(&*read.partition).unwrap_or(&nothing);
+            findings.checked(Property::P22, u64::from(read.state.edition > 0));
+            if !partition.has(read.state) {
+                let property = if read.state.edition > 0 { Property::P22 } else { Property::P18 };
+                self.violation(property, Some(read.invoke), findings, || {
                     format!("{} is not the state of its first events", told(read))
                 });
                 continue;
             }
+            self.judge_position(partition, read, findings);
             by_partition.entry(&read.partition).or_default().push(read);
         }
-        for mut reads in by_partition.into_values() {
+        for mut reads in by_partition.into_values().filter(|_| !self.script.is_reset) {
             reads.sort_by_key(|read| read.invoke);
             self.judge_order(&reads, findings);
+        }
+    }
+
+    /// Compares a state with the position that it tells, and with those that it has to hold.
+    fn judge_position(&self, partition: &Partition, read: &StateRead, findings: &mut Findings) {
+        let Some(as_of) = read.as_of else { return };
+        if partition.through(as_of) != read.state.events {
+            self.violation(Property::P18, Some(read.invoke), findings, || {
+                format!(
+                    "{} stands for position {as_of}, up to which there are {}",
+                    told(read),
+                    partition.through(as_of)
+                )
+            });
+        }
+        let waited = read.at_least.filter(|_| !may_have_restarted(self.case, read.node, read.invoke, read.time));
+        let acked = read.linearizable.then(|| partition.acked_before(read.invoke));
+        let Some(due) = waited.map(|position| partition.through(position)).max(acked) else { return };
+        findings.checked(Property::P21, 1);
+        if read.state.events < due {
+            self.violation(Property::P21, Some(read.invoke), findings, || format!("{} had to have {due}", told(read)));
         }
     }
 
@@ -198,13 +255,22 @@ impl<'a, 'h> Judge<'a, 'h> {
         let mut last: HashMap<NodeNumber, &StateRead> = HashMap::new();
         for read in reads {
             while let Some(before) = ended.next_if(|before| before.time < read.invoke) {
-                if most.is_none_or(|most| most.state.events < before.state.events) {
+                if most.is_none_or(|most| {
+                    (most.state.events, most.state.edition) < (before.state.events, before.state.edition)
+                }) {
                     most = Some(before);
                 }
                 last.insert(before.node, before);
             }
             let lives = |before: &&StateRead| !may_have_restarted(self.case, read.node, before.invoke, read.time);
             let before = if read.linearizable { most } else { last.get(&read.node).copied().filter(lives) };
+            // A rebuild whose answer was lost may be carried out after a later one.
+            let is_over = read.state.edition == 0 || self.projecting.editions.contains(&read.state.edition);
+            if let Some(before) = before.filter(|before| is_over && before.state.edition > read.state.edition) {
+                self.violation(Property::P22, Some(read.invoke), findings, || {
+                    format!("an earlier script is back: first {}; then {}", told(before), told(read))
+                });
+            }
             if let Some(before) = before.filter(|before| before.state.events > read.state.events) {
                 self.violation(Property::P18, Some(read.invoke), findings, || {
                     format!("goes back: first {}; then {}", told(before), told(read))
@@ -234,7 +300,7 @@ impl<'a, 'h> Judge<'a, 'h> {
                 self.violation(Property::P19, None, findings, || {
                     format!("the nodes have different states of {name:?}: {told:?}")
                 });
-            } else if *first != Some(partition.last()) {
+            } else if !first.is_some_and(|state| partition.has(state) && state.events == partition.last().events) {
                 self.violation(Property::P18, None, findings, || {
                     format!("the last state of {name:?} is {first:?}, and all events make {:?}", partition.last())
                 });
@@ -274,7 +340,7 @@ impl<'a, 'h> Judge<'a, 'h> {
             };
             findings.checked(Property::P20, 1);
             let Some(partition) = self.partitions.get(&*read.partition) else { continue };
-            let due = partition.acked.iter().rposition(|acked| *acked <= before).map_or(0, |at| at as u64 + 1);
+            let due = partition.acked_before(before + 1);
             if read.state.events < due {
                 self.violation(Property::P20, Some(read.invoke), findings, || {
                     format!("it stands still: {due} events were acknowledged 10 s before {}", told(read))
@@ -303,7 +369,7 @@ fn due(emits: &Emits, event: &Seen) -> Vec<EmittedEvent> {
 
 /// A read in words.
 fn told(read: &StateRead) -> String {
-    let StateRead { node, invoke, time, linearizable, partition, state } = read;
+    let StateRead { node, invoke, time, linearizable, partition, state, .. } = read;
     let how = if *linearizable { "linearizable" } else { "local" };
     format!(
         "the {how} read of {partition:?} on node {node} from {} to {} with {} events and order {}",

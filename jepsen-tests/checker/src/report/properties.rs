@@ -78,5 +78,7 @@ fn says(property: Property) -> &'static str {
         Property::P18 => "A state of a projection is what its script makes of the log, and never goes back.",
         Property::P19 => "All nodes have the same states of projections.",
         Property::P20 => "When faults are over, no projection stands still for more than ten seconds.",
+        Property::P21 => "A state of a projection holds the position that was waited for.",
+        Property::P22 => "During a rebuild, a state is that of one script, and the old one never comes back.",
     }
 }

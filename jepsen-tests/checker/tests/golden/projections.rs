@@ -12,19 +12,35 @@ fn step(step: ProjectionStep) -> Record {
 /// A script that has one state, or one for each stream.
 pub(crate) fn script(by_stream: bool, emits: Option<EmittedKind>, loops_at: Option<(u64, u64)>) -> Record {
     let emits = emits.map(|kind| Emits { stream: "out".into(), kind });
-    step(ProjectionStep::Defined(Script { name: "p".into(), category: "a".into(), by_stream, emits, loops_at }))
+    step(ProjectionStep::Defined(Script {
+        name: "p".into(),
+        category: "a".into(),
+        by_stream,
+        emits,
+        loops_at,
+        ..Script::default()
+    }))
 }
 
 /// The state after the events at these positions.
 pub(crate) fn folded(positions: &[u64]) -> Folded {
     let order = positions.iter().fold(0, |order, position| (order * 31 + position) % 1_000_003);
-    Folded { events: positions.len() as u64, order }
+    Folded { events: positions.len() as u64, order, edition: 0 }
 }
 
 /// A read of 5 ns from a node.
 pub(crate) fn read(node: NodeNumber, invoke: Nanos, linearizable: bool, partition: &str, positions: &[u64]) -> Record {
     let (partition, state) = (partition.into(), folded(positions));
-    step(ProjectionStep::State(StateRead { node, invoke, time: invoke + 5, linearizable, partition, state }))
+    step(ProjectionStep::State(StateRead {
+        node,
+        invoke,
+        time: invoke + 5,
+        linearizable,
+        partition,
+        state,
+        as_of: None,
+        at_least: None,
+    }))
 }
 
 /// It stands still since this version.
@@ -56,4 +72,18 @@ pub(crate) fn emitted(events: &[(&str, &str, u128)]) -> Record {
 pub(crate) fn states(node: NodeNumber, states: &[(&str, &[u64])]) -> Record {
     let states = states.iter().map(|(partition, positions)| ((*partition).into(), folded(positions))).collect();
     step(ProjectionStep::States(FinalStates { node, states }))
+}
+
+/// The same read with other details.
+pub(crate) fn with(mut record: Record, change: impl FnOnce(&mut StateRead)) -> Record {
+    let Record::Projection(Projection { step: ProjectionStep::State(read), .. }) = &mut record else {
+        panic!("no read")
+    };
+    change(read);
+    record
+}
+
+/// A rebuild was acknowledged.
+pub(crate) fn rebuilding(edition: u64) -> Record {
+    step(ProjectionStep::Rebuilding(edition))
 }

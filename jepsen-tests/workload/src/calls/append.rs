@@ -36,16 +36,45 @@ pub enum How {
 
 /// Appends, waits for the answer, and records it.
 pub async fn append(wire: &Wire, recorder: &Recorder, terms: &Terms, how: How, drafts: &[Draft]) -> Done {
-    let writes = drafts.iter().map(Draft::write).collect();
-    let invoke = recorder.now();
     let call = async {
         match (how, drafts) {
-            (How::Append, [draft]) => single(wire, terms, draft).await,
+            (How::Append, [draft]) => single(wire, terms, draft, None).await.0,
             (How::Append, _) => unreachable!("an append is for one stream"),
             (How::Session, drafts) => session(wire, terms, drafts).await,
             (How::Records, drafts) => records(wire, terms, drafts).await,
         }
     };
+    recorded(wire, recorder, terms, how, drafts, call).await
+}
+
+/// As [`append`], and the answer waits for a projection. Also returns true if that holds the events.
+pub(crate) async fn append_awaiting(
+    wire: &Wire,
+    recorder: &Recorder,
+    terms: &Terms,
+    draft: &Draft,
+    projection: Option<&str>,
+) -> (Done, bool) {
+    let mut is_there = false;
+    let call = async {
+        let done;
+        (done, is_there) = single(wire, terms, draft, projection).await;
+        done
+    };
+    let done = recorded(wire, recorder, terms, How::Append, std::slice::from_ref(draft), call).await;
+    (done, is_there)
+}
+
+async fn recorded(
+    wire: &Wire,
+    recorder: &Recorder,
+    terms: &Terms,
+    how: How,
+    drafts: &[Draft],
+    call: impl Future<Output = Done>,
+) -> Done {
+    let writes = drafts.iter().map(Draft::write).collect();
+    let invoke = recorder.now();
     let done = tokio::time::timeout(terms.timeout, call).await.unwrap_or_else(|_| Done::silent());
     let known = !matches!(done.outcome, Outcome::Unknown { .. });
     let call = match how {
@@ -97,7 +126,7 @@ pub(super) fn v1_custom(event: &Event) -> bytes::Bytes {
     }
 }
 
-async fn single(wire: &Wire, terms: &Terms, draft: &Draft) -> Done {
+async fn single(wire: &Wire, terms: &Terms, draft: &Draft, awaited: Option<&str>) -> (Done, bool) {
     let expected = match draft.expected {
         Expected::Any => ExpectedStreamRevision::Any(Empty {}),
         Expected::NoStream => ExpectedStreamRevision::NoStream(Empty {}),
@@ -114,16 +143,18 @@ async fn single(wire: &Wire, terms: &Terms, draft: &Draft) -> Done {
             data: event.data.clone(),
         })),
     }));
-    match wire.streams().append(terms.request(tokio_stream::iter(messages))).await {
+    let mut request = terms.request(tokio_stream::iter(messages));
+    if let Some(name) = awaited {
+        request.metadata_mut().insert("annals-await", name.parse().expect("our names are ASCII"));
+    }
+    match wire.streams().append(request).await {
         Ok(response) => {
             let as_of = outcome::as_of(response.metadata());
-            Done {
-                outcome: single_answer(response.into_inner(), &draft.stream, as_of),
-                contact: Contact::Answered,
-                leader: None,
-            }
+            let is_there = response.metadata().get("annals-awaited").is_some_and(|word| word == "reached");
+            let outcome = single_answer(response.into_inner(), &draft.stream, as_of);
+            (Done { outcome, contact: Contact::Answered, leader: None }, is_there)
         }
-        Err(status) => outcome::v1_write(&status, &draft.stream),
+        Err(status) => (outcome::v1_write(&status, &draft.stream), false),
     }
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use annals_checker::history::{Expected, Outcome, Write};
 use tonic::metadata::MetadataValue;
 
+pub(crate) use append::append_awaiting;
 pub(crate) use append::identifier;
 pub use append::{How, append};
 pub use batch::Batches;

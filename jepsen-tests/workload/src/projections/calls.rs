@@ -1,12 +1,13 @@
 //! The calls about projections, and reads of what they emit.
 
 use annals_checker::history::{Direction, Emitted, EmittedEvent, EventId, Folded, Target};
+use annals_proto::annals::v1::{ProjectionRequest, RebuildRequest, RetryRequest, WaitRequest};
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::projections::create_req::options::{Continuous, Mode};
 use annals_proto::event_store::client::projections::update_req::options::EmitOption;
 use annals_proto::event_store::client::projections::{
-    CreateReq, DisableReq, EnableReq, StateReq, StatisticsReq, UpdateReq, create_req, disable_req, enable_req,
-    state_req, statistics_req, statistics_resp, update_req,
+    CreateReq, DisableReq, EnableReq, ResetReq, StateReq, StatisticsReq, UpdateReq, create_req, disable_req,
+    enable_req, reset_req, state_req, statistics_req, statistics_resp, update_req,
 };
 use annals_proto::event_store::client::streams::read_req::options::CountOption;
 use annals_proto::event_store::client::streams::read_resp::{Content, ReadEvent};
@@ -15,8 +16,8 @@ use prost_types::value::Kind;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request};
 
-use super::Projecting;
-use crate::calls::request;
+use super::{Projecting, scripts};
+use crate::calls::{as_of, request};
 use crate::wire::Wire;
 
 /// More events than any run makes.
@@ -43,6 +44,7 @@ pub(super) async fn create(wire: Wire, projecting: &Projecting) -> Result<()> {
 
 /// Gives a projection its script again.
 pub(super) async fn update(wire: Wire, projecting: &Projecting) -> Result<()> {
+    let _alone = projecting.updating.lock().await;
     let options = update_req::Options {
         name: projecting.name().to_owned(),
         query: projecting.source(),
@@ -65,6 +67,53 @@ pub(super) async fn disable(wire: Wire, projecting: &Projecting, write_checkpoin
     Ok(())
 }
 
+pub(super) async fn reset(wire: Wire, projecting: &Projecting) -> Result<()> {
+    let options = reset_req::Options { name: projecting.name().to_owned(), write_checkpoint: true };
+    wire.projections().reset(ResetReq { options: Some(options) }).await?;
+    Ok(())
+}
+
+/// Begins a rebuild that is slow enough for faults to meet it.
+pub(super) async fn rebuild(wire: Wire, projecting: &Projecting, edition: u64) -> Result<()> {
+    let script = Some(scripts::source(&projecting.script, projecting.style, 0, edition));
+    wire.own_projections()
+        .rebuild(RebuildRequest { name: projecting.name().to_owned(), script, events_per_second: 2_000 })
+        .await?;
+    Ok(())
+}
+
+pub(super) async fn cancel_rebuild(wire: Wire, projecting: &Projecting) -> Result<()> {
+    wire.own_projections().cancel_rebuild(ProjectionRequest { name: projecting.name().to_owned() }).await?;
+    Ok(())
+}
+
+pub(super) async fn retry(wire: Wire, projecting: &Projecting) -> Result<()> {
+    wire.own_projections().retry(RetryRequest { name: projecting.name().to_owned(), partition: None }).await?;
+    Ok(())
+}
+
+pub(super) async fn wait(wire: Wire, projecting: &Projecting, position: u64) -> Result<()> {
+    wire.own_projections().wait(WaitRequest { names: vec![projecting.name().to_owned()], position }).await?;
+    Ok(())
+}
+
+/// Has a node apply all that was acknowledged, without waiting for any projection. Fails unless this one
+/// is inline.
+pub(super) async fn barrier(wire: Wire, projecting: &Projecting) -> Result<()> {
+    let mut request = Request::new(ProjectionRequest { name: projecting.name().to_owned() });
+    request.metadata_mut().insert("annals-consistency", MetadataValue::from_static("linearizable"));
+    anyhow::ensure!(wire.own_projections().describe(request).await?.get_ref().inline, "it is still being built");
+    Ok(())
+}
+
+/// The demand of a read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Demand {
+    Nothing,
+    Linearizable,
+    Position(u64),
+}
+
 /// Asks a node how a projection is.
 pub(super) async fn statistics(wire: Wire, projecting: &Projecting) -> Result<statistics_resp::Details> {
     let mode = statistics_req::options::Mode::Name(projecting.name().to_owned());
@@ -73,14 +122,25 @@ pub(super) async fn statistics(wire: Wire, projecting: &Projecting) -> Result<st
     told.message().await?.and_then(|told| told.details).context("a projection has no statistics")
 }
 
-/// Reads a state.
-pub(super) async fn state(wire: Wire, projecting: &Projecting, partition: &str, linearizable: bool) -> Result<Folded> {
+/// Reads a state, and the position for which it stands.
+pub(super) async fn state(
+    wire: Wire,
+    projecting: &Projecting,
+    partition: &str,
+    demand: Demand,
+) -> Result<(Folded, u64)> {
     let options = state_req::Options { name: projecting.name().to_owned(), partition: partition.to_owned() };
     let mut request = Request::new(StateReq { options: Some(options) });
-    if linearizable {
-        request.metadata_mut().insert("annals-consistency", MetadataValue::from_static("linearizable"));
-    }
-    let state = wire.projections().state(request).await?.into_inner().state.and_then(|state| state.kind);
+    match demand {
+        Demand::Nothing => None,
+        Demand::Linearizable => {
+            request.metadata_mut().insert("annals-consistency", MetadataValue::from_static("linearizable"))
+        }
+        Demand::Position(position) => request.metadata_mut().insert("annals-min-position", position.into()),
+    };
+    let response = wire.projections().state(request).await?;
+    let as_of = as_of(response.metadata()).context("a state has no position")?;
+    let state = response.into_inner().state.and_then(|state| state.kind);
     let Some(Kind::StructValue(state)) = state else { bail!("a state is no object: {state:?}") };
     let number = |name: &str| match state.fields.get(name).map(|value| &value.kind) {
         // A partition without events.
@@ -91,7 +151,7 @@ pub(super) async fn state(wire: Wire, projecting: &Projecting, partition: &str, 
         }
         Some(other) => bail!("{name} is {other:?} in a state"),
     };
-    Ok(Folded { events: number("events")?, order: number("order")? })
+    Ok((Folded { events: number("events")?, order: number("order")?, edition: number("edition")? }, as_of))
 }
 
 /// Reads a stream to which a projection emits, as a whole.

@@ -4,14 +4,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use annals_checker::history::{Faulted, FinalStates, Folded, NodeNumber, ProjectionStep, StateRead};
+use annals_checker::history::{
+    Expected, Faulted, FinalStates, Folded, Nanos, NodeNumber, Outcome, ProjectionStep, StateRead,
+};
 use anyhow::{Context as _, Result};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::calls::Demand;
+use super::scripts::Style;
 use super::{PAUSE, Projecting, Shared, calls};
+use crate::board::COLD;
+use crate::calls::{Draft, Terms, append_awaiting};
+use crate::payload::{Event, Generation, fresh_id};
 use crate::wire::Wire;
 
 /// The pause between two looks at whether a projection stands still.
@@ -26,15 +33,18 @@ const SPARED: u64 = 2_000;
 const SLOTS: u32 = 12;
 const GENERATIONS: u32 = 3;
 
+/// Processes that append here have numbers from this one on, far above those of the load.
+const WRITERS_FROM: u32 = 100_000_000;
+
 /// Random numbers of their own for each task.
 pub(super) fn rng(shared: &Shared, task: u64) -> StdRng {
     StdRng::seed_from_u64(shared.plan.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ (0x7072_6f6a << 16) ^ task)
 }
 
-/// Disables and enables a projection, and gives it its own script again, until it is released.
+/// Disables and enables a projection, and updates, resets or rebuilds it, until it is released.
 pub(super) async fn change(shared: Arc<Shared>, projecting: Arc<Projecting>, mut released: watch::Receiver<bool>) {
     let mut rng = rng(&shared, 300 + u64::from(projecting.number));
-    loop {
+    for edition in 1.. {
         let pause = shared.plan.change_every.mul_f64(rng.random_range(0.5..1.5));
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
@@ -42,7 +52,15 @@ pub(super) async fn change(shared: Arc<Shared>, projecting: Arc<Projecting>, mut
         }
         let deadline = Instant::now() + shared.plan.timeout;
         // What fails here is tried another time, or when the projection is released.
-        if rng.random_ratio(1, 3) {
+        if projecting.style == Style::Rebuilt {
+            // Asked once only: the checker has to know which requests may still be on their way.
+            if shared.insist(&mut rng, Instant::now(), |wire| calls::rebuild(wire, &projecting, edition)).await.is_ok()
+            {
+                shared.record(&projecting, ProjectionStep::Rebuilding(edition));
+            }
+        } else if projecting.script.is_reset && rng.random_ratio(1, 3) {
+            let _ = shared.insist(&mut rng, deadline, |wire| calls::reset(wire, &projecting)).await;
+        } else if rng.random_ratio(1, 3) {
             let _ = shared.insist(&mut rng, deadline, |wire| calls::update(wire, &projecting)).await;
             continue;
         }
@@ -67,15 +85,22 @@ pub(super) async fn mend(shared: Arc<Shared>, projecting: Arc<Projecting>) {
         let Some(node) = shared.endpoints.choose(&mut rng) else { continue };
         let look = |wire| calls::statistics(wire, &projecting);
         let Ok(told) = shared.ask(node, look).await else { continue };
-        if !told.status.contains("Faulted") {
+        if !told.status.contains("Faulted") && !told.state_reason.contains("first:") {
             continue;
         }
-        let position = position(&told.state_reason);
+        // No event explains that a whole projection stops where only a partition should, or the reverse.
+        let is_as_due = told.status.contains("Faulted") != (projecting.style == Style::Throws);
+        let position = position(&told.state_reason).filter(|_| is_as_due);
         if told.version > known {
             known = told.version;
             let (time, version, reason) = (shared.recorder.now(), told.version, told.state_reason);
             let faulted = Faulted { time, version, position, reason };
             shared.record(&projecting, ProjectionStep::Faulted(faulted));
+        }
+        if projecting.style == Style::Throws && rng.random_ratio(3, 4) {
+            // It fails again, and more of its events are held meanwhile.
+            let _ = shared.ask(node, |wire| calls::retry(wire, &projecting)).await;
+            continue;
         }
         if let Some(position) = position {
             projecting.spared.fetch_max(position + SPARED, Ordering::Relaxed);
@@ -89,8 +114,8 @@ pub(super) async fn mend(shared: Arc<Shared>, projecting: Arc<Projecting>) {
 
 /// Finds the position of the event in the reason for which a projection stands still.
 fn position(reason: &str) -> Option<u64> {
-    let (_, rest) = reason.split_once("Event Position: C:")?;
-    rest.split_once('/')?.0.parse().ok()
+    let (_, rest) = reason.split_once("Event Position: C:").or(reason.split_once("at position "))?;
+    rest.split_once(['/', ':'])?.0.parse().ok()
 }
 
 /// Reads states again and again.
@@ -103,11 +128,14 @@ pub(super) async fn read(shared: Arc<Shared>, projections: Vec<Arc<Projecting>>,
             true => {
                 let (slot, generation) = (rng.random_range(0..SLOTS), rng.random_range(0..GENERATIONS));
                 // The categories take turns over the slots.
-                format!("{}-{}.{generation}", projecting.script.category, slot * 4)
+                let category = &*projecting.script.category;
+                let turn = COLD.iter().position(|own| *own == category).unwrap_or(0);
+                format!("{category}-{}.{generation}", slot as usize * COLD.len() + turn)
             }
             false => String::new(),
         };
-        let linearizable = rng.random_bool(0.6);
+        // Local reads have tasks of their own, so that they go on while the others wait.
+        let linearizable = number.is_multiple_of(2);
         if let Some(node) = shared.endpoints.choose(&mut rng) {
             // Without an answer there is nothing to record.
             let _ = state(&shared, projecting, node, &partition.into(), linearizable).await;
@@ -123,17 +151,78 @@ async fn state(
     partition: &Arc<str>,
     linearizable: bool,
 ) -> Result<Folded> {
+    let demand = if linearizable { Demand::Linearizable } else { Demand::Nothing };
     // Connecting takes its time, and is no part of the read.
-    let read = async |wire: Wire| {
-        let invoke = shared.recorder.now();
-        let state = calls::state(wire, projecting, partition, linearizable).await?;
-        Ok((invoke, state))
-    };
-    let (invoke, state) = shared.ask(node, read).await?;
+    shared.ask(node, |wire| recorded(shared, projecting, wire, partition, demand, (shared.recorder.now(), None))).await
+}
+
+/// Reads a state and records it, with the time from which on the node was asked and the position that
+/// the state has to hold.
+async fn recorded(
+    shared: &Shared,
+    projecting: &Projecting,
+    wire: Wire,
+    partition: &Arc<str>,
+    demand: Demand,
+    (invoke, at_least): (Nanos, Option<u64>),
+) -> Result<Folded> {
+    let (node, linearizable) = (wire.node, demand == Demand::Linearizable);
+    let (state, as_of) = calls::state(wire, projecting, partition, demand).await?;
     let (time, partition) = (shared.recorder.now(), partition.clone());
-    let read = StateRead { node, invoke, time, linearizable, partition, state };
+    let read = StateRead { node, invoke, time, linearizable, partition, state, as_of: Some(as_of), at_least };
     shared.record(projecting, ProjectionStep::State(read));
     Ok(state)
+}
+
+/// Appends an event and reads a state that must have it, in each of the ways to do that, until released.
+pub(super) async fn write_and_read(
+    shared: Arc<Shared>,
+    mut projections: Vec<Arc<Projecting>>,
+    number: u32,
+    released: watch::Receiver<bool>,
+) {
+    // A reset may come between the wait and the read.
+    projections.retain(|projecting| !projecting.script.is_reset);
+    let (mut rng, plan) = (rng(&shared, 600 + u64::from(number)), shared.plan);
+    let mut terms = Terms {
+        process: WRITERS_FROM * (number + 1),
+        timeout: plan.timeout,
+        tell_deadline: true,
+        requires_leader: false,
+    };
+    while !*released.borrow() {
+        tokio::time::sleep(plan.read_every).await;
+        let projecting = &projections[rng.random_range(0..projections.len())];
+        let Some((writer, other)) = shared.endpoints.choose(&mut rng).zip(shared.endpoints.choose(&mut rng)) else {
+            continue;
+        };
+        let Ok(wire) = Wire::connect(&shared.endpoints, writer, plan.connect_timeout, None).await else { continue };
+        let stream: Arc<str> = format!("{}-own{number}", projecting.script.category).into();
+        let partition = if projecting.script.by_stream { stream.clone() } else { "".into() };
+        let draft =
+            Draft { stream, expected: Expected::Any, events: vec![Event::new(fresh_id(&mut rng), Generation::V1, 16)] };
+        let (awaited, waits, invoke) =
+            (rng.random_ratio(1, 3).then(|| projecting.name()), rng.random(), shared.recorder.now());
+        let (done, is_there) = append_awaiting(&wire, &shared.recorder, &terms, &draft, awaited).await;
+        let Outcome::Acked { position, .. } = done.outcome else {
+            // A process has one call under way at most.
+            terms.process += 1;
+            continue;
+        };
+        let read = async |wire: Wire| {
+            let demand = match (is_there, projecting.script.inline, waits) {
+                (true, ..) => Demand::Nothing,
+                (false, true, _) => calls::barrier(wire.clone(), projecting).await.map(|()| Demand::Nothing)?,
+                (false, false, true) => {
+                    calls::wait(wire.clone(), projecting, position).await.map(|()| Demand::Nothing)?
+                }
+                (false, false, false) => Demand::Position(position),
+            };
+            recorded(&shared, projecting, wire, &partition, demand, (invoke, Some(position))).await
+        };
+        // Without an answer there is nothing to record.
+        let _ = shared.ask(if is_there { writer } else { other }, read).await;
+    }
 }
 
 /// Waits until all nodes have all events in their states, and records these. Each partition comes
