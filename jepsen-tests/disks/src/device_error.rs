@@ -145,6 +145,9 @@ impl FailingVolume {
         tools::run("umount", &[&mount])?;
         // Otherwise the cached pages of the device would be read.
         tools::run("blockdev", &["--flushbufs", device])?;
+        // So would those of the file behind it, which may hold a write that failed. FUSE drops them when
+        // the file is opened.
+        File::open(self.home.join("device"))?;
         tools::run("mount", &["-o", "noatime", device, &mount])?;
         Ok(())
     }

@@ -200,7 +200,7 @@ fn an_image_is_judged_in_a_network_of_its_own() {
         Check { binary: &binary, data: &options.data, scratch: directory.path(), address: &address, alone: true };
     let verdict = check_image(&check).expect("started");
     assert!(verdict.is_clear() && verdict.ready, "{verdict:?}");
-    assert_eq!((verdict.tail, verdict.hash), (Some(20), Some(hash)));
+    assert_eq!((verdict.tail, verdict.hash), (Some(21), Some(hash)), "the rules level, and the events");
     let damaged =
         File::options().write(true).open(log(&options.data)).and_then(|file| file.write_all_at(&[0; 4096], 0));
     damaged.expect("writable");
@@ -287,6 +287,8 @@ fn an_append_waits_for_a_disk_that_stands_still_for_as_long_as_its_client_does()
     let (options, trace) = (options(directory.path()), directory.path().join("trace"));
     let mut ledger = Ledger::default();
     let mut node = ready(&options);
+    // The first append also waits for the entry that raises the rules: two syncs.
+    assert_eq!(append(&node, &mut ledger, 1, 500), None);
     let stalled = Attached::to(node.pid(), "fdatasync", "delay_enter=3000000", &trace).expect("attached");
     assert_eq!(append(&node, &mut ledger, 1, 500), None);
     drop(stalled);
