@@ -61,7 +61,7 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
         ("command", Command::Housekeeping(Housekeeping::StartScavenge { id: uuid(7) }).encode().to_vec()),
         ("command", Command::Housekeeping(Housekeeping::StopScavenge { id: Some(uuid(7)) }).encode().to_vec()),
         ("command", Command::Housekeeping(Housekeeping::ChangeProjection(change)).encode().to_vec()),
-        ("command", Command::Project(step).encode().to_vec()),
+        ("command", Command::Project(Box::new(step)).encode().to_vec()),
         ("outcome", Outcome::Projection(Answer::Stepped(Checkpoint::default())).encode().to_vec()),
         ("batch-of-commands", Batch::encode(Timestamp::from_ticks(99), &commands).to_vec()),
         ("outcome", refused.encode().to_vec()),

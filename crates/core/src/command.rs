@@ -44,8 +44,8 @@ pub enum Command {
     },
     /// Take in events that were recorded elsewhere.
     Import(Import),
-    /// Take over what a projection has made of some events.
-    Project(Step),
+    /// Take over what a projection has made of some events. On the heap, or every append would be as large.
+    Project(Box<Step>),
     /// Keep the cluster itself in order.
     Housekeeping(Housekeeping),
 }
@@ -310,7 +310,7 @@ impl Command {
                 Command::Tombstone { stream: read_stream(input)?, expected }
             }
             IMPORT => Command::Import(read_import(input)?),
-            PROJECT => Command::Project(Step::read(input)?),
+            PROJECT => Command::Project(Box::new(Step::read(input)?)),
             other => Command::Housekeeping(Housekeeping::read(other, input)?),
         })
     }

@@ -464,7 +464,7 @@ impl Both {
         let digest = step.digest_after(self.digests.get(&entry.steps).copied().unwrap_or_default());
         let told = format!("{step:?}");
 
-        let command = Command::Project(step);
+        let command = Command::Project(Box::new(step));
         let is_denied = random.is_anns && random.emitted.contains(&"$system");
         let outcome = match random.is_anns {
             true => self.log.run(&Command::For { principal: ann(), command: Box::new(command) }),
@@ -649,7 +649,7 @@ fn below_their_rules_level_there_are_no_projections() {
     let outcome = log.run(&Command::Housekeeping(Housekeeping::ChangeProjection(change)));
     assert_eq!(outcome, Outcome::Projection(Answer::RulesTooOld));
     let step = Step::new(Id::new(1), 1, Position::START, Position::new(1));
-    assert_eq!(log.run(&Command::Project(step)), Outcome::Projection(Answer::RulesTooOld));
+    assert_eq!(log.run(&Command::Project(Box::new(step))), Outcome::Projection(Answer::RulesTooOld));
     assert!(log.events.is_empty());
 }
 
@@ -661,7 +661,7 @@ fn a_result_may_go_to_another_stream_only_if_its_owner_may_write_that() {
         let mut step = Step::new(Id::new(1), 1, Position::START, Position::new(1));
         let (partition, stream) = (Partition::new("x").expect("short"), stream(to));
         step.results.push(ResultEvent { partition, stream, event: event(9, "Result", "{}"), link: None });
-        Command::For { principal: ann(), command: Box::new(Command::Project(step)) }
+        Command::For { principal: ann(), command: Box::new(Command::Project(Box::new(step))) }
     };
     for foreign in ["$projections-q", "$projections-p-y-result", "$settings"] {
         let outcome = both.log.run(&result(foreign));
@@ -679,7 +679,7 @@ fn a_rebuild_replaces_the_live_generation_only_at_the_same_checkpoint() {
         let mut step =
             Step { version: 1, ..Step::new(Id::new(1), generation, Position::new(after), Position::new(through)) };
         step.views.push((Partition::root(), Some(View { state: Bytes::from_static(b"1"), result: None })));
-        matches!(both.log.run(&Command::Project(step)), Outcome::Projection(Answer::Stepped(_)))
+        matches!(both.log.run(&Command::Project(Box::new(step))), Outcome::Projection(Answer::Stepped(_)))
     };
     let switch = |both: &mut Both, version| {
         matches!(both.change(Change::Switch { name: name.clone(), version }), Answer::Changed(_))
@@ -706,7 +706,7 @@ fn behaviour_102_a_cancelled_rebuild_leaves_no_view() {
     both.change(Change::Rebuild { name: name.clone(), definition: Bytes::from_static(b"{2}") });
     let mut step = Step { version: 1, ..Step::new(Id::new(1), 2, Position::START, Position::new(1)) };
     step.views.push((Partition::root(), Some(View { state: Bytes::from_static(b"1"), result: None })));
-    both.log.run(&Command::Project(step));
+    both.log.run(&Command::Project(Box::new(step)));
     assert_eq!(both.log.views.len(), 1);
     let Answer::Changed(after) = both.change(Change::CancelRebuild { name }) else { panic!("it is there") };
     assert_eq!((after.live.number, after.definition.get(), both.log.views.len()), (1, 0, 0));

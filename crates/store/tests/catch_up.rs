@@ -357,7 +357,11 @@ fn inline_entries(leader: &Store, happenings: &[(u8, u8)]) -> (Vec<Batch>, [u64;
                     .zip(read.1)
                     .map(|(key, n)| (Partition::new(format!("{key}")).expect("short"), view(n)))
                     .collect();
-                apply(Command::Project(Step { version: known.version, attach: Some(inline.clone().into()), ..step }));
+                apply(Command::Project(Box::new(Step {
+                    version: known.version,
+                    attach: Some(inline.clone().into()),
+                    ..step
+                })));
             }
             9 => {
                 apply(Housekeeping::ChangeProjection(Change::Disable { name: name.clone(), abort: false }).into());

@@ -202,7 +202,7 @@ fn projections_and_views_have_their_bytes() {
     let commands = vec![
         Command::Housekeeping(Housekeeping::RaiseRules { to: Level::SECOND }),
         Command::Housekeeping(Housekeeping::ChangeProjection(create)),
-        Command::Project(step),
+        Command::Project(Box::new(step)),
         Command::Housekeeping(Housekeeping::ChangeProjection(end)),
     ];
     let batch = Batch { stamped: Timestamp::from_ticks(17_000_000_000_000_000), commands };

@@ -18,7 +18,7 @@ fn step(at: u64) -> Batch {
     let mut step = Step::new(PROJECTION, 1, Position::new(at - 1), Position::new(at));
     let view = View { state: Bytes::from(at.to_string()), result: None };
     step.views = (0..10).map(|of| (Partition::new(of.to_string()).expect("short"), Some(view.clone()))).collect();
-    Batch { stamped: Timestamp::default(), commands: vec![Command::Project(step)] }
+    Batch { stamped: Timestamp::default(), commands: vec![Command::Project(Box::new(step))] }
 }
 
 #[test]

@@ -112,11 +112,11 @@ async fn work(world: &Arc<World>, random: &mut Random, host: u64, disturbs: bool
                 true => fold(world, random, host, &projection, first.through, &mut states),
                 false => None,
             };
-            let first = propose(world, patience, host, Command::Project(first));
+            let first = propose(world, patience, host, Command::Project(Box::new(first)));
             match second {
                 None => first.await,
                 Some(second) => {
-                    tokio::join!(first, propose(world, patience, host, Command::Project(second)));
+                    tokio::join!(first, propose(world, patience, host, Command::Project(Box::new(second))));
                 }
             }
             return;

@@ -120,7 +120,8 @@ pub(crate) async fn checkpoint(context: &Shared, name: &str, patience: Patience)
     let (here, empty) = (context.clone(), step::empty(&projection, &projection.live));
     let through = blocking(move || progress::done_through(&here, &projection, here.node.store().tail())).await?;
     if through > empty.after {
-        let _ = context.node.append(Command::Project(Step { through, ..empty }), Route::Forward, patience).await;
+        let _ =
+            context.node.append(Command::Project(Box::new(Step { through, ..empty })), Route::Forward, patience).await;
     }
     Ok(())
 }

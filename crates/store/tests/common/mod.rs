@@ -554,7 +554,7 @@ fn any_command() -> impl Strategy<Value = Command> {
             Command::Housekeeping(Housekeeping::RaiseRules { to })
         }),
         5 => any_change().prop_map(|change| Command::Housekeeping(Housekeeping::ChangeProjection(change))),
-        8 => any_step().prop_map(Command::Project),
+        8 => any_step().prop_map(|step| Command::Project(Box::new(step))),
     ]
 }
 
@@ -669,7 +669,7 @@ pub(crate) fn projecting_workload(entries: u64) -> Vec<Batch> {
             Bytes::from(entry.to_string()),
         );
         step.emitted.push((StreamName::new("emitted-1").expect("a name"), event));
-        batch.commands.push(Command::Project(step));
+        batch.commands.push(Command::Project(Box::new(step)));
         after = entry;
     }
     batches

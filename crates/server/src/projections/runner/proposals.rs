@@ -89,7 +89,7 @@ impl Proposals {
         let (number, events, emitted) = (step.generation, step.events, step.emitted.len());
         let version = step.version.wrapping_add(u32::from(step.after == step.through));
         let may_not_write = |stream| Ok(Err(format!("its owner may not write to the stream {stream}")));
-        let command = Command::Project(step);
+        let command = Command::Project(Box::new(step));
         let command = match owner {
             // As for appends: what the server believes is written by administrators alone.
             Some(owner) if let Some((stream, _)) = access::reserved(&owner, &command) => return may_not_write(stream),
