@@ -354,7 +354,7 @@ proptest! {
         // Of the present life of the stream: its events with their positions.
         let mut events: Vec<(u64, u64)> = Vec::new();
         let (mut next, mut known) = (0, Vec::new());
-        let mut index = 0;
+        let (mut index, mut first) = (0, 0);
         for change in changes {
             let append = |stream: &str, event| Command::Append(Append::single(name(stream), Expected::Any, vec![event]));
             let id = index + 1;
@@ -362,8 +362,8 @@ proptest! {
                 Change::Append => append("a", event_with(id, String::new(), "{}".to_owned())),
                 Change::Truncate(kept) => {
                     let Some((last, _)) = events.last() else { continue };
-                    // What was deleted stays hidden.
-                    let first = events[0].0.max((last + 1).saturating_sub(kept));
+                    // Hidden events stay hidden: a state that was folded without them would lack them.
+                    first = first.max(events[0].0).max((last + 1).saturating_sub(kept));
                     let metadata = format!(r#"{{"$tb":{first}}}"#);
                     append("$$a", event_with(id, String::new(), metadata))
                 }
