@@ -32,7 +32,7 @@ use clap_complete::engine::ArgValueCandidates;
 
 use crate::commands::{
     all, backup, bench, certs, cluster, completion, config, context, doctor, explain, export, import, log, metrics,
-    node, projection, psub, reference, scavenge, stream, user, verify, version,
+    new, node, projection, psub, reference, scavenge, stream, user, verify, version,
 };
 use crate::failure::Failure;
 use crate::output::Format;
@@ -85,6 +85,8 @@ enum Command {
     Serve(serve::Arguments),
     /// Run a node or a cluster for development.
     Dev(dev::Arguments),
+    /// Create a Rust project that uses the toolkit.
+    New(new::Arguments),
     /// Append to, read and manage streams.
     Stream(stream::Arguments),
     /// Read the events of all streams.
@@ -204,6 +206,7 @@ async fn run(command: Command) -> Result<(), Failure> {
     match command {
         Command::Serve(arguments) => serve::run(arguments).await,
         Command::Dev(arguments) => dev::run(arguments).await,
+        Command::New(arguments) => new::run(&arguments),
         Command::Stream(arguments) => stream::run(arguments).await,
         Command::All(arguments) => all::run(arguments).await,
         Command::Log(arguments) => log::run(arguments).await,

@@ -117,6 +117,7 @@ const KEEP: &[&str] = &[
     "config explain",
     "config limits",
     "metrics list",
+    "new",
     "completion",
     "version",
 ];

@@ -54,6 +54,7 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "annals-server",
             ]),
         ),
+        ("annals-es", BTreeSet::from(["annals-client"])),
         ("annals-bench", BTreeSet::from(["annals-client", "annals-proto", "tonic"])),
         // It depends on the code that it measures as a test does.
         ("annals-micro", BTreeSet::from([])),
@@ -89,11 +90,17 @@ fn dependencies_point_one_way() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).expect("cargo prints JSON");
     let allowed = allowed();
+    // Examples have only what their readers have.
+    let application = BTreeSet::from(["annals-es"]);
     let mut seen = BTreeSet::new();
     for package in metadata["packages"].as_array().expect("packages") {
         let name = package["name"].as_str().expect("a name");
-        seen.insert(name.to_owned());
-        let may = allowed.get(name).unwrap_or_else(|| panic!("{name} is not in the list of docs/architecture.md"));
+        let may = if name.starts_with("annals") {
+            seen.insert(name.to_owned());
+            allowed.get(name).unwrap_or_else(|| panic!("{name} is not in the list of docs/architecture.md"))
+        } else {
+            &application
+        };
         for dependency in package["dependencies"].as_array().expect("dependencies") {
             // Dependencies of tests do not count.
             if dependency["kind"].as_str() == Some("dev") {

@@ -65,8 +65,10 @@ fn no_name_is_that_of_many_types() {
         {
             continue;
         }
+        // The toolkit has the words of applications, whose authors never meet those of the server.
+        let scope = if path.contains("/crates/toolkit/") { "annals_es::" } else { "" };
         for name in text.lines().filter_map(declared) {
-            types.entry(name.to_owned()).or_default().push(path.clone());
+            types.entry(format!("{scope}{name}")).or_default().push(path.clone());
         }
     }
     types.retain(|name, places| places.len() > SHARED_MAX && !CONVENTIONAL.contains(&name.as_str()));

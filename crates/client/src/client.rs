@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Instant;
 
 use annals_proto::event_store::client::streams::append_req::proposed_message::MetadataEntry;
 use annals_proto::event_store::client::streams::streams_client::StreamsClient;
@@ -12,13 +13,14 @@ use annals_proto::event_store::client::{Empty, StreamIdentifier, Uuid as WireUui
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use crate::channel::Connector;
 use crate::event::{BINARY, JSON};
-use crate::read::{Cursor, Direction, Item, ReadOptions, Source};
+use crate::read::{Cursor, Direction, Item, ReadOptions, Source, WINDOW};
+use crate::subscribe::Wanted;
 use crate::{
     Backups, Cluster, Error, Events, Expected, Groups, Logs, Maintenance, NewEvent, NodePreference, Projections,
     Reading, Settings, Snapshots, Subscription, Users, error,
@@ -27,6 +29,9 @@ use crate::{
 /// The number of not-leader answers that a call follows before it is given up: an election may move
 /// the leader once while we look for it.
 const REDIRECTS_MAX: usize = 3;
+
+/// The refusal of a node that knows no leader.
+const NOT_READY: &str = "Server Is Not Ready";
 
 /// Bytes of one message that is accepted, as the official clients have it.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 17 * 1024 * 1024;
@@ -69,6 +74,34 @@ impl Client {
         Ok(Self::new(text.parse()?))
     }
 
+    /// Returns a client on the same connection whose reads see everything up to a position, inclusive, on
+    /// any node. With the position of an append, it reads that append. A node that does not get there in
+    /// time refuses. Annals only.
+    #[must_use]
+    pub fn at_least(&self, position: u64) -> Client {
+        self.with_header("annals-min-position", position.into())
+    }
+
+    /// Returns a client on the same connection whose reads see every append that was acknowledged before
+    /// they began, on any node. Annals only.
+    #[must_use]
+    pub fn linearizable(&self) -> Client {
+        self.with_header("annals-consistency", MetadataValue::from_static("linearizable"))
+    }
+
+    /// Returns the same client on a connection of its own. Give one to each subscription that may be left
+    /// unread for a while: its events fill the buffers of its connection, and hold up other calls.
+    #[must_use]
+    pub fn with_own_connection(&self) -> Client {
+        Client { connector: Arc::new(Connector::new(self.settings().clone())), headers: self.headers.clone() }
+    }
+
+    fn with_header(&self, name: &'static str, value: MetadataValue<Ascii>) -> Client {
+        let mut client = self.clone();
+        Arc::make_mut(&mut client.headers).insert(name, value);
+        client
+    }
+
     /// Appends events to a stream, all or none.
     ///
     /// # Errors
@@ -102,7 +135,18 @@ impl Client {
             }
             async move { streams(channel).append(request).await.map(Response::new) }
         };
-        let response = self.call(call).await?;
+        let (begun, mut unknown) = (Instant::now(), None);
+        let response = loop {
+            match self.call(call).await {
+                // The events have the same ids again, so they are written once.
+                Err(error @ Error::Status(_)) if error.may_pass() && self.wait_for_leader(begun).await => {
+                    unknown = Some(error)
+                }
+                // The refusal of a repetition says nothing about the attempt before it.
+                Err(error) => return Err(unknown.unwrap_or(error)),
+                Ok(response) => break response,
+            }
+        };
         let are_there =
             names.is_none() || response.metadata().get("annals-awaited").is_some_and(|word| word == "reached");
         match response.into_inner().result.ok_or(Error::Protocol("an append has no result"))? {
@@ -226,7 +270,7 @@ impl Client {
         let messages = self
             .call(|channel| {
                 let request = self.request(request.clone(), Deadline::None);
-                async move { streams(channel).read(request).await }
+                async move { streams(channel).read(request).await.map(Response::new) }
             })
             .await?;
         Ok(Reading::new(messages, stream))
@@ -238,15 +282,24 @@ impl Client {
     /// # Errors
     /// The node cannot be reached, or refuses the subscription.
     pub async fn subscribe(&self, source: Source) -> Result<Subscription, Error> {
-        Subscription::open(self.clone(), source).await
+        self.subscribe_with_checkpoints(source, WINDOW).await
     }
 
-    pub(crate) async fn subscribe_once(&self, source: &Source) -> Result<Reading, Error> {
-        let request = source.subscription();
+    /// As [`Client::subscribe`]. With a filter, an [`Item::Checkpoint`] comes whenever so many events were
+    /// examined, and not only every thousand.
+    ///
+    /// # Errors
+    /// As [`Client::subscribe`].
+    pub async fn subscribe_with_checkpoints(&self, source: Source, every: u32) -> Result<Subscription, Error> {
+        Subscription::open(self.clone(), Wanted::Source(source, every)).await
+    }
+
+    pub(crate) async fn subscribe_once(&self, source: &Source, window: u32) -> Result<Reading, Error> {
+        let request = source.subscription(window);
         let messages = self
             .call(|channel| {
                 let request = self.request(request.clone(), Deadline::None);
-                async move { streams(channel).read(request).await }
+                async move { streams(channel).read(request).await.map(Response::new) }
             })
             .await?;
         Ok(Reading::new(messages, source.stream().map(str::to_owned)))
@@ -317,26 +370,44 @@ impl Client {
         F: Fn(Channel) -> Answer,
         Answer: Future<Output = Result<Response<T>, Status>>,
     {
-        let mut redirects = 0;
+        let (begun, mut redirects) = (Instant::now(), 0);
         loop {
             let channel = self.connector.channel().await?;
             let status = match call(channel).await {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => status,
             };
-            match error::leader(&status) {
-                // Refused because it is not the leader: certainly not done,
-                // so that it can be asked again.
+            // A call that found no leader was certainly not done, so it can be made again.
+            let error = match error::leader(&status) {
                 Some((host, port)) if redirects < REDIRECTS_MAX => {
-                    redirects += 1;
-                    self.connector.move_to(host, port).await?;
+                    // For a moment, nodes still name a leader that has died.
+                    let Err(error) = self.connector.move_to(host, port).await else {
+                        redirects += 1;
+                        continue;
+                    };
+                    error
                 }
                 _ => {
                     self.lost(&status).await;
-                    return Err(status.into());
+                    if (status.code(), status.message()) != (Code::Unavailable, NOT_READY) {
+                        return Err(status.into());
+                    }
+                    status.into()
                 }
+            };
+            if !self.wait_for_leader(begun).await {
+                return Err(error);
             }
         }
+    }
+
+    /// Pauses before another attempt. Returns false at once if [`Settings::leader_wait`] is over.
+    async fn wait_for_leader(&self, begun: Instant) -> bool {
+        let is_patient = begun.elapsed() < self.settings().leader_wait;
+        if is_patient {
+            tokio::time::sleep(self.settings().discovery_interval).await;
+        }
+        is_patient
     }
 
     /// Drops the connection if this status says that the node is of no use.

@@ -42,7 +42,8 @@ pub struct Settings {
     /// `discoveryInterval`, milliseconds [100]: the pause between rounds.
     pub discovery_interval: Duration,
     /// The time to look for a node that serves while others answer, as during an election, if that
-    /// is longer than all rounds take. No connection string sets it.
+    /// is longer than all rounds take. For so long, calls that find no leader are made again,
+    /// and appends that lose theirs. No connection string sets it.
     pub leader_wait: Duration,
     /// `gossipTimeout`, milliseconds [5000]: how long one host may take.
     pub gossip_timeout: Duration,

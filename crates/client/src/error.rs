@@ -1,5 +1,9 @@
 //! Errors of calls.
 
+use annals_proto::google::rpc;
+use annals_proto::kurrent::rpc::NotLeaderNodeErrorDetails;
+use annals_proto::kurrentdb::protocol::v2::streams::errors::{self as v2, consistency_violation};
+use prost::Message;
 use tonic::{Code, Status};
 
 /// The reason for which a call did not succeed.
@@ -118,12 +122,7 @@ impl From<Status> for Error {
             Some("stream-deleted") => Error::StreamDeleted(stream()),
             Some("stream-not-found") => Error::StreamNotFound(stream()),
             Some("wrong-expected-version") => {
-                let number = |name| match trailer(&status, name).as_deref() {
-                    None | Some("" | "-1") => "no stream".to_owned(),
-                    Some("-2") => "any state".to_owned(),
-                    Some("-4") => "an existing stream".to_owned(),
-                    Some(revision) => format!("revision {revision}"),
-                };
+                let number = |name| state(trailer(&status, name).and_then(|text| text.parse().ok()).unwrap_or(-1));
                 Error::WrongExpectedVersion {
                     stream: stream(),
                     expected: number("expected-version"),
@@ -131,9 +130,46 @@ impl From<Status> for Error {
                 }
             }
             _ if status.code() == Code::Unauthenticated => Error::Unauthenticated,
-            _ => Error::Status(Box::new(status)),
+            _ => refusal_v2(&status).unwrap_or_else(|| Error::Status(Box::new(status))),
         }
     }
+}
+
+/// Describes the state of a stream that the protocol gives as a number.
+fn state(number: i64) -> String {
+    match number {
+        -1 | -5 => "no stream".to_owned(),
+        -2 => "any state".to_owned(),
+        -4 => "an existing stream".to_owned(),
+        revision => format!("revision {revision}"),
+    }
+}
+
+/// Returns the refusal that the details of a second-generation status tell.
+fn refusal_v2(status: &Status) -> Option<Error> {
+    const TOMBSTONED: i64 = -6;
+    if let Some((host, port)) = leader(status) {
+        return Some(Error::NotLeader { leader: format!("{host}:{port}") });
+    }
+    // Its own code is that of a timeout, after which callers try again.
+    if detail::<()>(status, ".AppendTransactionSizeExceededErrorDetails").is_some() {
+        return Some(Error::Status(Box::new(Status::invalid_argument(status.message()))));
+    }
+    let details: v2::AppendConsistencyViolationErrorDetails =
+        detail(status, ".AppendConsistencyViolationErrorDetails")?;
+    let consistency_violation::Type::StreamState(first) = details.violations.into_iter().next()?.r#type?;
+    let stream = first.stream().to_owned();
+    Some(match first.actual_state() {
+        TOMBSTONED => Error::StreamDeleted(stream),
+        actual => {
+            Error::WrongExpectedVersion { stream, expected: state(first.expected_state()), actual: state(actual) }
+        }
+    })
+}
+
+fn detail<T: Message + Default>(status: &Status, name: &str) -> Option<T> {
+    let details = rpc::Status::decode(status.details()).ok()?.details;
+    T::decode(&details.iter().find(|detail| detail.type_url.ends_with(name))?.value[..]).ok()
 }
 
 /// The reason for a denial. Only Annals names the account and the right.
@@ -148,7 +184,8 @@ fn denial(status: &Status, who: Option<&str>) -> String {
 /// The leader that a not-leader answer names.
 pub(crate) fn leader(status: &Status) -> Option<(String, u16)> {
     if trailer(status, "exception").as_deref() != Some("not-leader") {
-        return None;
+        let leader = detail::<NotLeaderNodeErrorDetails>(status, ".NotLeaderNodeErrorDetails")?.current_leader?;
+        return Some((leader.host, leader.port.try_into().ok()?));
     }
     let host = trailer(status, "leader-endpoint-host")?;
     let port = trailer(status, "leader-endpoint-port")?.parse().ok()?;

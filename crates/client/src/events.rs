@@ -4,9 +4,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_proto::annals::v1::events_client::EventsClient;
 use annals_proto::annals::v1::{self as pb, EventsRequest, LocateRequest, place};
+use tonic::Response;
 use tonic::transport::Channel;
 
 use crate::client::{Deadline, MESSAGE_BYTES_MAX};
+use crate::read::WINDOW;
+use crate::subscribe::Wanted;
 use crate::{Client, Direction, Error, Filter, Reading, Subscription};
 
 /// Reads of the log as it was, from a time on, or up to a time.
@@ -100,7 +103,7 @@ impl Events {
         let message = query.request();
         let call = |channel| {
             let request = self.client.request(message.clone(), Deadline::None);
-            async move { service(channel).read(request).await }
+            async move { service(channel).read(request).await.map(Response::new) }
         };
         Ok(Reading::new(self.client.call(call).await?, query.stream.clone()))
     }
@@ -112,14 +115,14 @@ impl Events {
     /// The node cannot be reached, or refuses the subscription: it goes forwards, and has neither
     /// an end nor a moment.
     pub async fn watch(&self, query: Query) -> Result<Subscription, Error> {
-        Subscription::open(self.client.clone(), query).await
+        Subscription::open(self.client.clone(), Wanted::Query(query)).await
     }
 
     pub(crate) async fn watch_once(&self, query: &Query) -> Result<Reading, Error> {
         let message = query.request();
         let call = |channel| {
             let request = self.client.request(message.clone(), Deadline::None);
-            async move { service(channel).watch(request).await }
+            async move { service(channel).watch(request).await.map(Response::new) }
         };
         Ok(Reading::new(self.client.call(call).await?, query.stream.clone()))
     }
@@ -151,7 +154,7 @@ impl Query {
     fn request(&self) -> EventsRequest {
         EventsRequest {
             stream: self.stream.clone().unwrap_or_default(),
-            filter: self.filter.as_ref().map(Filter::options),
+            filter: self.filter.as_ref().map(|filter| filter.options(WINDOW)),
             as_of: self.as_of.map(Into::into),
             after: self.after.map(Into::into),
             until: self.until.map(Into::into),

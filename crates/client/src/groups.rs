@@ -1,4 +1,6 @@
-//! Operating consumer groups. Consuming is for the official clients.
+//! Operating consumer groups, and consuming.
+
+pub(crate) mod consumer;
 
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;

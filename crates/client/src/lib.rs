@@ -1,12 +1,7 @@
-//! A Rust client: connection strings as the official KurrentDB clients write
-//! them, appending, reading and subscribing, and what Annals adds to operate
-//! a cluster.
-//!
-//! It speaks the public protocol, so that it works against any server that speaks it too, except
-//! for [`Client::events`], [`Client::snapshots`], [`Client::cluster`], [`Client::backups`], [`Client::logs`] and
-//! [`Client::maintenance`].
+#![doc = include_str!("lib.md")]
 #![forbid(unsafe_code)]
 
+mod append_many;
 mod backup;
 mod channel;
 mod client;
@@ -25,6 +20,7 @@ mod snapshots;
 mod subscribe;
 mod users;
 
+pub use append_many::{AppendedMany, StreamAppend};
 pub use backup::{Answers, Backups, Importing, Records};
 pub use client::{Appended, Client, Deleted};
 pub use cluster::Cluster;
@@ -32,6 +28,7 @@ pub use connection_string::{Credentials, Host, InvalidConnectionString, NodePref
 pub use error::{Error, Kind};
 pub use event::{Expected, NewEvent, Recorded, Resolved};
 pub use events::{Events, Located, Place, Query};
+pub use groups::consumer::{GroupConsumer, GroupMessage, NackAction};
 pub use groups::{Group, Groups, NewGroup};
 pub use logs::{LogLines, Logs};
 pub use maintenance::Maintenance;

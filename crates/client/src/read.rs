@@ -10,7 +10,7 @@ use annals_proto::event_store::client::streams::read_req::options::{
     StreamOptions, SubscriptionOptions, UuidOption, all_options, stream_options, uuid_option,
 };
 use annals_proto::event_store::client::streams::{ReadReq, ReadResp, read_resp};
-use tonic::Streaming;
+use tonic::{Response, Streaming};
 
 use crate::client::identifier;
 use crate::{Error, Recorded, Resolved};
@@ -104,18 +104,24 @@ impl Source {
         }
     }
 
-    pub(crate) fn subscription(&self) -> ReadReq {
-        request(self, Direction::Forwards, CountOption::Subscription(SubscriptionOptions {}))
+    pub(crate) fn subscription(&self, window: u32) -> ReadReq {
+        request(self, Direction::Forwards, CountOption::Subscription(SubscriptionOptions {}), window)
     }
 }
 
 impl ReadOptions {
+    /// Returns the options that read a whole stream or index forwards, and follow links.
+    pub fn stream(name: impl Into<String>) -> Self {
+        let source = Source::Stream { name: name.into(), from: Cursor::Start, resolve_links: true };
+        ReadOptions { source, direction: Direction::Forwards, count: u64::MAX }
+    }
+
     pub(crate) fn request(&self) -> ReadReq {
-        request(&self.source, self.direction, CountOption::Count(self.count))
+        request(&self.source, self.direction, CountOption::Count(self.count), WINDOW)
     }
 }
 
-fn request(source: &Source, direction: Direction, count: CountOption) -> ReadReq {
+fn request(source: &Source, direction: Direction, count: CountOption, window: u32) -> ReadReq {
     let direction = match direction {
         Direction::Forwards => ReadDirection::Forwards,
         Direction::Backwards => ReadDirection::Backwards,
@@ -151,7 +157,7 @@ fn request(source: &Source, direction: Direction, count: CountOption) -> ReadReq
             stream_option: Some(stream_option),
             count_option: Some(count),
             filter_option: Some(match filter {
-                Some(filter) => FilterOption::Filter(filter.options()),
+                Some(filter) => FilterOption::Filter(filter.options(window)),
                 None => FilterOption::NoFilter(Empty {}),
             }),
         }),
@@ -159,7 +165,7 @@ fn request(source: &Source, direction: Direction, count: CountOption) -> ReadReq
 }
 
 impl Filter {
-    pub(crate) fn options(&self) -> FilterOptions {
+    pub(crate) fn options(&self, window: u32) -> FilterOptions {
         let regex = |regex: &String| Expression { regex: regex.clone(), prefix: Vec::new() };
         let prefix = |prefix: &Vec<String>| Expression { regex: String::new(), prefix: prefix.clone() };
         let filter = match self {
@@ -168,22 +174,43 @@ impl Filter {
             Filter::StreamRegex(expression) => WireFilter::StreamIdentifier(regex(expression)),
             Filter::StreamPrefix(prefixes) => WireFilter::StreamIdentifier(prefix(prefixes)),
         };
-        FilterOptions { filter: Some(filter), window: Some(Window::Max(WINDOW)), checkpoint_interval_multiplier: 1 }
+        FilterOptions { filter: Some(filter), window: Some(Window::Max(window)), checkpoint_interval_multiplier: 1 }
     }
 }
 
 /// Events examined from one checkpoint to the next.
-const WINDOW: u32 = 1_000;
+pub(crate) const WINDOW: u32 = 1_000;
 
 /// A read or a subscription that is under way.
 pub struct Reading {
     messages: Streaming<ReadResp>,
     stream: Option<String>,
+    as_of: Option<u64>,
 }
 
 impl Reading {
-    pub(crate) fn new(messages: Streaming<ReadResp>, stream: Option<String>) -> Self {
-        Reading { messages, stream }
+    pub(crate) fn new(response: Response<Streaming<ReadResp>>, stream: Option<String>) -> Self {
+        let as_of = response.metadata().get("annals-as-of").and_then(|value| value.to_str().ok()?.parse().ok());
+        Reading { messages: response.into_inner(), stream, as_of }
+    }
+
+    /// Returns the position as of which the log is read. None from other servers than Annals.
+    pub fn as_of(&self) -> Option<u64> {
+        self.as_of
+    }
+
+    /// Returns all events that are left, without links whose targets are gone.
+    ///
+    /// # Errors
+    /// As [`Reading::next`].
+    pub async fn collect(mut self) -> Result<Vec<Recorded>, Error> {
+        let mut events = Vec::new();
+        while let Some(item) = self.next().await? {
+            if let Item::Event(resolved) = item {
+                events.extend(resolved.event);
+            }
+        }
+        Ok(events)
     }
 
     /// The next item; none at the end.

@@ -26,28 +26,16 @@ pub struct Subscription {
 
 /// The events that are subscribed to.
 pub(crate) enum Wanted {
-    /// In the words of the protocol.
-    Source(Source),
+    /// In the words of the protocol, with the number of events from one checkpoint to the next.
+    Source(Source, u32),
     /// In those of Annals.
     Query(Query),
-}
-
-impl From<Source> for Wanted {
-    fn from(source: Source) -> Self {
-        Wanted::Source(source)
-    }
-}
-
-impl From<Query> for Wanted {
-    fn from(query: Query) -> Self {
-        Wanted::Query(query)
-    }
 }
 
 impl Wanted {
     async fn open(&self, client: &Client) -> Result<Reading, Error> {
         match self {
-            Wanted::Source(source) => client.subscribe_once(source).await,
+            Wanted::Source(source, window) => client.subscribe_once(source, *window).await,
             Wanted::Query(query) => client.events().watch_once(query).await,
         }
     }
@@ -64,8 +52,8 @@ impl Wanted {
         };
         let revision = original.map(|event| event.revision);
         match self {
-            Wanted::Source(Source::Stream { from, .. }) => *from = revision.map_or(*from, Cursor::At),
-            Wanted::Source(Source::All { from, .. }) => *from = position.map_or(*from, Cursor::At),
+            Wanted::Source(Source::Stream { from, .. }, _) => *from = revision.map_or(*from, Cursor::At),
+            Wanted::Source(Source::All { from, .. }, _) => *from = position.map_or(*from, Cursor::At),
             Wanted::Query(Query { stream: Some(_), after, .. }) => *after = revision.map(Place::Revision).or(*after),
             Wanted::Query(Query { stream: None, after, .. }) => *after = position.map(Place::Position).or(*after),
         }
@@ -73,8 +61,7 @@ impl Wanted {
 }
 
 impl Subscription {
-    pub(crate) async fn open(client: Client, wanted: impl Into<Wanted>) -> Result<Self, Error> {
-        let wanted = wanted.into();
+    pub(crate) async fn open(client: Client, wanted: Wanted) -> Result<Self, Error> {
         let reading = wanted.open(&client).await?;
         Ok(Subscription { client, wanted, reading })
     }

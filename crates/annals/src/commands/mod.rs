@@ -15,6 +15,7 @@ pub(crate) mod import;
 pub(crate) mod log;
 pub(crate) mod logs;
 pub(crate) mod metrics;
+pub(crate) mod new;
 pub(crate) mod node;
 pub(crate) mod projection;
 pub(crate) mod psub;

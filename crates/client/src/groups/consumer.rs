@@ -1,0 +1,145 @@
+//! One consumer of a group.
+
+use annals_proto::event_store::client::persistent_subscriptions::read_req::options::{StreamOption, UuidOption};
+use annals_proto::event_store::client::persistent_subscriptions::read_req::{self, Content, nack};
+use annals_proto::event_store::client::persistent_subscriptions::read_resp::{self, read_event};
+use annals_proto::event_store::client::persistent_subscriptions::{ReadReq, ReadResp};
+use annals_proto::event_store::client::{Empty, Uuid as WireUuid, streams, uuid as wire_uuid};
+use futures::StreamExt as _;
+use tokio::sync::mpsc;
+use tonic::{Status, Streaming};
+
+use super::{ALL, Group, Groups, service};
+use crate::client::{Deadline, MESSAGE_BYTES_MAX, identifier};
+use crate::{Client, Error, Recorded, Resolved};
+
+/// Acks and nacks that may wait to be sent.
+const ANSWERS_MAX: usize = 64;
+
+/// A consumer of a group. Messages that it has not answered when it ends go to other consumers.
+pub struct GroupConsumer {
+    client: Client,
+    messages: Streaming<ReadResp>,
+    answers: mpsc::Sender<Content>,
+}
+
+/// An event that a group has given to a consumer. It may come more than once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupMessage {
+    /// The event.
+    pub resolved: Resolved,
+    /// The number of attempts that have failed before.
+    pub retries: u32,
+}
+
+/// The fate of a message that a consumer could not handle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NackAction {
+    /// It is delivered again, or parked if its retries are used up.
+    Retry,
+    /// It is put aside until somebody replays it.
+    Park,
+    /// It counts as done.
+    Skip,
+}
+
+impl Groups {
+    /// Joins a group as a consumer that has at most `in_flight` messages without an answer.
+    ///
+    /// # Errors
+    /// There is no such group, or it has all the consumers that it may have.
+    pub async fn consume(&self, group: &Group, in_flight: u16) -> Result<GroupConsumer, Error> {
+        let options = read_req::Options {
+            stream_option: Some(match group.source.as_str() {
+                ALL => StreamOption::All(Empty {}),
+                stream => StreamOption::StreamIdentifier(identifier(stream)),
+            }),
+            group_name: group.name.clone(),
+            buffer_size: in_flight.into(),
+            uuid_option: Some(UuidOption::default()),
+        };
+        let call = |channel| {
+            let (answers, mut waiting) = mpsc::channel(ANSWERS_MAX);
+            let contents = futures::stream::iter([Content::Options(options.clone())])
+                .chain(futures::stream::poll_fn(move |context| waiting.poll_recv(context)));
+            let requests = contents.map(|content| ReadReq { content: Some(content) });
+            let request = self.client.request(requests, Deadline::None);
+            async move {
+                let response = service(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).read(request).await?;
+                Ok(response.map(|messages| GroupConsumer { client: self.client.clone(), messages, answers }))
+            }
+        };
+        self.client.call(call).await
+    }
+}
+
+impl GroupConsumer {
+    /// Waits for the next message. Nothing is lost if this is cancelled.
+    ///
+    /// # Errors
+    /// The connection broke, the leader changed, or the group did. Call [`Groups::consume`] again.
+    pub async fn next(&mut self) -> Result<GroupMessage, Error> {
+        loop {
+            let message = match self.messages.message().await {
+                Ok(message) => message.ok_or_else(ended)?,
+                Err(status) => {
+                    self.client.lost(&status).await;
+                    return Err(status.into());
+                }
+            };
+            let Some(read_resp::Content::Event(event)) = message.content else { continue };
+            let retries = match event.count {
+                Some(read_event::Count::RetryCount(retries)) => retries.unsigned_abs(),
+                Some(read_event::Count::NoRetryCount(_)) | None => 0,
+            };
+            let (event, link) = (event.event.map(recorded).transpose()?, event.link.map(recorded).transpose()?);
+            return Ok(GroupMessage { resolved: Resolved { event, link }, retries });
+        }
+    }
+
+    /// Says that a message is done. The protocol does not confirm that: it may still come again.
+    ///
+    /// # Errors
+    /// The call has ended.
+    pub async fn ack(&mut self, message: &GroupMessage) -> Result<(), Error> {
+        let ack = read_req::Ack { ids: ids(message), ..Default::default() };
+        self.answers.send(Content::Ack(ack)).await.map_err(|_| ended())
+    }
+
+    /// Says that a message could not be handled, and why.
+    ///
+    /// # Errors
+    /// The call has ended.
+    pub async fn nack(&mut self, message: &GroupMessage, action: NackAction, reason: &str) -> Result<(), Error> {
+        let mut nack = read_req::Nack { ids: ids(message), reason: reason.to_owned(), ..Default::default() };
+        nack.set_action(match action {
+            NackAction::Retry => nack::Action::Retry,
+            NackAction::Park => nack::Action::Park,
+            NackAction::Skip => nack::Action::Skip,
+        });
+        self.answers.send(Content::Nack(nack)).await.map_err(|_| ended())
+    }
+}
+
+fn ended() -> Error {
+    Status::unavailable("the call of the consumer has ended").into()
+}
+
+fn ids(message: &GroupMessage) -> Vec<WireUuid> {
+    let id = |event: &Recorded| WireUuid { value: Some(wire_uuid::Value::String(event.id.to_string())) };
+    message.resolved.original().map(id).into_iter().collect()
+}
+
+/// The protocol has the same message twice.
+fn recorded(event: read_event::RecordedEvent) -> Result<Recorded, Error> {
+    Recorded::read(streams::read_resp::read_event::RecordedEvent {
+        id: event.id,
+        stream_identifier: event.stream_identifier,
+        stream_revision: event.stream_revision,
+        prepare_position: event.prepare_position,
+        commit_position: event.commit_position,
+        metadata: event.metadata,
+        custom_metadata: event.custom_metadata,
+        data: event.data,
+    })
+}

@@ -1,0 +1,196 @@
+//! Events are enums: the name of the variant is the type in the log, and its fields are the JSON body.
+//!
+//! No tag is inside the body, so programs in other languages see ordinary events.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+
+use bytes::Bytes;
+use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer as _, Visitor};
+use serde::{Serialize, forward_to_deserialize_any};
+use serde_json::value::RawValue;
+use uuid::Uuid;
+
+use crate::{NewEvent, Recorded, Upcasts};
+
+/// Decodes events into the enum `E`. Repositories, projectors and runners have their own.
+pub struct Decoder<E> {
+    variants: &'static [&'static str],
+    upcasts: Upcasts,
+    event: PhantomData<fn() -> E>,
+}
+
+/// An event does not fit its Rust type. Trying again does not help: the program has to change.
+#[derive(Debug, thiserror::Error)]
+pub enum CodecError {
+    /// A value cannot be written as JSON that can be read again. Nothing was written.
+    #[error("cannot encode an event: {0}")]
+    Encode(#[source] serde_json::Error),
+    /// A recorded event has an unknown type or an unexpected body. Perhaps a newer program has written it.
+    #[error("cannot decode {event_type}, revision {revision} of {stream}: {source}")]
+    Decode {
+        /// Its stream.
+        stream: String,
+        /// Its revision.
+        revision: u64,
+        /// Its type.
+        event_type: String,
+        /// The mismatch.
+        source: serde_json::Error,
+    },
+}
+
+impl NewEvent {
+    /// Encodes a variant of an enum, with a random id and without metadata.
+    ///
+    /// # Errors
+    /// It is no such variant, or JSON cannot express it.
+    pub fn encode(event: &impl Serialize) -> Result<Self, CodecError> {
+        let json = serde_json::to_string(event).map_err(CodecError::Encode)?;
+        // Serde writes `"Name"` for a variant without fields, and `{"Name": body}` for the others.
+        let parts = if json.starts_with('"') {
+            serde_json::from_str(&json).ok().map(|name| (name, "{}"))
+        } else {
+            let fields = serde_json::from_str::<BTreeMap<String, &RawValue>>(&json).unwrap_or_default();
+            let is_variant = fields.len() == 1;
+            fields.into_iter().next().filter(|_| is_variant).map(|(name, body)| (name, body.get()))
+        };
+        let (event_type, body) =
+            parts.ok_or_else(|| CodecError::Encode(de::Error::custom("it is no variant of an enum")))?;
+        let data = Bytes::copy_from_slice(body.as_bytes());
+        Ok(NewEvent { id: Uuid::new_v4(), event_type, data, metadata: Bytes::new() })
+    }
+
+    /// Encodes one of the toolkit's own events.
+    pub(crate) fn json(event_type: &str, body: &impl Serialize) -> Result<Self, CodecError> {
+        let data = serde_json::to_vec(body).map_err(CodecError::Encode)?.into();
+        Ok(NewEvent { id: Uuid::new_v4(), event_type: event_type.to_owned(), data, metadata: Bytes::new() })
+    }
+}
+
+impl Recorded {
+    /// Decodes the body alone, whatever the type is.
+    ///
+    /// # Errors
+    /// It does not fit `T`.
+    pub fn body<T: DeserializeOwned>(&self) -> Result<T, CodecError> {
+        serde_json::from_slice(&self.data).map_err(|source| self.undecodable(source))
+    }
+
+    fn undecodable(&self, source: serde_json::Error) -> CodecError {
+        let (stream, event_type) = (self.stream.clone(), self.event_type.clone());
+        CodecError::Decode { stream, revision: self.revision, event_type, source }
+    }
+}
+
+impl<E: DeserializeOwned> Decoder<E> {
+    /// Returns a decoder that also reads the old types from which these steps lead to `E`.
+    ///
+    /// # Panics
+    /// `E` is no enum, or has one of serde's attributes `tag` and `untagged`.
+    pub fn new(upcasts: Upcasts) -> Self {
+        let mut variants: &[&str] = &[];
+        // It always fails, after it has seen the names.
+        let _ = E::deserialize(VariantNames(&mut variants));
+        let name = std::any::type_name::<E>();
+        assert!(!variants.is_empty(), "{name} must be an enum of events, without #[serde(tag)] or #[serde(untagged)]");
+        Decoder { variants, upcasts, event: PhantomData }
+    }
+
+    /// Returns all types that it decodes, the old ones too.
+    pub fn types(&self) -> Vec<&'static str> {
+        self.variants.iter().copied().chain(self.upcasts.leading_to(self.variants)).collect()
+    }
+
+    /// Decodes an event.
+    ///
+    /// # Errors
+    /// Its type is unknown, or its body does not fit.
+    pub fn decode(&self, event: &Recorded) -> Result<E, CodecError> {
+        self.decode_parts(&event.event_type, &event.data).map_err(|source| event.undecodable(source))
+    }
+
+    pub(crate) fn decode_parts(&self, mut name: &str, body: &[u8]) -> serde_json::Result<E> {
+        let mut body = Cow::Borrowed(body);
+        while let Some(step) = self.upcasts.step(name).filter(|_| !self.variants.contains(&name)) {
+            (name, body) = (step.to, Cow::Owned((step.convert)(&body)?));
+        }
+        // Checked once here, serde_json does not check each text in it.
+        let body = std::str::from_utf8(&body).map_err(de::Error::custom)?;
+        E::deserialize(de::value::EnumAccessDeserializer::new(Variant { name, body }))
+    }
+}
+
+/// Offers a type as the name of a variant, and a body as its fields.
+struct Variant<'de> {
+    name: &'de str,
+    body: &'de str,
+}
+
+impl<'de> Variant<'de> {
+    fn fields<T>(
+        self,
+        read: impl FnOnce(&mut serde_json::Deserializer<serde_json::de::StrRead<'de>>) -> serde_json::Result<T>,
+    ) -> serde_json::Result<T> {
+        let mut json = serde_json::Deserializer::from_str(self.body);
+        let fields = read(&mut json)?;
+        json.end().map(|()| fields)
+    }
+}
+
+impl<'de> de::EnumAccess<'de> for Variant<'de> {
+    type Error = serde_json::Error;
+    type Variant = Self;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> serde_json::Result<(S::Value, Self)> {
+        seed.deserialize(self.name.into_deserializer()).map(|variant| (variant, self))
+    }
+}
+
+impl<'de> de::VariantAccess<'de> for Variant<'de> {
+    type Error = serde_json::Error;
+
+    /// A variant without fields takes any body.
+    fn unit_variant(self) -> serde_json::Result<()> {
+        Ok(())
+    }
+
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> serde_json::Result<S::Value> {
+        self.fields(|json| seed.deserialize(json))
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> serde_json::Result<V::Value> {
+        self.fields(|json| json.deserialize_tuple(len, visitor))
+    }
+
+    fn struct_variant<V: Visitor<'de>>(self, _: &'static [&'static str], visitor: V) -> serde_json::Result<V::Value> {
+        self.fields(|json| json.deserialize_map(visitor))
+    }
+}
+
+/// Notes the names that an enum asks for.
+struct VariantNames<'a>(&'a mut &'static [&'static str]);
+
+impl<'de> Deserializer<'de> for VariantNames<'_> {
+    type Error = serde_json::Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> serde_json::Result<V::Value> {
+        Err(de::Error::custom("there is no value"))
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> serde_json::Result<V::Value> {
+        *self.0 = variants;
+        self.deserialize_any(visitor)
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit unit_struct
+        newtype_struct seq tuple tuple_struct map struct identifier ignored_any
+    }
+}

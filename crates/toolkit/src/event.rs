@@ -1,0 +1,116 @@
+//! Events as a store has them, with their positions and times.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+
+/// A place in the one order of all events. It is also the token with which a writer reads its own writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Position(u64);
+
+/// A time whose text and JSON are ISO 8601 in UTC, such as `2025-07-16T08:30:00Z`. The years are 1970 to 9999.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Time(pub SystemTime);
+
+/// An event to be appended. [`NewEvent::encode`] makes one of an enum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewEvent {
+    /// The id, by which a repeated append is recognised.
+    pub id: Uuid,
+    /// The type: letters, digits and `_.:-`.
+    pub event_type: String,
+    /// The body, as JSON.
+    pub data: Bytes,
+    /// A JSON object, or nothing.
+    pub metadata: Bytes,
+}
+
+/// An event in a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Recorded {
+    /// Its stream.
+    pub stream: String,
+    /// Its number in the stream, from 0.
+    pub revision: u64,
+    /// Its place among all events.
+    pub position: Position,
+    /// Its id.
+    pub id: Uuid,
+    /// Its type, as it was written.
+    pub event_type: String,
+    /// The time at which the store wrote it.
+    pub created: SystemTime,
+    /// Its body, as it was written.
+    pub data: Bytes,
+    /// Its metadata. [`Recorded::meta`] reads one field.
+    pub metadata: Bytes,
+}
+
+impl Position {
+    /// The place before all events.
+    pub const START: Position = Position(0);
+
+    /// Returns the position with this number.
+    pub const fn new(number: u64) -> Self {
+        Position(number)
+    }
+
+    /// Returns the number.
+    pub const fn get(self) -> u64 {
+        self.0
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Recorded {
+    /// Returns the name of the stream behind its first dash: `17` for `order-17`. Without a dash, all of it.
+    pub fn entity(&self) -> &str {
+        self.stream.split_once('-').map_or(&self.stream, |(_, id)| id)
+    }
+
+    /// Returns a field of the metadata, if it is a text.
+    pub fn meta(&self, name: &str) -> Option<String> {
+        Some(serde_json::from_slice::<Value>(&self.metadata).ok()?.get(name)?.as_str()?.to_owned())
+    }
+}
+
+impl fmt::Display for Time {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        humantime::format_rfc3339(self.0).fmt(f)
+    }
+}
+
+impl FromStr for Time {
+    type Err = String;
+
+    /// A date alone means the beginning of that day.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let time = humantime::parse_rfc3339(text).or_else(|_| humantime::parse_rfc3339(&format!("{text}T00:00:00Z")));
+        time.map(Time).map_err(|_| format!("{text:?} is no time in UTC, such as 2025-07-16T08:30:00Z"))
+    }
+}
+
+impl TryFrom<String> for Time {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<Time> for String {
+    fn from(time: Time) -> String {
+        time.to_string()
+    }
+}

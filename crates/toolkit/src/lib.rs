@@ -1,0 +1,78 @@
+//! Event sourcing for applications, on Annals or KurrentDB.
+//!
+//! - A [`Decider`] has the rules of one kind of entity, as two pure functions. Its events are an enum.
+//! - A [`Repository`] loads an entity, decides and appends, in one call.
+//! - A [`ReadModel`](read_model::ReadModel) folds events into tables, each event once.
+//! - A [`Process`](process::Process) reacts to events and to time with commands.
+//! - [`testing`] has given, when and then.
+//!
+//! All of it works on a [`Store`]: [`Memory`] in tests, and `Annals` or `Kurrent` with the features
+//! `annals` or `kurrent`. The features `postgres` and `axum` add read models in PostgreSQL and the module
+//! `web`. The guides begin with docs/guides/first-application.md.
+//!
+//! ```
+#![doc = include_str!("../examples/order.rs")]
+//! ```
+#![forbid(unsafe_code)]
+
+mod backoff;
+mod codec;
+mod decider;
+mod envelope;
+mod event;
+mod loaded;
+pub mod process;
+pub mod read_model;
+mod repository;
+mod status;
+mod store;
+mod stores;
+mod stream_locks;
+pub mod testing;
+mod upcast;
+#[cfg(feature = "axum")]
+pub mod web;
+
+#[cfg(feature = "kurrent")]
+pub use annals_client as client;
+pub use codec::{CodecError, Decoder};
+pub use decider::{Decider, Snapshot};
+pub use envelope::Envelope;
+pub use event::{NewEvent, Position, Recorded, Time};
+pub use loaded::Loaded;
+pub use repository::{Done, Error, Repository};
+pub use status::{Behind, Failure, Status};
+pub use store::{Appended, Expected, Followed, Part, SavedState, Store, StoreError, Subscription};
+#[cfg(feature = "annals")]
+pub use stores::annals::Annals;
+#[cfg(feature = "kurrent")]
+pub use stores::kurrent::Kurrent;
+pub use stores::memory::Memory;
+pub use upcast::{Upcast, Upcasts};
+pub use uuid::Uuid;
+
+/// Any error. `?` makes one of other errors, and `.into()` of a text.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Returns the text of an error with its causes.
+fn describe(error: &dyn std::error::Error) -> String {
+    let causes = std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string);
+    causes.fold(error.to_string(), |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") })
+}
+
+/// The code of the guides is compiled and run as tests.
+#[cfg(all(doctest, feature = "annals", feature = "postgres"))]
+mod guides {
+    #[doc = include_str!("../../../docs/guides/first-application.md")]
+    mod first_application {}
+    #[doc = include_str!("../../../docs/guides/modelling.md")]
+    mod modelling {}
+    #[doc = include_str!("../../../docs/guides/read-models.md")]
+    mod read_models {}
+    #[doc = include_str!("../../../docs/guides/processes.md")]
+    mod processes {}
+    #[doc = include_str!("../../../docs/guides/changing-events.md")]
+    mod changing_events {}
+    #[doc = include_str!("../../../docs/guides/testing.md")]
+    mod testing {}
+}

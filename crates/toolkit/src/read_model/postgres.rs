@@ -1,0 +1,258 @@
+//! Read models in PostgreSQL.
+//!
+//! The table `es_checkpoint` has a row for each model. A transaction locks that row first, so projectors of
+//! one model take turns.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use deadpool_postgres::{Manager, Object, Pool, Runtime};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use serde_json::Value;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
+use tokio_postgres::{Client, Config, NoTls, Row, Statement};
+
+use super::{ModelError, Target};
+use crate::Position;
+
+/// The longest wait for a connection.
+const CONNECT: Duration = Duration::from_secs(5);
+
+/// The time after which a server that has vanished without a word is noticed.
+const SILENCE: Duration = Duration::from_secs(30);
+
+/// A projector that hangs in a transaction must not keep the others from the row for ever.
+const BEGIN: &str = "begin isolation level read committed; set local idle_in_transaction_session_timeout = '30s';
+    set local client_min_messages = warning";
+
+/// Without the lock, two programs that create the table at the same time collide.
+const CREATE: &str = "set local client_min_messages = warning; select pg_advisory_xact_lock(hashtext('es_checkpoint'));
+    create table if not exists es_checkpoint (model text primary key, position bigint, log text)";
+
+const LOCK: &str = "insert into es_checkpoint values ($1, null)
+    on conflict (model) do update set position = es_checkpoint.position returning position";
+
+type Parameters<'a> = &'a [&'a (dyn ToSql + Sync)];
+
+/// A PostgreSQL database: the target of any number of read models, and a pool for queries.
+#[derive(Clone)]
+pub struct Postgres {
+    pool: Pool,
+}
+
+/// A transaction of a read model.
+pub struct Transaction {
+    /// None once it is committed.
+    connection: Option<Arc<Object>>,
+    /// Statements that are sent and not answered yet.
+    pending: Vec<BoxFuture<'static, Result<u64, tokio_postgres::Error>>>,
+    prepared: Vec<(String, Statement)>,
+}
+
+impl Postgres {
+    /// Returns the database at a URL such as `postgres://app@localhost/app`, with up to 16 connections
+    /// without TLS. It connects when it is first used.
+    ///
+    /// # Errors
+    /// The text is no such URL.
+    pub fn connect(url: &str) -> Result<Self, ModelError> {
+        let mut config: Config = url.parse()?;
+        config.keepalives_idle(SILENCE / 3).keepalives_interval(SILENCE / 3).tcp_user_timeout(SILENCE);
+        let pool = Pool::builder(Manager::new(config, NoTls)).max_size(16).runtime(Runtime::Tokio1);
+        Ok(Postgres::new(pool.create_timeout(Some(CONNECT)).wait_timeout(Some(CONNECT)).build()?))
+    }
+
+    /// As [`Postgres::connect`], to `DATABASE_URL`.
+    ///
+    /// # Errors
+    /// The variable has no URL.
+    pub fn from_env() -> Result<Self, ModelError> {
+        Postgres::connect(
+            &std::env::var("DATABASE_URL").map_err(|_| "set DATABASE_URL, such as postgres://app@localhost/app")?,
+        )
+    }
+
+    /// Returns the database behind a pool of your own: one with TLS, for example.
+    pub fn new(pool: Pool) -> Self {
+        Postgres { pool }
+    }
+
+    /// Returns the pool.
+    pub fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
+    /// Returns the rows of a query, each as a JSON object with the names of its columns. Its text stays
+    /// prepared, so put values into the parameters.
+    ///
+    /// # Errors
+    /// The database cannot be reached, or refuses the query.
+    pub async fn json(&self, query: &str, parameters: Parameters<'_>) -> Result<Vec<Value>, ModelError> {
+        let connection = self.pool.get().await?;
+        let statement = connection.prepare_cached(&format!("select to_json(es_row) from ({query}) es_row")).await?;
+        connection.query(&statement, parameters).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    }
+}
+
+impl Target for Postgres {
+    type Tx = Transaction;
+
+    async fn checkpoint(&self, model: &str) -> Result<Option<Position>, ModelError> {
+        let connection = self.pool.get().await?;
+        match connection.query_opt("select position from es_checkpoint where model = $1", &[&model]).await {
+            Err(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE) => {
+                connection.batch_execute(CREATE).await?;
+                Ok(None)
+            }
+            row => row?.as_ref().map_or(Ok(None), position),
+        }
+    }
+
+    async fn begin(&self, model: &str) -> Result<(Transaction, Option<Position>), ModelError> {
+        let connection = Some(Arc::new(self.pool.get().await?));
+        let mut tx = Transaction { connection, pending: Vec::new(), prepared: Vec::new() };
+        tx.script(BEGIN).await?;
+        let checkpoint = position(tx.query(LOCK, &[&model]).await?.first().ok_or("es_checkpoint returns no row")?)?;
+        Ok((tx, checkpoint))
+    }
+
+    async fn replace_log(tx: &mut Transaction, model: &str, log: &str) -> Result<Option<String>, ModelError> {
+        let before = tx.query("select log from es_checkpoint where model = $1", &[&model]).await?;
+        tx.execute("update es_checkpoint set log = $2 where model = $1", &[&model, &log]).await?;
+        Ok(before.first().map_or(Ok(None), |row| row.try_get(0))?)
+    }
+
+    async fn commit(
+        &self,
+        mut tx: Transaction,
+        model: &str,
+        _: Option<Position>,
+        to: Position,
+    ) -> Result<(), ModelError> {
+        // The row is locked, so it has not changed. This also fails if the model has ignored an error: `commit`
+        // would roll back then, and report success.
+        tx.execute("update es_checkpoint set position = $2 where model = $1", &[&model, &i64::try_from(to.get())?])
+            .await?;
+        tx.script("commit").await?;
+        tx.connection = None;
+        Ok(())
+    }
+}
+
+impl Transaction {
+    /// Sends a statement and does not wait for its answer. Statements are carried out in their order. Each
+    /// text stays prepared, so put values into the parameters.
+    ///
+    /// # Errors
+    /// The statement or its parameters are malformed. If it fails in the database, a later call or the commit
+    /// fails, and the projector finds the event to blame.
+    pub async fn execute(&mut self, sql: &str, parameters: Parameters<'_>) -> Result<(), ModelError> {
+        let statement = self.prepare(sql).await?;
+        let types = statement.params();
+        if types.len() != parameters.len() {
+            return Err(format!("{} parameters are given, and {} needed: {sql}", parameters.len(), types.len()).into());
+        }
+        let values: Vec<Encoded> = parameters.iter().zip(types).map(Encoded::new).collect::<Result<_, _>>()?;
+        let connection = self.connection().clone();
+        let mut answer = async move { connection.execute_raw(&statement, values).await }.boxed();
+        // tokio-postgres sends a statement when its future is first polled.
+        match (&mut answer).now_or_never() {
+            None => self.pending.push(answer),
+            Some(answer) => self.pending.push(std::future::ready(answer).boxed()),
+        }
+        Ok(())
+    }
+
+    /// Returns the rows of a query, which sees all statements before it. It costs a round trip.
+    ///
+    /// # Errors
+    /// It fails, or a statement before it has failed.
+    pub async fn query(&mut self, sql: &str, parameters: Parameters<'_>) -> Result<Vec<Row>, ModelError> {
+        let statement = self.prepare(sql).await?;
+        Ok(self.client().await?.query(&statement, parameters).await?)
+    }
+
+    /// Runs several statements without parameters, such as those that create tables.
+    ///
+    /// # Errors
+    /// As [`Transaction::query`].
+    pub async fn script(&mut self, sql: &str) -> Result<(), ModelError> {
+        Ok(self.client().await?.batch_execute(sql).await?)
+    }
+
+    /// Waits for all statements and returns the connection, for `COPY`, for example. Do not commit on it.
+    ///
+    /// # Errors
+    /// A statement has failed.
+    pub async fn client(&mut self) -> Result<&Client, ModelError> {
+        for answer in std::mem::take(&mut self.pending) {
+            answer.await?;
+        }
+        Ok(self.connection())
+    }
+
+    async fn prepare(&mut self, sql: &str) -> Result<Statement, ModelError> {
+        if let Some((_, statement)) = self.prepared.iter().find(|(known, _)| known == sql) {
+            return Ok(statement.clone());
+        }
+        // The connection hands out answers in order. One that nobody takes could hold up this one.
+        self.client().await?;
+        let connection = self.connection();
+        let statement = connection.prepare_cached(sql).await?;
+        self.prepared.push((sql.to_owned(), statement.clone()));
+        Ok(statement)
+    }
+
+    fn connection(&self) -> &Arc<Object> {
+        self.connection.as_ref().expect("a commit consumes the transaction")
+    }
+}
+
+impl Drop for Transaction {
+    /// Closes the connection, which rolls back. In the pool, the next user would go on in this transaction.
+    fn drop(&mut self) {
+        self.pending.clear();
+        drop(self.connection.take().and_then(Arc::into_inner).map(Object::take));
+    }
+}
+
+fn position(row: &Row) -> Result<Option<Position>, ModelError> {
+    Ok(row.try_get::<_, Option<i64>>(0)?.map(u64::try_from).transpose()?.map(Position::new))
+}
+
+/// A parameter that no longer borrows from the caller.
+#[derive(Debug)]
+struct Encoded {
+    /// None for null.
+    bytes: Option<BytesMut>,
+    format: Format,
+}
+
+impl Encoded {
+    fn new((value, sql_type): (&&(dyn ToSql + Sync), &Type)) -> Result<Self, ModelError> {
+        let mut bytes = BytesMut::new();
+        let has_value = matches!(value.to_sql_checked(sql_type, &mut bytes)?, IsNull::No);
+        Ok(Encoded { bytes: has_value.then_some(bytes), format: value.encode_format(sql_type) })
+    }
+}
+
+impl ToSql for Encoded {
+    fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, ModelError> {
+        let Some(bytes) = &self.bytes else { return Ok(IsNull::Yes) };
+        out.extend_from_slice(bytes);
+        Ok(IsNull::No)
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+
+    fn encode_format(&self, _: &Type) -> Format {
+        self.format
+    }
+
+    to_sql_checked!();
+}

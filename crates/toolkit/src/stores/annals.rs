@@ -1,0 +1,91 @@
+//! A store that uses what Annals adds to the protocol.
+
+use annals_client::{Client, InvalidConnectionString};
+use serde_json::Value;
+
+use crate::{Appended, Kurrent, Part, Position, Recorded, SavedState, Store, StoreError, Subscription};
+
+/// An Annals node or cluster. Beyond [`Kurrent`], its reads are linearizable on any node. Snapshots are kept
+/// by the server: one is read in one call with the events behind it, and is deleted with its stream.
+#[derive(Clone)]
+pub struct Annals {
+    client: Client,
+    protocol: Kurrent,
+}
+
+impl Annals {
+    /// Returns a store for a connection string. It connects when it is first used.
+    ///
+    /// # Errors
+    /// The text is no connection string.
+    pub fn connect(url: &str) -> Result<Self, InvalidConnectionString> {
+        Client::from_connection_string(url).map(Annals::new)
+    }
+
+    /// As [`Annals::connect`], to `ANNALS_URL`. Without that variable, to where `annals dev` listens.
+    ///
+    /// # Errors
+    /// The variable has no connection string.
+    pub fn from_env() -> Result<Self, InvalidConnectionString> {
+        Annals::connect(std::env::var("ANNALS_URL").as_deref().unwrap_or("kurrentdb://127.0.0.1:2113?tls=false"))
+    }
+
+    /// Returns a store that uses this client.
+    pub fn new(client: Client) -> Self {
+        Annals { protocol: Kurrent::new(client.linearizable()), client }
+    }
+
+    /// Returns the client, for projections, consumer groups and the log as it was.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+}
+
+impl Store for Annals {
+    async fn append(&self, parts: &[Part]) -> Result<Appended, StoreError> {
+        self.protocol.append(parts).await
+    }
+
+    async fn read(&self, stream: &str, from: u64, max: usize) -> Result<Vec<Recorded>, StoreError> {
+        self.protocol.read(stream, from, max).await
+    }
+
+    async fn last(&self, stream: &str) -> Result<Option<Recorded>, StoreError> {
+        self.protocol.last(stream).await
+    }
+
+    fn follow(&self, after: Position, types: &[&str]) -> Subscription {
+        self.protocol.follow(after, types)
+    }
+
+    async fn log_id(&self) -> Result<Option<String>, StoreError> {
+        let cluster = self.client.cluster().status().await?.cluster;
+        if cluster.is_empty() {
+            return Err(StoreError::Unavailable("the node has joined no cluster yet".into()));
+        }
+        Ok(Some(cluster))
+    }
+
+    async fn save_snapshot(&self, stream: &str, name: &str, saved: SavedState) -> Result<(), StoreError> {
+        self.client.snapshots(name).save(stream, saved.through, saved.state).await?;
+        Ok(())
+    }
+
+    async fn load_snapshot(
+        &self,
+        stream: &str,
+        name: &str,
+        max: usize,
+    ) -> Result<(Option<SavedState>, Vec<Recorded>), StoreError> {
+        let mut events = self.read(&format!("$load-{name}@{stream}"), 0, max.saturating_add(1)).await?;
+        if events.first().is_none_or(|first| first.stream == stream) {
+            events.truncate(max);
+            return Ok((None, events));
+        }
+        let snapshot = events.remove(0);
+        let through =
+            serde_json::from_slice::<Value>(&snapshot.metadata).ok().and_then(|fields| fields["$through"].as_u64());
+        let through = through.ok_or(annals_client::Error::Protocol("a snapshot does not say how far it reaches"))?;
+        Ok((Some(SavedState { through, state: snapshot.data }), events))
+    }
+}

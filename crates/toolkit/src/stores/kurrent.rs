@@ -1,0 +1,176 @@
+//! A store behind the official protocol, with nothing that Annals adds to it.
+
+use annals_client::{self as client, Client, Cursor, Direction, Filter, Item, ReadOptions, Source, StreamAppend};
+use futures_util::{StreamExt as _, stream};
+
+use crate::{Appended, Expected, Followed, NewEvent, Part, Position, Recorded, Store, StoreError, Subscription};
+
+/// Any server of the KurrentDB protocol. Inline views need appends to several streams, which KurrentDB has
+/// since 26.1.
+///
+/// Leave `nodePreference` at the leader: on a follower, a command may be refused because of an old state.
+#[derive(Clone)]
+pub struct Kurrent {
+    client: Client,
+}
+
+impl Kurrent {
+    /// Returns a store for a connection string. It connects when it is first used.
+    ///
+    /// # Errors
+    /// The text is no connection string.
+    pub fn connect(url: &str) -> Result<Self, client::InvalidConnectionString> {
+        Client::from_connection_string(url).map(Kurrent::new)
+    }
+
+    /// Returns a store that uses this client.
+    pub fn new(client: Client) -> Self {
+        Kurrent { client }
+    }
+
+    async fn read_from(
+        &self,
+        stream: &str,
+        from: Cursor,
+        direction: Direction,
+        max: usize,
+    ) -> Result<Vec<Recorded>, StoreError> {
+        let source = Source::Stream { name: stream.to_owned(), from, resolve_links: false };
+        let options = ReadOptions { source, direction, count: max as u64 };
+        match async { self.client.read(options).await?.collect().await }.await {
+            Err(client::Error::StreamNotFound(_)) => Ok(Vec::new()),
+            events => Ok(events?.into_iter().map(Recorded::from).collect()),
+        }
+    }
+
+    /// Returns the last revision of each part, and the position.
+    async fn write(&self, parts: &[Part]) -> Result<(Vec<u64>, u64), client::Error> {
+        let written = if let [part] = parts {
+            let part = StreamAppend::from(part);
+            let appended = self.client.append(&part.stream, part.expected, part.events).await?;
+            appended.revision.map(|revision| vec![revision]).zip(appended.position)
+        } else {
+            let appended = self.client.append_many(&parts.iter().map(StreamAppend::from).collect::<Vec<_>>()).await?;
+            let revisions: Option<_> = parts.iter().map(|part| appended.revisions.get(&part.stream).copied()).collect();
+            revisions.map(|revisions| (revisions, appended.position))
+        };
+        written.ok_or(client::Error::Protocol("an append has no revision or no position"))
+    }
+
+    /// Lets the server drop all events of a stream but the newest, unless somebody has set its metadata.
+    async fn keep_newest(&self, stream: &str) {
+        match self.client.set_metadata(stream, client::Expected::NoStream, r#"{"$maxCount":1}"#).await {
+            Ok(_) | Err(client::Error::WrongExpectedVersion { .. }) => {}
+            Err(error) => tracing::warn!(stream, %error, "replaced events stay on the disk"),
+        }
+    }
+}
+
+impl Store for Kurrent {
+    async fn append(&self, parts: &[Part]) -> Result<Appended, StoreError> {
+        Part::check(parts)?;
+        let (revisions, position) = self.write(parts).await?;
+        for (part, revision) in parts.iter().zip(&revisions) {
+            // With the second event, and now and then in case that failed.
+            if part.replaces && revision % 1_000 == 1 {
+                self.keep_newest(&part.stream).await;
+            }
+        }
+        Ok(Appended { revision: revisions[parts.len() - 1], position: Position::new(position) })
+    }
+
+    async fn read(&self, stream: &str, from: u64, max: usize) -> Result<Vec<Recorded>, StoreError> {
+        let from = if from == 0 { Cursor::Start } else { Cursor::At(from) };
+        self.read_from(stream, from, Direction::Forwards, max).await
+    }
+
+    async fn last(&self, stream: &str) -> Result<Option<Recorded>, StoreError> {
+        Ok(self.read_from(stream, Cursor::End, Direction::Backwards, 1).await?.pop())
+    }
+
+    fn follow(&self, after: Position, types: &[&str]) -> Subscription {
+        let types = types.iter().map(ToString::to_string).collect();
+        let follower =
+            Follower { client: self.client.with_own_connection(), types, after, is_live: false, subscription: None };
+        stream::try_unfold(follower, |mut follower| async move { Ok(Some((follower.next().await?, follower))) }).boxed()
+    }
+}
+
+/// Subscribes twice. While it catches up, few checkpoints are enough. Then it needs one for each event.
+struct Follower {
+    client: Client,
+    types: Vec<String>,
+    after: Position,
+    is_live: bool,
+    subscription: Option<Box<client::Subscription>>,
+}
+
+impl Follower {
+    async fn next(&mut self) -> Result<Followed, client::Error> {
+        loop {
+            let Some(subscription) = &mut self.subscription else {
+                let from = if self.after == Position::START { Cursor::Start } else { Cursor::At(self.after.get()) };
+                let filter = Some(Filter::TypePrefix(self.types.clone()));
+                let source = Source::All { from, filter, resolve_links: false };
+                let subscribing = self.client.subscribe_with_checkpoints(source, if self.is_live { 1 } else { 1_000 });
+                self.subscription = Some(Box::new(Box::pin(subscribing).await?));
+                continue;
+            };
+            let followed = match subscription.next().await? {
+                Item::Event(resolved) => match resolved.event {
+                    Some(event) if self.types.contains(&event.event_type) => Followed::Event(event.into()),
+                    // Its type only begins like a wanted one.
+                    Some(event) => Followed::Checkpoint(Position::new(event.position)),
+                    None => continue,
+                },
+                Item::Checkpoint(position) => Followed::Checkpoint(Position::new(position)),
+                Item::CaughtUp if !self.is_live => {
+                    (self.is_live, self.subscription) = (true, None);
+                    return Ok(Followed::Checkpoint(self.after));
+                }
+                Item::CaughtUp | Item::Confirmed => continue,
+            };
+            if followed.position() > self.after {
+                self.after = followed.position();
+                return Ok(followed);
+            }
+        }
+    }
+}
+
+impl From<&Part> for StreamAppend {
+    fn from(part: &Part) -> Self {
+        let expected = match part.expected {
+            Expected::Any => client::Expected::Any,
+            Expected::NoStream => client::Expected::NoStream,
+            Expected::Exactly(revision) => client::Expected::Exactly(revision),
+        };
+        let event = |NewEvent { id, event_type, data, metadata }| client::NewEvent {
+            id,
+            event_type,
+            json: true,
+            metadata,
+            data,
+        };
+        StreamAppend::new(&part.stream, expected, part.events.iter().cloned().map(event).collect())
+    }
+}
+
+impl From<client::Recorded> for Recorded {
+    fn from(event: client::Recorded) -> Self {
+        let client::Recorded { stream, revision, position, id, event_type, created, metadata, data, .. } = event;
+        Recorded { stream, revision, position: Position::new(position), id, event_type, created, data, metadata }
+    }
+}
+
+impl From<client::Error> for StoreError {
+    fn from(error: client::Error) -> Self {
+        match error {
+            client::Error::WrongExpectedVersion { stream, .. } => StoreError::Conflict(stream),
+            // An answer that makes no sense does not say that nothing was written.
+            client::Error::Protocol(_) => StoreError::Unavailable(error.into()),
+            error if error.may_pass() => StoreError::Unavailable(error.into()),
+            error => StoreError::Refused(error.into()),
+        }
+    }
+}

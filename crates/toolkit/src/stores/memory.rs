@@ -1,0 +1,122 @@
+//! A store in memory.
+
+use std::collections::HashMap;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use futures_util::{StreamExt as _, stream};
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use crate::{Appended, Expected, Followed, Part, Position, Recorded, Store, StoreError, Subscription};
+
+/// A store in memory, for tests. It keeps everything until its last clone is dropped.
+#[derive(Clone, Default)]
+pub struct Memory {
+    log: watch::Sender<Log>,
+}
+
+#[derive(Default)]
+struct Log {
+    events: Vec<Recorded>,
+    streams: HashMap<String, Stream>,
+}
+
+#[derive(Default)]
+struct Stream {
+    /// Indexes into the log, by revision.
+    events: Vec<usize>,
+    revisions: HashMap<Uuid, usize>,
+}
+
+impl Store for Memory {
+    async fn append(&self, parts: &[Part]) -> Result<Appended, StoreError> {
+        Part::check(parts)?;
+        let mut answer = None;
+        self.log.send_modify(|log| answer = Some(log.append(parts)));
+        answer.expect("the closure was called")
+    }
+
+    async fn read(&self, stream: &str, from: u64, max: usize) -> Result<Vec<Recorded>, StoreError> {
+        let (log, from) = (self.log.borrow(), usize::try_from(from).unwrap_or(usize::MAX));
+        Ok(log.indexes(stream).iter().skip(from).take(max).map(|index| log.events[*index].clone()).collect())
+    }
+
+    async fn last(&self, stream: &str) -> Result<Option<Recorded>, StoreError> {
+        let log = self.log.borrow();
+        Ok(log.indexes(stream).last().map(|index| log.events[*index].clone()))
+    }
+
+    fn follow(&self, after: Position, types: &[&str]) -> Subscription {
+        let types: Vec<String> = types.iter().map(ToString::to_string).collect();
+        let first = usize::try_from(after.get()).unwrap_or(usize::MAX);
+        let events = stream::unfold((self.clone(), first), |(store, next)| async move {
+            let event = store.log.subscribe().wait_for(|log| log.events.len() > next).await.ok()?.events[next].clone();
+            Some((event, (store, next + 1)))
+        });
+        let select = move |event: Recorded| {
+            Ok(if types.contains(&event.event_type) {
+                Followed::Event(event)
+            } else {
+                Followed::Checkpoint(event.position)
+            })
+        };
+        stream::iter([Ok(Followed::Checkpoint(after))]).chain(events.map(select)).boxed()
+    }
+}
+
+impl Log {
+    fn indexes(&self, stream: &str) -> &[usize] {
+        self.streams.get(stream).map_or(&[], |stream| &stream.events)
+    }
+
+    fn append(&mut self, parts: &[Part]) -> Result<Appended, StoreError> {
+        let last = match parts.iter().try_fold(0, |_, part| self.written(part)) {
+            Some(last) => last,
+            None => self.write(parts)?,
+        };
+        Ok(Appended { revision: self.events[last].revision, position: self.events[last].position })
+    }
+
+    /// Returns the index of the part's last event, if all its events are where it would have put them.
+    fn written(&self, part: &Part) -> Option<usize> {
+        let stream = self.streams.get(&part.stream)?;
+        let first = match part.expected {
+            Expected::Any => *stream.revisions.get(&part.events.first()?.id)?,
+            Expected::NoStream => 0,
+            Expected::Exactly(revision) => usize::try_from(revision.checked_add(1)?).ok()?,
+        };
+        let indexes = stream.events.get(first..)?.get(..part.events.len())?;
+        let are_same = indexes.iter().zip(&part.events).all(|(index, event)| self.events[*index].id == event.id);
+        indexes.last().copied().filter(|_| are_same)
+    }
+
+    /// Returns the index of the last event.
+    fn write(&mut self, parts: &[Part]) -> Result<usize, StoreError> {
+        for part in parts {
+            let actual = Expected::at((self.indexes(&part.stream).len() as u64).checked_sub(1));
+            if ![Expected::Any, actual].contains(&part.expected) {
+                return Err(StoreError::Conflict(part.stream.clone()));
+            }
+        }
+        let created = SystemTime::now().max(self.events.last().map_or(UNIX_EPOCH, |last| last.created));
+        for part in parts {
+            let stream = self.streams.entry(part.stream.clone()).or_default();
+            for event in part.events.iter().cloned() {
+                let (index, revision) = (self.events.len(), stream.events.len());
+                stream.revisions.insert(event.id, revision);
+                stream.events.push(index);
+                self.events.push(Recorded {
+                    stream: part.stream.clone(),
+                    revision: revision as u64,
+                    position: Position::new(index as u64 + 1),
+                    id: event.id,
+                    event_type: event.event_type,
+                    created,
+                    data: event.data,
+                    metadata: event.metadata,
+                });
+            }
+        }
+        Ok(self.events.len() - 1)
+    }
+}

@@ -1,0 +1,124 @@
+//! Helpers for the tests of an application. Each panics if its expectation does not hold.
+
+mod conformance;
+mod fail_points;
+
+use std::fmt::Debug;
+use std::path::Path;
+
+pub use conformance::conformance;
+pub use fail_points::{FailPoint, FailPoints};
+
+use crate::process::{Action, Input, Process};
+use crate::{Decider, Decoder, NewEvent};
+
+/// An entity with a past.
+#[must_use = "go on with `when`"]
+pub struct Given<D>(D);
+
+/// A decision that is to be checked.
+#[must_use = "nothing is checked without `then` or `then_refused`"]
+pub struct Decided<D: Decider> {
+    state: D,
+    outcome: Result<Vec<D::Event>, D::Refusal>,
+}
+
+/// An instance of a process with a past.
+#[must_use = "go on with `when`"]
+pub struct GivenProcess<P>(P);
+
+/// A reaction that is to be checked.
+#[must_use = "nothing is checked without `then`"]
+pub struct Reacted<P: Process>(Vec<Action<P::Command>>);
+
+/// Begins a test of a decider. The events go through JSON, as they do in a store.
+pub fn given<D: Decider>(events: impl IntoIterator<Item = D::Event>) -> Given<D> {
+    Given(events.into_iter().fold(D::default(), |state, event| replay(state, &event)))
+}
+
+/// Begins a test of a process. Its state goes through JSON after each input, as it does in a runner.
+pub fn given_inputs<'a, P: Process>(inputs: impl IntoIterator<Item = Input<'a, P::Event>>) -> GivenProcess<P> {
+    GivenProcess(inputs.into_iter().fold(P::default(), |mut state, input| {
+        state.react(input);
+        serde_json::to_value(&state).and_then(serde_json::from_value).expect("the state can be stored and read")
+    }))
+}
+
+impl<D: Decider> Given<D> {
+    /// Decides on a command.
+    pub fn when(self, command: D::Command) -> Decided<D> {
+        Decided { outcome: self.0.decide(&command), state: self.0 }
+    }
+}
+
+impl<D: Decider<Event: Debug + PartialEq, Refusal: Debug + PartialEq>> Decided<D> {
+    /// Expects exactly these events. Returns the state after them.
+    #[track_caller]
+    pub fn then(self, events: impl IntoIterator<Item = D::Event>) -> D {
+        assert_eq!(self.outcome, Ok(events.into_iter().collect()), "decided (left) and expected (right)");
+        self.outcome.iter().flatten().fold(self.state, replay)
+    }
+
+    /// Expects this refusal.
+    #[track_caller]
+    pub fn then_refused(self, refusal: D::Refusal) {
+        assert_eq!(self.outcome, Err(refusal), "decided (left) and expected (right)");
+    }
+}
+
+impl<P: Process> GivenProcess<P> {
+    /// Reacts to an input.
+    pub fn when(mut self, input: Input<'_, P::Event>) -> Reacted<P> {
+        Reacted(self.0.react(input))
+    }
+}
+
+impl<P: Process<Command: Debug + PartialEq>> Reacted<P> {
+    /// Expects exactly these actions.
+    #[track_caller]
+    pub fn then(self, actions: impl IntoIterator<Item = Action<P::Command>>) {
+        assert_eq!(self.0, Vec::from_iter(actions), "done (left) and expected (right)");
+    }
+}
+
+/// Carries out commands, such as random ones. After each it expects that an invariant holds, and that a replay
+/// of the stored events gives the same state. Refusals are passed over. Returns the last state.
+#[track_caller]
+pub fn check_commands<D>(commands: impl IntoIterator<Item = D::Command>, invariant: impl Fn(&D) -> bool) -> D
+where
+    D: Decider<Command: Debug> + Debug + PartialEq,
+{
+    let (mut state, mut replayed) = (D::default(), D::default());
+    for (number, command) in commands.into_iter().enumerate() {
+        for event in state.decide(&command).unwrap_or_default() {
+            state.evolve(&event);
+            replayed = replay(replayed, &event);
+        }
+        assert_eq!(state, replayed, "the replay (right) differs after command {number}, {command:?}");
+        assert!(invariant(&state), "the invariant does not hold after command {number}, {command:?}: {state:?}");
+    }
+    state
+}
+
+/// Decodes the files `<type>.json` of a folder, and returns the events in the order of their types. Each has a
+/// body as it once was written. Expects a file for every type that the decider reads, old ones too.
+#[track_caller]
+pub fn fixtures<D: Decider>(folder: impl AsRef<Path>) -> Vec<D::Event> {
+    let (folder, decoder) = (folder.as_ref(), Decoder::new(D::upcasts()));
+    let files = std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+    let present = files.filter_map(|file| Some(file.ok()?.file_name().to_str()?.strip_suffix(".json")?.to_owned()));
+    let types: std::collections::BTreeSet<_> = present.chain(decoder.types().into_iter().map(str::to_owned)).collect();
+    let decode = |name: &String| {
+        let path = folder.join(format!("{name}.json"));
+        let event = std::fs::read(&path).and_then(|body| Ok(decoder.decode_parts(name, &body)?));
+        event.unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+    };
+    types.iter().map(decode).collect()
+}
+
+fn replay<D: Decider>(mut state: D, event: &D::Event) -> D {
+    let stored = NewEvent::encode(event).expect("the event can be stored");
+    let read = Decoder::new(D::upcasts()).decode_parts(&stored.event_type, &stored.data);
+    state.evolve(&read.expect("the event can be read again"));
+    state
+}

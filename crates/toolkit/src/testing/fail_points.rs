@@ -1,0 +1,73 @@
+//! A store that fails where a test wants it to.
+
+use std::sync::Arc;
+
+use crate::{Appended, Part, Position, Recorded, SavedState, Store, StoreError, Subscription};
+
+/// A store that asks a function around each append. The function may return an error, or end the program.
+/// Each call also lets other tasks run, as one over a network would.
+#[derive(Clone)]
+pub struct FailPoints<S> {
+    store: S,
+    hook: Arc<dyn Fn(FailPoint) -> Result<(), StoreError> + Send + Sync>,
+}
+
+/// A moment at which [`FailPoints`] asks its function.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailPoint {
+    /// Nothing is written yet.
+    BeforeAppend,
+    /// The events are written, and the caller does not know it yet.
+    AfterAppend,
+}
+
+impl<S> FailPoints<S> {
+    /// Wraps a store.
+    pub fn new(store: S, hook: impl Fn(FailPoint) -> Result<(), StoreError> + Send + Sync + 'static) -> Self {
+        FailPoints { store, hook: Arc::new(hook) }
+    }
+}
+
+impl<S: Store> Store for FailPoints<S> {
+    async fn append(&self, parts: &[Part]) -> Result<Appended, StoreError> {
+        (self.hook)(FailPoint::BeforeAppend)?;
+        let appended = yielding(self.store.append(parts)).await?;
+        (self.hook)(FailPoint::AfterAppend).map(|()| appended)
+    }
+
+    async fn read(&self, stream: &str, from: u64, max: usize) -> Result<Vec<Recorded>, StoreError> {
+        yielding(self.store.read(stream, from, max)).await
+    }
+
+    async fn last(&self, stream: &str) -> Result<Option<Recorded>, StoreError> {
+        yielding(self.store.last(stream)).await
+    }
+
+    fn follow(&self, after: Position, types: &[&str]) -> Subscription {
+        self.store.follow(after, types)
+    }
+
+    async fn log_id(&self) -> Result<Option<String>, StoreError> {
+        self.store.log_id().await
+    }
+
+    async fn save_snapshot(&self, stream: &str, name: &str, saved: SavedState) -> Result<(), StoreError> {
+        yielding(self.store.save_snapshot(stream, name, saved)).await
+    }
+
+    async fn load_snapshot(
+        &self,
+        stream: &str,
+        name: &str,
+        max: usize,
+    ) -> Result<(Option<SavedState>, Vec<Recorded>), StoreError> {
+        yielding(self.store.load_snapshot(stream, name, max)).await
+    }
+}
+
+async fn yielding<T>(call: impl Future<Output = T>) -> T {
+    tokio::task::yield_now().await;
+    let answer = call.await;
+    tokio::task::yield_now().await;
+    answer
+}

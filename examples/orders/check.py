@@ -1,0 +1,149 @@
+"""A day of a shop, and a checkout that survives a crash behind each of its appends."""
+
+import json
+import os
+import re
+import threading
+import time
+from collections import defaultdict
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from harness import App, Program, annals, check, main, parallel, types, until
+
+REFUSED, UNANSWERED = 13, 99  # amounts
+keys = defaultdict(set)  # the idempotency keys that the payment service has seen, by path and order
+
+
+def start():
+    """Starts the API and a payment service, and fills the shelves."""
+    app = App()
+
+    class Payments(BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = json.loads(self.rfile.read(int(self.headers["content-length"])))
+            keys[self.path, body["order"]].add(self.headers["idempotency-key"])
+            if self.path == "/charges" and body["amount"] != UNANSWERED:
+                answer = {"accepted": body["amount"] != REFUSED}
+                app.post(f"/payments/{body['order']}", answer, correlation_id=self.headers["correlation-id"])
+            self.send_response_only(202)
+            self.end_headers()
+
+    service = ThreadingHTTPServer(("127.0.0.1", 0), Payments)
+    threading.Thread(target=service.serve_forever, daemon=True).start()
+    os.environ["PAYMENT_URL"] = f"http://127.0.0.1:{service.server_port}"
+    app.post("/inventory/SKU-123", {"quantity": 155})
+    app.post("/inventory/SKU-456", {"quantity": 10})
+    return app
+
+
+def newest(app, path):
+    return app.get(path, annals("all", "read", "--backwards", "--limit", 1)[0]["position"]).body
+
+
+def a_day(app):
+    def sell(number):
+        app.post("/orders", {"order_id": f"DAY-{number}", "items": ["SKU-123"]})
+        app.post(f"/orders/DAY-{number}/payments", {"amount": 50})
+        app.post(f"/orders/DAY-{number}/shipments", {"tracking": f"T{number}"})
+
+    # "Today" must not end meanwhile.
+    if (left := 86_400 - time.time() % 86_400) < 120:
+        time.sleep(left)
+    worker = Program("worker")
+    parallel(sell, range(149))
+    done = app.post("/orders", {"order_id": "ORD-1", "items": ["SKU-123", "SKU-456"]})
+    order = {"order_id": "ORD-1", "status": "pending", "items": 2}
+    check("1 pending", app.get("/orders/ORD-1", done.token).body, order)
+    check("8 not shipped before it is paid", app.post("/orders/ORD-1/shipments", {"tracking": "X"}).status, 409)
+    paid = [app.post("/orders/ORD-1/payments", {"amount": 100}, idempotency_key="pay") for _ in range(2)]
+    check("8 paid twice with one key", paid[1][:2], (201, paid[0].body))
+    done = app.post("/orders/ORD-1/shipments", {"tracking": "ABC123"})
+    check("8 not shipped twice", app.post("/orders/ORD-1/shipments", {"tracking": "X"}).status, 409)
+    check("2 the customer's view", app.get("/orders/ORD-1", done.token).body, order | {"status": "shipped"})
+    check("2 the desk's view", app.get("/shipping/today", done.token).body, {"total_shipped_today": 150})
+    until("the last item is reserved", lambda: newest(app, "/inventory/SKU-456")["remaining"] == 9)
+    check("2 the warehouse's view", app.get("/inventory/SKU-123").body, {"item_id": "SKU-123", "remaining": 5})
+    app.post("/orders/ORD-1/deliveries", {"timestamp": "2024-01-15T16:00:00Z"})
+    history = [line["type"] for line in app.get("/orders/ORD-1/history").body if line["at"].endswith("Z")]
+    check(
+        "3 where is my order?",
+        history,
+        "OrderCreated ItemAdded ItemAdded PaymentReceived OrderShipped OrderDelivered".split(),
+    )
+    worker.kill()
+
+
+def checkouts(app, first, **variables):
+    """Three checkouts: paid, refused and late. Returns the number of times that the worker has crashed."""
+    crashes, stock = 0, newest(app, "/inventory/SKU-456")["remaining"]
+    paid, refused, late = (f"corr-{first + n}" for n in range(3))
+    note = " (7, with crashes)" if variables else ""
+
+    def work(condition, **clock):
+        worker = Program("worker", **variables, **clock)
+
+        def attempt():
+            nonlocal crashes
+            if worker.process.poll() is not None:
+                assert worker.process.returncode == 9, worker.lines()
+                crashes += 1
+                worker.start()
+            return condition()
+
+        until("the process gets on", attempt)
+        worker.kill()
+
+    def buy(id, amount):
+        app.post("/orders", {"order_id": id, "checkout": {"sku": "SKU-456", "amount": amount}}, correlation_id=id)
+
+    def flow(id, *options):
+        return types(f"$bc-{id}", *options)
+
+    def reason(id):
+        return annals("stream", "read", f"order-{id}")[-1]["data"].get("reason")
+
+    buy(paid, 100)
+    work(lambda: "PaymentProcessed" in flow(paid))
+    buy(refused, REFUSED)
+    work(lambda: reason(refused))
+    buy(late, UNANSWERED)
+    work(lambda: keys["/charges", late])
+    check(f"6 it waits{note}", reason(late), None)
+    work(lambda: reason(late), MINUTES_AHEAD="15")
+    app.post(f"/payments/{late}", {"accepted": True}, correlation_id=late)
+    work(lambda: "PaymentRefunded" in flow(late))
+
+    begun, undone = ["OrderCreated", "InventoryReserved"], ["InventoryReleased", "OrderCancelled"]
+    for node in re.findall(r"127\.0\.0\.1:\d+", os.environ["ANNALS_URL"]):
+        found = flow(paid, "--server", f"kurrentdb://{node}?tls=false&nodePreference=random")
+        check(f"4 one flow through three streams{note}", found, [*begun, "PaymentProcessed"])
+    check(f"4 it can be shipped{note}", app.post(f"/orders/{paid}/shipments", {"tracking": "X"}).status, 201)
+    check(
+        f"5 refused{note}", (flow(refused), reason(refused)), ([*begun, "PaymentRefused", *undone], "payment refused")
+    )
+    check(
+        f"6 too late{note}",
+        (flow(late), reason(late)),
+        ([*begun, *undone, "PaymentProcessed", "PaymentRefunded"], "timeout"),
+    )
+    check(f"5, 6 the stock is back{note}", newest(app, "/inventory/SKU-456")["remaining"], stock - 1)
+    calls = [len(keys[path, id]) for path in ("/charges", "/refunds") for id in (paid, refused, late)]
+    check(f"one charge for each order, and one refund{note}", calls, [1, 1, 1, 0, 0, 1])
+    return crashes
+
+
+def steps():
+    app = start()
+    a_day(app)
+    checkouts(app, 123)
+    crashes = checkouts(app, 223, CRASH="yes")
+    check(f"7 the worker has crashed {crashes} times", crashes >= 15)
+
+
+def demo():
+    app = start()
+    Program("worker")
+    return app
+
+
+main(steps, demo, "order-", "inventory-", "payment-")

@@ -1,0 +1,87 @@
+//! `orders worker`: the program that runs the process, and carries out its commands.
+
+use std::env;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use annals_es::process::{Runner, RunnerOptions};
+use annals_es::testing::{FailPoint, FailPoints};
+use annals_es::{Annals, BoxError, Envelope, Error, Repository, Store};
+use serde_json::{Value, json};
+
+use crate::checkout::{Checkout, Command};
+use crate::inventory::{self, Inventory};
+use crate::order::{self, Order};
+use crate::payment::{self, Payment};
+
+#[derive(Clone)]
+struct Executor<S> {
+    orders: Repository<Order, S>,
+    inventories: Repository<Inventory, S>,
+    payments: Repository<Payment, S>,
+    http: reqwest::Client,
+    payment_url: String,
+}
+
+pub(crate) async fn run(store: Annals) -> Result<(), BoxError> {
+    // Two switches for the demonstration: a crash behind the first append, and a clock that is ahead.
+    let crashes = env::var_os("CRASH").is_some();
+    let store = FailPoints::new(store, move |point| match point {
+        FailPoint::AfterAppend if crashes => std::process::exit(9),
+        _ => Ok(()),
+    });
+    let ahead = Duration::from_mins(env::var("MINUTES_AHEAD").map_or(Ok(0), |minutes| minutes.parse())?);
+    let options = RunnerOptions { clock: Arc::new(move || SystemTime::now() + ahead), ..RunnerOptions::default() };
+
+    rustls::crypto::ring::default_provider().install_default().map_err(|_| "TLS is set up already")?;
+    let executor = Executor {
+        orders: Repository::new(store.clone()),
+        inventories: Repository::new(store.clone()),
+        payments: Repository::new(store.clone()),
+        http: reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(10)).build()?,
+        payment_url: env::var("PAYMENT_URL").map_err(|_| "set PAYMENT_URL to the payment service")?,
+    };
+    let execute = move |order, command, envelope| executor.clone().execute(order, command, envelope);
+    let _runner = Runner::spawn::<Checkout, _>(store, options, execute);
+    Ok(tokio::signal::ctrl_c().await?)
+}
+
+impl<S: Store> Executor<S> {
+    async fn execute(self, order: String, command: Command, envelope: Envelope) -> Result<(), BoxError> {
+        match command {
+            Command::Reserve { sku } => {
+                self.inventories.execute_with(&sku, &inventory::Command::Reserve { order }, &envelope).await?;
+            }
+            Command::Release { sku } => {
+                self.inventories.execute_with(&sku, &inventory::Command::Release { order }, &envelope).await?;
+            }
+            Command::Charge { amount } => {
+                self.call("charges", json!({ "order": order, "amount": amount }), &envelope).await?
+            }
+            Command::Refund => {
+                self.call("refunds", json!({ "order": order }), &envelope).await?;
+                self.payments.execute_with(&order, &payment::Command::NoteRefund, &envelope).await?;
+            }
+            Command::Cancel { reason } => {
+                match self.orders.execute_with(&order, &order::Command::Cancel { reason }, &envelope).await {
+                    // An error would be tried again for ever.
+                    Err(Error::Refused(refusal)) => eprintln!("order {order} is not cancelled: {refusal}"),
+                    done => _ = done?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Calls the payment service. It answers a charge later, at `/payments/{order}`.
+    async fn call(&self, path: &str, body: Value, envelope: &Envelope) -> Result<(), BoxError> {
+        let request = self
+            .http
+            .post(format!("{}/{path}", self.payment_url))
+            .header("Idempotency-Key", envelope.id.ok_or("a command of a process has an id")?.to_string())
+            .header("Correlation-Id", envelope.metadata.get("$correlationId").map_or("", String::as_str))
+            .header("Content-Type", "application/json");
+        request.body(body.to_string()).send().await?.error_for_status()?;
+        Ok(())
+    }
+}

@@ -1,0 +1,187 @@
+"""Everything that the checks of the examples share: programs, requests, kills, and the tally."""
+
+import atexit
+import http.client
+import json
+import os
+import random
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import traceback
+import uuid
+from collections import namedtuple
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+HERE = Path(sys.argv[0]).resolve().parent
+QUICK = "--quick" in sys.argv
+CLUSTER = "ANNALS_KILL_LEADER_CMD" in os.environ
+PATIENCE = 180  # seconds; only a failure uses them up
+
+Answer = namedtuple("Answer", "status body headers token")
+_verdicts, _programs = [], []
+
+
+def check(what, found, expected=True):
+    _verdicts.append(found == expected)
+    print(f"ok      {what}" if found == expected else f"FAILED  {what}: {found!r:.600}, not {expected!r:.600}")
+
+
+def pick(document, *names):
+    return tuple(document.get(name) for name in names)
+
+
+def until(what, attempt):
+    """Returns the first result of a function that is true."""
+    deadline = time.monotonic() + PATIENCE
+    while not (result := attempt()):
+        if time.monotonic() > deadline:
+            raise TimeoutError(what)
+        time.sleep(0.05)
+    return result
+
+
+def parallel(work, items, threads=8):
+    with ThreadPoolExecutor(threads) as pool:
+        return list(pool.map(work, items))
+
+
+def annals(*words, stdin=None):
+    """Runs the command line and returns its lines of JSON. It is repeated if a kill has cut it off."""
+    for _ in range(20 if CLUSTER else 1):
+        command = [os.environ["SERVER"], *map(str, words), "-o", "json"]
+        done = subprocess.run(command, input=stdin, capture_output=True, text=True)
+        if done.returncode == 0:
+            return [json.loads(line) for line in done.stdout.splitlines()]
+        time.sleep(0.5)
+    raise RuntimeError(f"annals {words}: {done.stderr}")
+
+
+def types(stream, *options):
+    return [event["type"] for event in annals("stream", "read", stream, "--resolve-links", *options)]
+
+
+def sql(statement):
+    """Returns the rows of a statement, with their columns between bars."""
+    command = ["psql", "-XqAt", os.environ["DATABASE_URL"], "-c", statement]
+    return subprocess.check_output(command, text=True, env=os.environ | {"PGTZ": "UTC"}).splitlines()
+
+
+def free_port():
+    """Returns a port below those of outgoing connections, and above those of the nodes."""
+    while True:
+        with socket.socket() as probe:
+            if probe.connect_ex(("127.0.0.1", port := random.randrange(30_000, 32_000))) != 0:
+                return port
+
+
+class Program:
+    """The program of the example, with arguments and variables."""
+
+    def __init__(self, *arguments, **variables):
+        self.command, self.variables = [os.environ["PROGRAM"], *arguments], variables
+        self.log = tempfile.NamedTemporaryFile("a")
+        _programs.append(self)
+        atexit.register(self.kill)
+        self.start()
+
+    def start(self):
+        variables = os.environ | self.variables | {"NO_COLOR": "1"}
+        self.process = subprocess.Popen(self.command, env=variables, stdout=self.log, stderr=self.log)
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def lines(self):
+        return Path(self.log.name).read_text().splitlines()
+
+
+class App(Program):
+    """The program as a server, with a client that behaves: it repeats with the same key what got no answer."""
+
+    def __init__(self, **variables):
+        self.address = (
+            os.environ.get("LISTEN", "127.0.0.1:8080") if "--serve" in sys.argv else f"127.0.0.1:{free_port()}"
+        )
+        self.local = threading.local()
+        super().__init__(LISTEN=self.address, **variables)
+        until("the program listens", lambda: self.process.poll() or any("listening" in line for line in self.lines()))
+        assert self.process.poll() is None, self.lines()
+
+    def get(self, path, token=None, **options):
+        return self.call("GET", path, **options, **({"annals_position": token} if token else {}))
+
+    def post(self, path, body=None, **options):
+        return self.call("POST", path, body, **options)
+
+    def call(self, method, path, body=None, patient=True, **headers):
+        headers = {"content_type": "application/json", "idempotency_key": uuid.uuid4()} | headers
+        headers = {name.replace("_", "-"): str(value) for name, value in headers.items()}
+
+        def attempt():
+            connection = vars(self.local).setdefault("own", http.client.HTTPConnection(self.address, timeout=PATIENCE))
+            try:
+                connection.request(method, path, None if body is None else json.dumps(body), headers)
+                response = connection.getresponse()
+                text = response.read().decode()
+            except (OSError, http.client.HTTPException):
+                return connection.close()
+            if response.status == 503 and patient:
+                return None
+            answer = json.loads(text) if response.headers.get_content_subtype() == "json" else text
+            return Answer(response.status, answer, response.headers, int(response.headers.get("annals-position", 0)))
+
+        return until(f"{method} {path}", attempt)
+
+
+class Kills:
+    """On three nodes, kills the leader at once and then every five seconds, for as long as the block runs."""
+
+    def __enter__(self):
+        self.stop, self.pool = threading.Event(), ThreadPoolExecutor(1)
+        self.kills = self.pool.submit(self._kill)
+
+    def __exit__(self, *_):
+        self.stop.set()
+        if CLUSTER:
+            print(f"        leaders killed meanwhile: {self.kills.result()}")
+
+    def _kill(self):
+        kills = 0
+        while CLUSTER and not (kills and self.stop.is_set()):
+            began = time.monotonic()
+            for command in "ANNALS_KILL_LEADER_CMD", "ANNALS_RESTART_CMD":
+                subprocess.run(os.environ[command], shell=True, check=True, stderr=subprocess.DEVNULL)
+            kills += 1
+            # On a slow machine the cluster still gets time to work.
+            self.stop.wait(max(2, 5 - (time.monotonic() - began)))
+        return kills
+
+
+def main(steps, demo, *prefixes):
+    """Checks the steps. With --serve it calls `demo` instead, which returns a running App."""
+    if "--serve" in sys.argv:
+        app = demo()
+        print(f"\nIt runs at http://{app.address} until Ctrl-C. To look behind it:\n")
+        print(f"  export ANNALS_URL='{os.environ['ANNALS_URL']}'\n  psql '{os.environ['DATABASE_URL']}'")
+        signal.signal(signal.SIGINT, lambda *_: sys.exit())
+        sys.exit(app.process.wait())
+    try:
+        steps()
+        events = [event for prefix in prefixes for event in annals("export", "--prefix", prefix)]
+        size, name = max((len(json.dumps([event["data"], event.get("metadata")])), event["type"]) for event in events)
+        check(f"the largest event is small: {name}, {size} bytes", size < 1000)
+    except Exception:
+        traceback.print_exc()
+        _verdicts.append(False)
+    if not all(_verdicts):
+        for program in _programs:
+            print(*program.lines()[-10:], sep="\n")
+    print(f"{_verdicts.count(True)} passed, {_verdicts.count(False)} failed")
+    sys.exit(not all(_verdicts))
