@@ -100,6 +100,7 @@
     folds: false,
   };
   const handlers = new Map();
+  const namingHandlers = new Set();
   const createdHandlers = [];
   const transforms = [];
   let anyHandler;
@@ -144,6 +145,7 @@
 
   function addHandler(name, handler) {
     expectFunction(handler, name);
+    if (onlyNamesFields(handler)) namingHandlers.add(handler);
     switch (name) {
       case "$init": init = handler; break;
       case "$initShared": initShared = handler; source.bi_state = true; break;
@@ -359,6 +361,38 @@
       });
     }
     return event;
+  }
+
+  // Own getters are a third of what an event costs. A handler that only names fields of its event, and never
+  // lists it or passes it on, cannot tell them from those of a class.
+  class NamedEvent {
+    #parsed;
+    constructor(partition, parsed) {
+      this.#parsed = parsed;
+      this.streamId = current.streamId;
+      this.sequenceNumber = current.sequenceNumber;
+      this.eventType = current.eventType;
+      this.partition = partition;
+      this.created = current.created;
+      this.position = current.position;
+    }
+    get data() {
+      const parsed = this.#parsed;
+      return parsed.data === UNREAD ? (parsed.data = parse(parsed.bodyRaw)) : parsed.data;
+    }
+    get body() {
+      return this.data;
+    }
+  }
+
+  // True if each word of a handler's text that is its second parameter is followed by a field of `NamedEvent`.
+  // In doubt it says no.
+  function onlyNamesFields(handler) {
+    const text = String(handler);
+    const head = /^(?:\w+\s*=>|[\w$ ]*\(\s*\w*\s*(?:,\s*(\w+)\s*)?\))/.exec(text);
+    if (!settings.keepObjects || head === null || /arguments|delete|native code|\\u/.test(text)) return false;
+    const field = "\\.(?:streamId|sequenceNumber|eventType|partition|created|position|data|body)(?![\\w$])";
+    return head[1] === undefined || !new RegExp(`\\b${head[1]}\\b(?!${field})`).test(text.slice(head[0].length));
   }
 
   // ---- Emitting
@@ -609,7 +643,8 @@
     const parsed = looked[index] ?? unparsed();
     if (!source.folds) return makeEvent(partition, parsed).data;
     const handler = handlers.get(current.eventType) ?? anyHandler;
-    return handler === undefined ? undefined : handler(state, makeEvent(partition, parsed));
+    if (handler === undefined) return undefined;
+    return handler(state, namingHandlers.has(handler) ? new NamedEvent(partition, parsed) : makeEvent(partition, parsed));
   }
 
   // ---- What the host calls

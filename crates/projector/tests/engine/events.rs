@@ -34,6 +34,28 @@ fn an_event_has_all_its_fields() {
 }
 
 #[test]
+fn a_handler_gets_the_whole_event_however_it_reaches_for_it() {
+    for handler in [
+        "(s, e) => ({ n: e.data.n, ...e })",
+        "(s, $e) => ({ ...$e })",
+        "(s, { ...e }) => e",
+        "(...all) => all[1]",
+        "(s, e = 1) => e",
+        "(s /* ) */, e) => e",
+        "function (s) { return arguments[1] }",
+        "((s, e) => e).bind(null)",
+        "(s, e) => ({ bodyRaw: e.bodyRaw })",
+        r"(s, e) => \u0065",
+    ] {
+        let mut caller = Caller::new(&format!("fromAll().when({{ A: {handler} }})"));
+        caller.fold(&[event("s", "A", "{}")]);
+        assert!(caller.state("").contains(r#""bodyRaw":"{}""#), "{handler}");
+    }
+    let named = "[e.streamId, e.sequenceNumber, e.eventType, e.partition, e.created, e.position, e.data, e.body]";
+    assert_eq!(see(named, event("s", "A", "7")), see(&format!("e && {named}"), event("s", "A", "7")));
+}
+
+#[test]
 fn a_body_may_be_any_json_value() {
     for body in ["null", "42", r#""x""#, "[1]", "true"] {
         assert_eq!(see("[e.data]", event("s", "A", body)), format!("[{body}]"));
