@@ -9,7 +9,9 @@
 name: annals-cluster
 
 x-node: &node
-  image: annals/annals:0.1.0
+  image: annals/annals:0.2.0
+  # It is loaded from a file: see docs/install.md.
+  pull_policy: never
   command: [serve]
   healthcheck:
     test: [CMD, /usr/local/bin/annals, node, check, --local]

@@ -6,7 +6,9 @@
 name: annals-single
 services:
   annals:
-    image: annals/annals:0.1.0
+    image: annals/annals:0.2.0
+    # It is loaded from a file: see docs/install.md.
+    pull_policy: never
     command: [serve]
     environment:
       ANNALS_LISTEN: 0.0.0.0:2113

@@ -1,5 +1,5 @@
 # From the root of the repository:
-#   docker build -f deploy/docker/Dockerfile --build-arg ANNALS_COMMIT="$(git rev-parse --short=12 HEAD)" -t annals/annals:0.1.0 .
+#   docker build -f deploy/docker/Dockerfile --build-arg ANNALS_COMMIT="$(git rev-parse --short=12 HEAD)" -t annals/annals:0.2.0 .
 
 # The C++ library, since RocksDB is C++, and nothing that could be executed but annals.
 ARG RUNTIME=gcr.io/distroless/cc-debian12:nonroot
@@ -13,7 +13,7 @@ COPY . .
 ARG ANNALS_COMMIT=unknown
 # Checksums by the processor: see scripts/native-libraries.
 RUN CXXFLAGS_x86_64_unknown_linux_gnu="-msse4.2 -mpclmul" cargo build --locked --release -p annals \
-    && mkdir -p /out/data && cp target/release/annals /out/annals
+    && mkdir -p /out/data && strip -o /out/annals target/release/annals
 
 # Which runtime is the builder's choice; CI makes its own from Debian packages.
 # checkov:skip=CKV_DOCKER_7:the tag is where RUNTIME is set

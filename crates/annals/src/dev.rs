@@ -22,6 +22,9 @@ use crate::serve::{self, NodeArguments, Stop};
 /// Time that nodes get to stop before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// Read in place of /etc/annals/annals.toml, which belongs to the node that is installed on this machine.
+const NO_CONFIG: &str = "/dev/null";
+
 /// Flags of `annals dev`.
 #[derive(clap::Args)]
 #[command(after_help = "\
@@ -68,7 +71,7 @@ async fn one(arguments: &Arguments, data: PathBuf) -> Result<(), Failure> {
     flags.set("data", data.display().to_string());
     // Sample applications connect as admin:changeit, or without credentials.
     flags.set("insecure", true);
-    let sources = Sources { flags, ..Sources::default() };
+    let sources = Sources { flags, files: vec![NO_CONFIG.into()] };
     let config = sources.config()?;
     let banner = config.log_format == LogFormat::Text;
     serve::node(config, sources, banner, false).await
@@ -127,6 +130,7 @@ fn spawn(arguments: &Arguments, number: u16, address: &str, all: &str, data: &Pa
     let data = data.join(format!("node-{number}"));
     let data = data.display().to_string();
     let mut flags: Vec<&str> = vec!["serve", "--insecure", "--listen", address, "--bootstrap", all, "--data", &data];
+    flags.extend(["--config", NO_CONFIG]);
     if let Some(log) = &arguments.node.log {
         flags.extend(["--log", log]);
     }

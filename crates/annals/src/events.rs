@@ -12,6 +12,7 @@ use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 use uuid::Uuid;
 
+use crate::colour;
 use crate::output::{self, Format, Time};
 
 /// The number that begins the line of an event.
@@ -42,7 +43,7 @@ impl Events {
             Format::Table => {
                 if !self.headed {
                     self.headed = true;
-                    output::line(match self.numbering {
+                    output::heading(match self.numbering {
                         Numbering::Revision => "REVISION  CREATED                      TYPE                      DATA",
                         Numbering::Position => {
                             "POSITION  CREATED                      STREAM                    TYPE                      DATA"
@@ -71,7 +72,8 @@ impl Events {
             Numbering::Revision => String::new(),
             Numbering::Position => format!("{:<24}  ", event.stream),
         };
-        format!("{number:>8}  {}  {stream}{:<24}  {}", rfc3339(event.created), event.event_type, data(event))
+        let event_type = colour::paint(&io::stdout(), colour::NAME, &format!("{:<24}", event.event_type));
+        format!("{number:>8}  {}  {stream}{event_type}  {}", rfc3339(event.created), data(event))
     }
 }
 
@@ -139,7 +141,7 @@ pub(crate) struct Gone {
 }
 
 impl Line {
-    fn of(resolved: &Resolved) -> io::Result<Line> {
+    pub(crate) fn of(resolved: &Resolved) -> io::Result<Line> {
         let link = resolved.link.as_ref().map(|link| Event::of(link).map(Box::new)).transpose()?;
         match (&resolved.event, link) {
             (Some(event), link) => Ok(Line::Found(Box::new(Event { link, ..Event::of(event)? }))),

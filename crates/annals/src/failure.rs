@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use annals_client::error::Kind;
 
-use crate::codes;
+use crate::{codes, colour};
 
 /// The error of a command, with its exit code.
 #[derive(Debug)]
@@ -57,9 +57,10 @@ impl Failure {
         if self.error.chain().any(is_broken_pipe) {
             return ExitCode::SUCCESS;
         }
+        let error = colour::paint(&std::io::stderr(), colour::BAD, "error");
         match codes::of(&self.error) {
-            Some(code) => eprintln!("error[{code}]: {:#}\n  what to do: annals explain {code}", self.error),
-            None => eprintln!("error: {:#}", self.error),
+            Some(code) => eprintln!("{error}[{code}]: {:#}\n  what to do: annals explain {code}", self.error),
+            None => eprintln!("{error}: {:#}", self.error),
         }
         ExitCode::from(self.code as u8)
     }

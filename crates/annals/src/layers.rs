@@ -101,7 +101,7 @@ pub(crate) fn layers(files: &[PathBuf], flags: Flags) -> Result<Figment, Failure
         figment = figment.merge(Toml::file_exact(default));
     }
     for file in files {
-        if !file.is_file() {
+        if !file.exists() || file.is_dir() {
             return Err(Failure::usage(format!("there is no configuration file {}", file.display())));
         }
         figment = figment.merge(Toml::file_exact(file));

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod codes;
+mod colour;
 mod commands;
 mod complete;
 mod consent;

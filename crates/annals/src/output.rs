@@ -12,6 +12,8 @@ use comfy_table::{ContentArrangement, Table, presets};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::colour;
+
 /// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
@@ -34,6 +36,11 @@ pub(crate) fn line(text: &str) -> io::Result<()> {
     out.flush()
 }
 
+/// Prints the first line of a table.
+pub(crate) fn heading(text: &str) -> io::Result<()> {
+    line(&colour::paint(&io::stdout(), colour::HEADING, text))
+}
+
 /// Prints text that already ends with a newline.
 pub(crate) fn bytes(text: &[u8]) -> io::Result<()> {
     let mut out = io::stdout().lock();
@@ -47,8 +54,9 @@ pub(crate) fn table(header: &[&str], rows: Vec<Vec<String>>) -> io::Result<()> {
     table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled).set_header(header);
     table.add_rows(rows);
     let text = table.to_string();
-    let trimmed: Vec<_> = text.lines().map(|line| line.trim_end().trim_start_matches(' ')).collect();
-    line(&trimmed.join("\n"))
+    let mut lines = text.lines().map(|line| line.trim_end().trim_start_matches(' '));
+    heading(lines.next().unwrap_or_default())?;
+    lines.try_for_each(line)
 }
 
 /// A point in time as it is printed: RFC 3339, in UTC.

@@ -1,26 +1,65 @@
-//! Progress messages on standard error: every second on a terminal, every ten seconds elsewhere.
+//! Progress on standard error: a bar at a terminal, and elsewhere a line every ten seconds.
 
-use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
-/// Prints progress messages, but not too often.
+use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
+
+/// The progress of one piece of work. Work that is done at once shows nothing. The bar goes when this is
+/// dropped, so drop it before the result is printed.
 pub(crate) struct Progress {
+    bar: ProgressBar,
     every: Duration,
     said: Instant,
     begun: Instant,
+    /// The work that was done when it was first reported, such as the base of an incremental backup.
+    first: Option<u64>,
 }
 
 impl Progress {
     pub(crate) fn new() -> Self {
-        let every = Duration::from_secs(if std::io::stderr().is_terminal() { 1 } else { 10 });
-        Progress { every, said: Instant::now(), begun: Instant::now() }
+        let bar = ProgressBar::no_length();
+        let every = if bar.is_hidden() { Duration::from_secs(10) } else { Duration::from_millis(200) };
+        Progress { bar, every, said: Instant::now(), begun: Instant::now(), first: None }
     }
 
-    /// Prints a message if it is time for one. `text` gets the seconds since the beginning.
-    pub(crate) fn say(&mut self, text: impl FnOnce(f64) -> String) {
-        if self.said.elapsed() >= self.every {
-            self.said = Instant::now();
-            eprintln!("{}", text(self.begun.elapsed().as_secs_f64()));
+    /// Reports how much is done, in any unit, and of how much if that is known. `text` gets the seconds since
+    /// the beginning.
+    pub(crate) fn say(&mut self, done: u64, total: Option<u64>, text: impl FnOnce(f64) -> String) {
+        let first = *self.first.get_or_insert(done);
+        if self.said.elapsed() < self.every {
+            return;
         }
+        self.said = Instant::now();
+        let (done, total) = (done.saturating_sub(first), total.map(|total| total.saturating_sub(first)));
+        let seconds = self.begun.elapsed().as_secs_f64();
+        let left = total.and_then(|total| time_left(seconds, done, total));
+        let left = left.map(|left| format!("{:#} left, ", HumanDuration(left))).unwrap_or_default();
+        let text = left + &text(seconds);
+        if self.bar.is_hidden() {
+            return eprintln!("{text}");
+        }
+        let template = if total.is_some() { "{bar:20} {percent:>3} % {wide_msg}" } else { "{spinner} {wide_msg}" };
+        self.bar.set_style(ProgressStyle::with_template(template).expect("both are valid"));
+        self.bar.update(|state| {
+            state.set_len(total.unwrap_or(u64::MAX));
+            state.set_pos(done);
+        });
+        self.bar.set_message(text);
+    }
+}
+
+/// Returns the time that the rest takes at the same rate. None before anything is done.
+fn time_left(seconds: f64, done: u64, total: u64) -> Option<Duration> {
+    Duration::try_from_secs_f64(seconds * total.saturating_sub(done) as f64 / done as f64).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rest_is_expected_at_the_same_rate() {
+        let left = [0, 25, 120].map(|done| time_left(10.0, done, 100).map(|left| left.as_secs()));
+        assert_eq!(left, [None, Some(30), Some(0)]);
     }
 }

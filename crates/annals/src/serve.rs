@@ -212,6 +212,15 @@ async fn tell_when_ready(context: &Context, started: Instant, banner: bool) {
         ms = started.elapsed().as_millis(),
         "ready"
     );
+    let rules = context.node.store().rules();
+    // A new log is about to be raised by itself.
+    if rules.log < rules.newest && context.node.store().tail().get() > 0 {
+        tracing::warn!(
+            level = %rules.log,
+            known = %rules.newest,
+            "newer rules and their data format wait: once all nodes run this release, run `annals cluster raise` (ANN-3019)"
+        );
+    }
     if banner {
         let (address, url) = (context.config.own_address(), local_url(&context.config));
         let scheme = if context.config.has_tls() { "https" } else { "http" };

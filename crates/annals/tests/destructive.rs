@@ -48,6 +48,7 @@ const KEEP: &[&str] = &[
     "psub create",
     "psub ls",
     "psub info",
+    "psub consume",
     "psub parked",
     // Parked events go back to the consumers.
     "psub replay",

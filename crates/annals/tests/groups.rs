@@ -139,3 +139,22 @@ fn groups_that_an_earlier_release_let_share_a_checkpoint_lose_nothing() {
         assert_eq!(node.terminate(), Some(0));
     }
 }
+
+#[test]
+fn the_exit_code_of_a_program_acknowledges_retries_or_parks() {
+    let node = Running::dev(1, &[]);
+    for kind in ["Good", "Invalid", "Failing", "Last"] {
+        node.run(&["stream", "append", "s", "--type", kind]).exits(0);
+    }
+    node.run(&["psub", "create", "s", "g", "--max-retries", "2"]).exits(0);
+    let script = r#"read -r event; echo "$event"; case "$event" in *Invalid*) exit 65;; *Failing*) exit 1;; esac"#;
+    let consume = ["psub", "consume", "s", "g", "--limit", "6", "--server", &node.url(), "--", "sh", "-c", script];
+    let mut seen: Vec<_> = run(&consume).exits(0).lines().iter().map(|event| event["revision"].as_u64()).collect();
+    seen.sort();
+    assert_eq!(seen, [0, 1, 2, 2, 2, 3].map(Some));
+    eventually("two are parked, with their reasons", || {
+        let parked = node.run(&["psub", "parked", "s", "g"]).exits(0).out;
+        (parked.contains("exit status: 65") && parked.contains("Reached retry count of 2")).then_some(())
+    });
+    node.run(&["psub", "consume", "s", "none"]).exits(3);
+}

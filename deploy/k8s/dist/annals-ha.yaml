@@ -134,7 +134,7 @@ spec:
         envFrom:
         - configMapRef:
             name: annals
-        image: annals/annals:0.1.0
+        image: annals/annals:0.2.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

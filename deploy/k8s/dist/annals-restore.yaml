@@ -64,7 +64,7 @@ spec:
         envFrom:
         - secretRef:
             name: annals-backup
-        image: annals/annals:0.1.0
+        image: annals/annals:0.2.0
         imagePullPolicy: IfNotPresent
         name: restore
         resources:

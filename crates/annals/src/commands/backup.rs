@@ -250,7 +250,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             let line = place.lineage(backup.as_deref()).await?;
             let mut progress = Progress::new();
             let end = line.last().map_or(0, |manifest| manifest.through);
-            let told = |position| progress.say(|seconds| rate_of("restored", position, end, seconds));
+            let told = move |position| {
+                progress.say(position, Some(end), |seconds| rate_of("restored", position, end, seconds))
+            };
             let done = restore::restore(&place, &line, &data, &node_address, until, told).await?;
             let (cluster, position) = (done.restored.cluster, done.restored.position);
             if format == Format::Json {
@@ -276,8 +278,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
 async fn create(connection: &Connection, place: &Place, wanted: BackupOptions, format: Format) -> Result<(), Failure> {
     let client = connection.client()?;
     let mut progress = Progress::new();
-    let manifest = create::create(&client, place, wanted, |far| {
-        progress.say(|seconds| {
+    let manifest = create::create(&client, place, wanted, move |far| {
+        progress.say(far.position, Some(far.through), |seconds| {
             let rate = far.bytes as f64 / seconds.max(0.001) / 1e6;
             format!("backed up to position {} of {}, {rate:.1} MB/s", far.position, far.through)
         });
@@ -374,7 +376,7 @@ async fn check(place: &Place, backup: Option<&str>, format: Format) -> Result<()
     let line = place.lineage(backup).await?;
     let mut progress = Progress::new();
     let end = line.last().map_or(0, |manifest| manifest.through);
-    let told = |position| progress.say(|seconds| rate_of("verified", position, end, seconds));
+    let told = move |position| progress.say(position, Some(end), |seconds| rate_of("verified", position, end, seconds));
     let verified = verify::verify(place, &line, told).await?;
     if format == Format::Json {
         return Ok(output::json(&Verified {

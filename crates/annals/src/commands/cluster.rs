@@ -7,6 +7,7 @@ mod progress;
 pub(crate) mod replace;
 pub(crate) mod scale;
 pub(crate) mod status;
+mod watch;
 
 use std::time::Duration;
 
@@ -32,8 +33,13 @@ pub(crate) enum Command {
     #[command(after_help = "\
 Examples:
   annals cluster status
-  annals cluster status --server 'kurrentdb://127.0.0.1:2114?tls=false' -o json")]
-    Status,
+  annals cluster status --server 'kurrentdb://127.0.0.1:2114?tls=false' -o json
+  annals cluster status --watch")]
+    Status {
+        /// Show it again every second, also while nodes come and go, until Ctrl-C.
+        #[arg(long)]
+        watch: bool,
+    },
     /// Add an empty node to the cluster. Nodes that run with --join are added automatically.
     #[command(after_help = "\
 Start the node with an empty data directory and without --bootstrap. It follows without
@@ -178,7 +184,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let cluster = patient(settings.clone()).cluster();
     let format = arguments.connection.format();
     match arguments.command {
-        Command::Status => print_status(&settings, format).await?,
+        Command::Status { watch: false } => print_status(&settings, format).await?,
+        Command::Status { watch: true } => watch::run(settings, format).await?,
         Command::Add { address } => done(cluster.add(&address).await?, "added as a learner", format)?,
         Command::Promote { node } => {
             let node = named(&cluster, &node).await?;

@@ -15,6 +15,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Connection;
+use crate::colour;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format};
 
@@ -139,7 +140,13 @@ fn tell(findings: &[Finding], format: Format) -> Result<(), Failure> {
                 advice: (!advice.is_empty()).then(|| (*advice).to_owned()),
             })?,
             Format::Table => {
-                output::line(&format!("{}  {:<12}  {found}", grade.as_str(), check.name))?;
+                let style = match grade {
+                    Grade::Pass => colour::GOOD,
+                    Grade::Warn => colour::WARNING,
+                    Grade::Fail => colour::BAD,
+                };
+                let grade = colour::paint(&std::io::stdout(), style, grade.as_str());
+                output::line(&format!("{grade}  {:<12}  {found}", check.name))?;
                 if !advice.is_empty() {
                     output::line(&format!("                    {advice} (annals explain {})", check.code))?;
                 }

@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Connection;
+use crate::commands::last_position;
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::progress::Progress;
@@ -98,6 +99,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Some(until) => position(until).await?,
         None => u64::MAX,
     };
+    let end = last_position(&client).await.map(|last| last.min(until));
     let mut reader = Reader::new(client.clone(), selection, after);
     let (mut progress, mut hash) = (Progress::new(), Rolling::new(true));
     let (mut events, mut last) = (0_u64, after.unwrap_or(0));
@@ -113,10 +115,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         out.write_all(b"\n")?;
         hash.add(&event, revision);
         (events, last) = (events + 1, position);
-        progress.say(|seconds| {
+        progress.say(last, end, |seconds| {
             format!("exported {events} events, to position {last}, {:.0} events/s", events as f64 / seconds.max(0.001))
         });
     };
+    drop(progress);
     // Keep what was read, even if the server failed.
     out.flush()?;
     if let Some(file) = &file {

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use crate::Connection;
+use crate::commands::last_position;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format};
 use crate::progress::Progress;
@@ -163,13 +164,17 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     };
     let gate = Gate { renames: Renames::parse(&arguments.rename)?, skipped: skipped.clone() };
     let (sender, incoming) = mpsc::channel(AHEAD);
+    // The place of the last event: its position, or its line.
+    let mut end = None;
     match (&arguments.from, &arguments.file) {
         (Some(url), _) => {
             let client = Client::from_connection_string(url).map_err(Failure::usage)?;
+            end = last_position(&client).await;
             let after = Some(kept.after).filter(|after| *after > 0);
             tokio::spawn(send_history(Reader::new(client, selection, after), gate, sender));
         }
         (None, Some(file)) => {
+            end = count_lines(file);
             let lines: Box<dyn BufRead + Send> = match file.as_os_str() == "-" {
                 true => Box::new(BufReader::with_capacity(1024 * 1024, io::stdin())),
                 false => Box::new(BufReader::with_capacity(1024 * 1024, open(file)?)),
@@ -184,10 +189,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let (before, mut progress) = (keeper.kept.events, Progress::new());
     let report = import.run(incoming, !arguments.no_verify, |import, events, place| {
         keeper.note(import, before + events, place)?;
-        progress.say(|seconds| format!("imported {events} events, {:.0} events/s", events as f64 / seconds.max(0.001)));
+        progress.say(place, end, |seconds| {
+            format!("imported {events} events, {:.0} events/s", events as f64 / seconds.max(0.001))
+        });
         Ok(())
     });
     let result = report.await;
+    drop(progress);
     keeper.kept.moved.clone_from(import.moved());
     keeper.write()?;
     let skipped = skipped.as_deref().map(lock);
@@ -247,6 +255,16 @@ fn open(path: &Path) -> Result<File, Failure> {
         let code = if error.kind() == io::ErrorKind::NotFound { Code::NotFound } else { Code::Failed };
         Failure::new(code, anyhow::Error::new(error).context(format!("cannot read {}", path.display())))
     })
+}
+
+/// Returns the number of lines of a file. None for a pipe, which can be read only once.
+fn count_lines(path: &Path) -> Option<u64> {
+    let file = File::open(Some(path).filter(|path| path.is_file())?).ok()?;
+    let (mut file, mut lines) = (BufReader::with_capacity(1024 * 1024, file), 0);
+    while file.skip_until(b'\n').ok()? > 0 {
+        lines += 1;
+    }
+    Some(lines)
 }
 
 /// Renames each event and checks it before it is sent.

@@ -1,7 +1,6 @@
 //! `annals node logs` and `annals node log-level`: the log of a node.
 
 use std::collections::BTreeMap;
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use annals_client::Logs;
@@ -72,7 +71,7 @@ pub(crate) async fn run(command: Command, logs: &Logs, format: Format) -> Result
             Ok(tell_level(&reply, format)?)
         }
         Command::Logs { last, follow, level } => {
-            let colours = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+            let colours = crate::colour::is_on(&std::io::stdout());
             let mut lines = logs.lines(last, &level, follow).await?;
             while let Some(line) = lines.next().await? {
                 match format {

@@ -26,7 +26,9 @@ pub(crate) mod user;
 pub(crate) mod verify;
 pub(crate) mod version;
 
-use annals_client::{Client, Cursor, Host, Item, Reading, Settings, Subscription};
+use std::io::IsTerminal as _;
+
+use annals_client::{Client, Cursor, Direction, Host, Item, ReadOptions, Reading, Settings, Source, Subscription};
 
 use crate::contexts::Contexts;
 use crate::events::Events;
@@ -102,6 +104,13 @@ pub(crate) fn alone(settings: &Settings, address: &str) -> Client {
     Client::new(Settings { hosts: vec![host(address)], discover: false, ..settings.clone() })
 }
 
+/// Returns the position of the newest event, for a progress bar. None if the caller may not read `$all`.
+async fn last_position(client: &Client) -> Option<u64> {
+    let source = Source::All { from: Cursor::End, filter: None, resolve_links: false };
+    let reading = client.read(ReadOptions { source, direction: Direction::Backwards, count: 1 }).await.ok()?;
+    Some(reading.collect().await.ok()?.first()?.position)
+}
+
 /// Parses `start`, `end` or a number.
 pub(crate) fn cursor(text: &str) -> Result<Cursor, String> {
     match text {
@@ -126,12 +135,16 @@ async fn print(mut reading: Reading, mut events: Events) -> Result<u64, Failure>
 
 /// Prints what a subscription delivers, up to `limit` events.
 async fn follow(mut subscription: Subscription, mut events: Events, limit: Option<u64>) -> Result<(), Failure> {
-    let mut left = limit;
+    let (mut left, mut has_hint) = (limit, std::io::stderr().is_terminal());
     while left != Some(0) {
         match subscription.next().await? {
             Item::Event(event) => {
                 events.print(&event)?;
                 left = left.map(|left| left - 1);
+            }
+            Item::CaughtUp if has_hint => {
+                eprintln!("waiting for events (Ctrl-C ends)");
+                has_hint = false;
             }
             Item::Confirmed | Item::CaughtUp | Item::Checkpoint(_) => {}
         }

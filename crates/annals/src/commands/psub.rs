@@ -1,5 +1,7 @@
 //! `annals psub`: consumer groups, which the protocol calls persistent subscriptions.
 
+mod consume;
+
 use std::time::Duration;
 
 use annals_client::{Client, Cursor, Direction, Group, Item, NewGroup, Place, ReadOptions, Resolved, Source};
@@ -117,6 +119,16 @@ Examples:
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: u64,
     },
+    /// Take events from a group, and print them or run a program for each.
+    #[command(after_help = "\
+The program gets the event as a line of JSON on standard input. Its exit code is the answer:
+0 acknowledges, 65 parks the event, and any other has it delivered again, until the retries
+of the group are used up. An event may come twice. After a failover it goes on by itself.
+
+Examples:
+  annals psub consume orders-1 mailer -- ./send-mail
+  annals psub consume orders-1 mailer --limit 10 -o json")]
+    Consume(consume::Arguments),
     /// Deliver parked events again, the oldest first.
     #[command(after_help = "\
 Examples:
@@ -229,6 +241,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let groups = client.groups();
     let format = arguments.connection.format();
     match arguments.command {
+        Command::Consume(consume) => consume::run(&client, consume, format).await?,
         Command::Create {
             which,
             from,

@@ -24,8 +24,8 @@ pub(crate) struct Arguments {
     /// Page to print.
     page: ReferencePage,
 
-    /// Directory for the schemas.
-    #[arg(long, value_name = "DIR", required_if_eq("page", "schemas"))]
+    /// Directory for the schemas or the man pages.
+    #[arg(long, value_name = "DIR", required_if_eq_any([("page", "schemas"), ("page", "man")]))]
     out: Option<PathBuf>,
 }
 
@@ -39,14 +39,18 @@ enum ReferencePage {
     Json,
     /// A file for each schema of this output.
     Schemas,
+    /// A man page for each command.
+    Man,
 }
 
 pub(crate) fn run(arguments: &Arguments, cli: Clap) -> Result<(), Failure> {
+    let out = arguments.out.as_deref().unwrap_or_else(|| Path::new("."));
     let page = match arguments.page {
         ReferencePage::Cli => commands(cli),
         ReferencePage::Config => options(),
         ReferencePage::Json => json(),
-        ReferencePage::Schemas => return schemas(arguments.out.as_deref().unwrap_or_else(|| Path::new("."))),
+        ReferencePage::Schemas => return schemas(out),
+        ReferencePage::Man => return Ok(clap_mangen::generate_to(cli, out)?),
     };
     Ok(output::line(page.trim_end())?)
 }

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use annals_server::verify::{self, Audience, Record, Verification, VerifyError};
 use base64::Engine as _;
@@ -15,9 +14,7 @@ use uuid::Uuid;
 
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format};
-
-/// Time between two progress messages.
-const SAY_EVERY: Duration = Duration::from_secs(5);
+use crate::progress::Progress;
 
 /// Size of the write buffer of the dump, in bytes.
 const DUMP_BUFFER: usize = 1024 * 1024;
@@ -65,13 +62,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Some(_) if to_stdout => Some(Box::new(io::stdout().lock())),
         Some(file) => Some(Box::new(create(file)?)),
     };
-    let mut reader =
-        VerifyAudience { dump: dump.map(|dump| BufWriter::with_capacity(DUMP_BUFFER, dump)), said: Instant::now() };
+    let mut reader = VerifyAudience {
+        dump: dump.map(|dump| BufWriter::with_capacity(DUMP_BUFFER, dump)),
+        task: "",
+        progress: Progress::new(),
+    };
     let found = verify::verify(&arguments.data, &mut reader).map_err(|error| match error {
         VerifyError::NotThere { .. } => Failure::new(Code::NotFound, error),
         VerifyError::Audience(source) => Failure::from(source),
         VerifyError::InUse { .. } | VerifyError::Lock { .. } => Failure::new(Code::Failed, error),
     })?;
+    drop(reader.progress);
     if let Some(mut dump) = reader.dump {
         dump.flush()?;
     }
@@ -105,7 +106,8 @@ fn create(path: &Path) -> Result<File, Failure> {
 /// Receives events and progress while the files are read.
 struct VerifyAudience {
     dump: Option<BufWriter<Box<dyn Write>>>,
-    said: Instant,
+    task: &'static str,
+    progress: Progress,
 }
 
 impl Audience for VerifyAudience {
@@ -130,10 +132,10 @@ impl Audience for VerifyAudience {
     }
 
     fn progress(&mut self, task: &'static str, done: u64, of: u64) {
-        if self.said.elapsed() >= SAY_EVERY {
-            self.said = Instant::now();
-            eprintln!("verifying {task}: {done} of {of}");
+        if task != self.task {
+            (self.task, self.progress) = (task, Progress::new());
         }
+        self.progress.say(done, Some(of), |_| format!("verifying {task}: {done} of {of}"));
     }
 }
 

@@ -9,4 +9,4 @@ images:
   # In a kustomization of your own: the registry, and the digest that you have tested.
   - name: annals
     newName: annals/annals
-    newTag: 0.1.0
+    newTag: 0.2.0

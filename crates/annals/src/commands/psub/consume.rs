@@ -1,0 +1,102 @@
+//! `annals psub consume`: a consumer for scripts. It has one event at a time.
+
+use std::ffi::OsString;
+use std::io;
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+
+use annals_client::{Client, Error, Group, GroupConsumer, GroupMessage, Groups, NackAction};
+use anyhow::Context as _;
+use tokio::io::AsyncWriteExt as _;
+use tokio::process::Command;
+
+use super::Which;
+use crate::events::{Events, Line, Numbering};
+use crate::failure::Failure;
+use crate::output::Format;
+use crate::serve::Stop;
+
+/// The exit code with which a program says that an event can never be handled: `EX_DATAERR` of sysexits.h.
+const PARK: i32 = 65;
+
+/// The pause before it connects again, and the time that its last answer gets to arrive.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Flags of `annals psub consume`.
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    which: Which,
+
+    /// Stop after this many deliveries. Default: at Ctrl-C or SIGTERM.
+    #[arg(long, value_name = "N")]
+    limit: Option<u64>,
+
+    /// Program to run for each event, with its arguments. Default: print the event, and acknowledge it.
+    #[arg(last = true, value_name = "PROGRAM")]
+    program: Vec<OsString>,
+}
+
+pub(super) async fn run(client: &Client, arguments: Arguments, format: Format) -> Result<(), Failure> {
+    let (groups, group) = (client.groups(), arguments.which.group());
+    let mut consumer = groups.consume(&group, 1).await?;
+    let mut printed = Events::new(format, Numbering::Position);
+    let mut stop = std::pin::pin!(Stop::new()?.wait(false));
+    for _ in 0..arguments.limit.unwrap_or(u64::MAX) {
+        let message = tokio::select! {
+            // After a signal, no further event is begun.
+            biased;
+            () = &mut stop => break,
+            message = next(&mut consumer, &groups, &group) => message?,
+        };
+        let status = match arguments.program.split_first() {
+            Some((program, words)) => handle(Command::new(program).args(words), &message)
+                .await
+                .with_context(|| format!("cannot run {}", program.display()))?,
+            None => printed.print(&message.resolved).map(|()| ExitStatus::default())?,
+        };
+        answer(&mut consumer, &message, status).await;
+    }
+    // The protocol does not confirm an answer, but the next event comes only behind it.
+    let _ = tokio::time::timeout(PAUSE, consumer.next()).await;
+    Ok(())
+}
+
+/// Waits for a message. Connects again for as long as that may help.
+async fn next(consumer: &mut GroupConsumer, groups: &Groups, group: &Group) -> Result<GroupMessage, Error> {
+    loop {
+        match consumer.next().await {
+            Ok(message) => return Ok(message),
+            Err(error) => eprintln!("{error}; connecting again"),
+        }
+        *consumer = loop {
+            tokio::time::sleep(PAUSE).await;
+            match groups.consume(group, 1).await {
+                Err(error) if error.may_pass() => {}
+                joined => break joined?,
+            }
+        };
+    }
+}
+
+/// Runs a program with the event on its standard input.
+async fn handle(command: &mut Command, message: &GroupMessage) -> io::Result<ExitStatus> {
+    let line = serde_json::to_string(&Line::of(&message.resolved)?)? + "\n";
+    let mut child = command.stdin(Stdio::piped()).spawn()?;
+    let written = child.stdin.take().expect("it is piped").write_all(line.as_bytes()).await;
+    match written {
+        // It need not read the event.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
+        _ => child.wait().await,
+    }
+}
+
+async fn answer(consumer: &mut GroupConsumer, message: &GroupMessage, status: ExitStatus) {
+    let reason = format!("the program ended with {status}");
+    // If the call has ended, the next read says so, and the event is delivered again.
+    let _ = match status.code() {
+        Some(0) => consumer.ack(message).await,
+        Some(PARK) => consumer.nack(message, NackAction::Park, &reason).await,
+        _ => consumer.nack(message, NackAction::Retry, &reason).await,
+    };
+}

@@ -1,0 +1,71 @@
+"""Three nodes are rolled to a newer release, back, and forth again, while an application writes and reads.
+
+tests/upgrade/run starts it. The application does not repeat anything: each error that the official client
+passes on is a failure.
+"""
+
+import os
+import shlex
+import signal
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from kurrentdbclient import KurrentDBClient, NewEvent, StreamState
+
+URL, OLDER, NEWER = (os.environ[f"ANNALS_{name}"] for name in ("URL", "OLDER", "NEWER"))
+RESTART = shlex.split(os.environ["ANNALS_RESTART_CMD"])
+stop, durations = threading.Event(), []
+
+
+def write(stream):
+    client, ids = KurrentDBClient(URL), []
+    while not stop.is_set():
+        event, began = NewEvent(type="Counted", data=b"{}"), time.monotonic()
+        client.append_to_stream(stream, current_version=len(ids) - 1 if ids else StreamState.NO_STREAM, events=event)
+        durations.append(time.monotonic() - began)
+        ids.append(event.id)
+        assert client.get_stream(stream, backwards=True, limit=1)[0].id == event.id
+    assert [event.id for event in client.get_stream(stream)] == ids
+    client.close()
+    return len(ids)
+
+
+def roll(program):
+    for node in sorted(Path(RESTART[-1]).glob("node-*")):
+        time.sleep(2)
+        server = f"kurrentdb://127.0.0.1:{int((node / 'port').read_text())}?tls=false"
+        subprocess.run([NEWER, "node", "drain", "--server", server], check=True, stdout=subprocess.DEVNULL)
+        process = Path(f"/proc/{int((node / 'pid').read_text())}")
+        os.kill(int(process.name), signal.SIGTERM)
+        while (process / "exe").exists() or len(list(process.glob("task/*"))) > 1:
+            time.sleep(0.02)
+        (node / "command").write_text("\0".join([program, *(node / "command").read_text().split("\0")[1:]]))
+        subprocess.run(RESTART, check=True, stderr=subprocess.DEVNULL)
+        assert Path(f"/proc/{int((node / 'pid').read_text())}/exe").samefile(program)
+
+
+def phase(name, work):
+    began, first = time.monotonic(), len(durations)
+    work()
+    time.sleep(3)
+    own = sorted(durations[first:])
+    figures = (f"{own[int((len(own) - 1) * share)] * 1000:.0f}" for share in (0.5, 0.99, 1))
+    print(f"| {name} | {time.monotonic() - began:.0f} | {len(own):,} | {' | '.join(figures)} |", flush=True)
+
+
+with ThreadPoolExecutor() as pool:
+    writers = [pool.submit(write, f"upgrade-{number}") for number in range(4)]
+    try:
+        print("| | seconds | appends | p50, ms | p99, ms | longest, ms |\n|---|--:|--:|--:|--:|--:|")
+        phase("before", lambda: time.sleep(5))
+        phase("to the newer release", lambda: roll(NEWER))
+        phase("back", lambda: roll(OLDER))
+        phase("to the newer one again", lambda: roll(NEWER))
+        phase("raising the rules", lambda: subprocess.check_output([NEWER, "cluster", "raise"]))
+    finally:
+        stop.set()
+        written = sum(writer.result() for writer in writers)
+print(f"{written:,} appends: none was refused, and all are there, once and in order")
