@@ -5,7 +5,7 @@ mod support;
 use std::path::Path;
 use std::process::Command;
 
-use support::{Running, run};
+use support::{Running, eventually, run};
 
 #[test]
 fn the_data_of_every_release_is_read_raised_and_written() {
@@ -27,12 +27,14 @@ fn the_data_of_every_release_is_read_raised_and_written() {
         assert_eq!(node.run(&["export"]).exits(0).out, exported, "{release}");
         assert_eq!(node.run(&["stream", "read", "$bc-flow", "-o", "json"]).exits(0).lines().len(), 2);
         node.run(&["psub", "consume", "order-1", "mailer", "--limit", "2"]).exits(0);
-        let is_waiting = || node.run(&["doctor"]).out.contains("ANN-3019");
+        let level = || node.run(&["cluster", "status", "-o", "json"]).exits(0).json()["rulesLevel"].as_u64();
         if release == "0.1.0" {
-            assert!(is_waiting() && node.run(&["node", "logs"]).exits(0).out.contains("annals cluster raise"));
+            assert_eq!(level(), Some(1), "opening it leaves the way back open");
+            let log = || node.run(&["node", "logs"]).exits(0).out;
+            eventually("the node says that rules wait", || log().contains("annals cluster raise").then_some(()));
         }
         node.run(&["cluster", "raise"]).exits(0);
-        assert!(!is_waiting());
+        assert!(level() > Some(1));
         node.run(&["stream", "append", "order-1", "--type", "OrderShipped", "--expect", "1"]).exits(0);
         assert_eq!(node.terminate(), Some(0));
         run(&["verify", "--data", &data]).exits(0);
