@@ -7,14 +7,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use annals_core::projection::Inline;
 use annals_core::seeded::{self, Bug};
 use annals_projector::messages::{
-    Call, Define, DropProjection, Event, Fold, Folded, Forget, Handling, Only, Reply, Shard, Source,
+    Call, Define, DropProjection, Event, Fold, Folded, Forget, Handling, OnError, Only, Reply, Shard, Source,
 };
 use futures::future::join_all;
 use prost::Message as _;
+use tokio::time::Instant;
 
 use super::host::{EngineHost, HostError};
 use super::inline;
@@ -33,6 +35,11 @@ const BATCH_MICROS: u64 = 20_000;
 const SIDE_BY_SIDE_SLACK: u64 = 25;
 /// The number of times that an event may end the engine before it is held to be the cause.
 const CRASHES_MAX: u32 = 3;
+/// A script that skips its failures rests after one that took this long, for a multiple of that time.
+/// Otherwise an endless loop would take a whole processor as long as there are events.
+const COSTLY_FAILURE: Duration = Duration::from_millis(50);
+const REST_FACTOR: u32 = 9;
+const REST_MAX: Duration = Duration::from_secs(5);
 
 /// A script in its engines, or the operations of an inline projection.
 pub(super) struct Folder {
@@ -45,6 +52,7 @@ pub(super) struct Folder {
     batch: usize,
     /// The position of an event that has ended an engine. It is sent alone.
     suspect: Option<u64>,
+    rests_until: Option<Instant>,
 }
 
 /// The reason why nothing was folded.
@@ -85,6 +93,7 @@ impl Folder {
             stats,
             batch: BATCH_FIRST,
             suspect: None,
+            rests_until: None,
         };
         if Inline::is_meant(&folder.definition.script) {
             let rules =
@@ -123,6 +132,24 @@ impl Folder {
             self.stats.missed.add(missed);
             return Ok(folded);
         }
+        if let Some(end) = self.rests_until.take() {
+            tokio::time::sleep_until(end).await;
+        }
+        let begun = Instant::now();
+        let folded = self.fold_in_engines(events, scope, states).await;
+        let is_skipped = matches!(folded, Err(NotFolded::Event(_))) && self.source.on_error() == OnError::Skip;
+        if is_skipped && begun.elapsed() >= COSTLY_FAILURE {
+            self.rests_until = Some(Instant::now() + (REST_FACTOR * begun.elapsed()).min(REST_MAX));
+        }
+        folded
+    }
+
+    async fn fold_in_engines(
+        &mut self,
+        events: &[Event],
+        scope: &Fold,
+        states: StateSource<'_>,
+    ) -> Result<Folded, NotFolded> {
         let mut count = if self.suspect == Some(events[0].position) { 1 } else { events.len().min(self.batch) };
         let mut crashes = 0;
         loop {
