@@ -3,7 +3,9 @@
 import json
 import os
 import random
+import sys
 import uuid
+from contextlib import ExitStack
 from datetime import datetime, timedelta
 
 from harness import HERE, QUICK, App, Kills, annals, check, main, parallel, pick, sql, until
@@ -120,9 +122,14 @@ def clocks(app):
 
 def steps():
     app = App()
-    with Kills():
+    with ExitStack() as more, Kills():
         the_year(app)
         load(app, [json.loads(line) for line in (HERE / "history.ndjson").read_text().splitlines()])
+        # Only now, because a definition is an event of today.
+        if "--connectors" in sys.argv:
+            from connected import connectors
+
+            more.enter_context(connectors())
         the_morning(app)
         snapshot(app)
         rebuild(app)

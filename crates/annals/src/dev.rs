@@ -51,7 +51,8 @@ pub(crate) struct Arguments {
 }
 
 /// Runs until a signal.
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(crate) async fn run(mut arguments: Arguments) -> Result<(), Failure> {
+    arguments.node.set.insert(0, "connector_worker=true".to_owned());
     // Held until the end: dropping it removes what is in it.
     let (data, _temporary) = match &arguments.data {
         Some(data) => (std::path::absolute(data)?, None),

@@ -9,6 +9,7 @@ mod colour;
 mod commands;
 mod complete;
 mod consent;
+mod console;
 mod contexts;
 mod dev;
 #[cfg(test)]
@@ -25,6 +26,7 @@ mod reload;
 mod schemas;
 mod serve;
 mod when;
+mod worker;
 
 use std::process::ExitCode;
 
@@ -32,8 +34,8 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::engine::ArgValueCandidates;
 
 use crate::commands::{
-    all, backup, bench, certs, cluster, completion, config, context, doctor, explain, export, import, log, metrics,
-    new, node, projection, psub, reference, scavenge, stream, user, verify, version,
+    all, backup, bench, certs, cluster, completion, config, connector, context, doctor, explain, export, import, log,
+    metrics, new, node, projection, psub, reference, scavenge, stream, user, verify, version,
 };
 use crate::failure::Failure;
 use crate::output::Format;
@@ -98,6 +100,8 @@ enum Command {
     Psub(psub::Arguments),
     /// Fold events into states with scripts (projections).
     Projection(projection::Arguments),
+    /// Carry events to other systems, and from them.
+    Connector(connector::Arguments),
     /// Manage user accounts.
     User(user::Arguments),
     /// Show and change the members of a cluster.
@@ -213,6 +217,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Log(arguments) => log::run(arguments).await,
         Command::Psub(arguments) => psub::run(arguments).await,
         Command::Projection(arguments) => projection::run(arguments).await,
+        Command::Connector(arguments) => connector::run(arguments).await,
         Command::User(arguments) => user::run(arguments).await,
         Command::Cluster(arguments) => cluster::run(arguments).await,
         Command::Node(arguments) => node::run(arguments).await,

@@ -10,8 +10,8 @@ use schemars::{JsonSchema, Schema};
 use serde_json::Value;
 
 use crate::commands::{
-    backup, bench, cluster, context, doctor, explain, export, import, log, logs, metrics, node, projection, psub,
-    scavenge, stream, user, verify, version,
+    backup, bench, cluster, connector, context, doctor, explain, export, import, log, logs, metrics, node, projection,
+    psub, scavenge, stream, user, verify, version,
 };
 use crate::events;
 
@@ -87,6 +87,17 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<projection::ChangedProjection>("projection disable", How::Once, "projection-changed"),
     of::<projection::ChangedProjection>("projection reset", How::Once, "projection-changed"),
     of::<projection::ChangedProjection>("projection delete", How::Once, "projection-changed"),
+    of::<connector::TriedLine>("connector try", How::Lines, "connector-tried"),
+    of::<connector::ChangedConnector>("connector apply", How::Lines, "connector-changed"),
+    of::<connector::DescribedConnector>("connector ls", How::Lines, "connector"),
+    of::<connector::DescribedConnector>("connector status", How::Once, "connector"),
+    of::<connector::ChangedConnector>("connector pause", How::Once, "connector-changed"),
+    of::<connector::ChangedConnector>("connector resume", How::Once, "connector-changed"),
+    of::<connector::ChangedConnector>("connector reset", How::Once, "connector-changed"),
+    of::<connector::ParkedByConnector>("connector parked", How::Lines, "connector-parked"),
+    of::<connector::ChangedConnector>("connector replay", How::Once, "connector-changed"),
+    of::<connector::ChangedConnector>("connector drop", How::Once, "connector-changed"),
+    of::<connector::ChangedConnector>("connector delete", How::Once, "connector-changed"),
     of::<user::Account>("user ls", How::Lines, "account"),
     of::<user::Account>("user show", How::Once, "account"),
     of::<user::ChangedUser>("user create", How::Once, "account-changed"),
@@ -213,6 +224,8 @@ mod tests {
         cli.build();
         let mut found = BTreeSet::new();
         with_output(&cli, "", &mut found);
+        // It has the flag with the rest of its group, and prints only its log.
+        found.remove("connector run");
         let listed: BTreeSet<String> = PRINTED.iter().map(|printed| printed.command.to_owned()).collect();
         assert_eq!(found, listed);
         assert_eq!(listed.len(), PRINTED.len(), "each is listed once");

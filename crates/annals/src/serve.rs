@@ -11,7 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::failure::{Code, Failure};
 use crate::layers::{self, Flags, Sources};
-use crate::{logging, reload};
+use crate::{console, logging, reload, worker};
 
 /// Time between two checks for readiness at start.
 const READY_POLL: Duration = Duration::from_millis(20);
@@ -169,7 +169,7 @@ pub(crate) async fn node(
     let logs = logging::start(&config)?;
     let stop = Stop::new()?;
     let hangup = signal(SignalKind::hangup())?;
-    let server = Server::start_with(config, None, logs).await.map_err(refused)?;
+    let server = Server::start_with(config, None, logs, Some(console::site(sources.read()?))).await.map_err(refused)?;
     let context = server.context().clone();
     let reloading = tokio::spawn(reload::run(hangup, sources, context.clone()));
     tracing::info!(
@@ -180,6 +180,7 @@ pub(crate) async fn node(
         data = %context.config.data.display(),
         "listening"
     );
+    let worker = tokio::spawn(worker::keep(context.clone(), local_url(&context.config)));
     let readiness = tokio::spawn(async move {
         tell_when_ready(&context, started, banner).await;
     });
@@ -188,6 +189,7 @@ pub(crate) async fn node(
         () = server.shutdown_asked() => Ok(()),
         failure = server.failed() => Err(refused(failure)),
     };
+    worker.abort();
     readiness.abort();
     reloading.abort();
     // A second signal stops the node at once.
@@ -228,7 +230,7 @@ async fn tell_when_ready(context: &Context, started: Instant, banner: bool) {
         eprintln!(
             "\n  Annals {} is ready\n\
              \n  clients    {url}\
-             \n  http       {scheme}://{address}/   (/info /gossip /readyz /metrics)\
+             \n  console    {scheme}://{address}/   (also /api /readyz /metrics)\
              \n  data       {}\
              \n  cluster    {cluster}, node {}\
              \n\n  try        annals stream append orders-1 --type OrderPlaced --data '{{\"total\": 42}}'{}\

@@ -49,11 +49,15 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "annals-backup",
                 "annals-bench",
                 "annals-client",
+                "annals-connect",
+                "annals-console",
                 "annals-projector",
                 "annals-proto",
                 "annals-server",
             ]),
         ),
+        ("annals-connect", BTreeSet::from(["annals-client", "async-nats", "krafka", "lapin", "object_store"])),
+        ("annals-console", BTreeSet::from(["annals-client", "annals-proto", "tonic"])),
         ("annals-es", BTreeSet::from(["annals-client"])),
         ("annals-bench", BTreeSet::from(["annals-client", "annals-proto", "tonic"])),
         // It depends on the code that it measures as a test does.
@@ -78,7 +82,8 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
     ])
 }
 
-const WATCHED: [&str; 6] = ["openraft", "rocksdb", "rquickjs", "tonic", "object_store", "annals"];
+const WATCHED: [&str; 9] =
+    ["async-nats", "krafka", "lapin", "openraft", "rocksdb", "rquickjs", "tonic", "object_store", "annals"];
 
 #[test]
 fn dependencies_point_one_way() {

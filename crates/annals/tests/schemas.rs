@@ -170,12 +170,13 @@ impl Node {
 
 /// Streams, groups, accounts, backups and operations of one node.
 fn of_events(commands: &mut Commands, directory: &Path) {
-    let node = Node::serve(directory, "first", &["--set", "voters_max=1"]);
+    let node = Node::serve(directory, "first", &["--set", "voters_max=1", "--set", "connector_worker=true"]);
     wait_ready(node.running.port);
     let server = node.running.url();
     streams(commands, &server);
     groups(commands, &server);
     projections(commands, &server, directory);
+    connectors(commands, &server, directory);
     accounts(commands, &server);
     commands.at(&server, "scavenge start", &["--wait"]);
     commands.at(&server, "scavenge status", &[]);
@@ -273,6 +274,26 @@ fn projections(commands: &mut Commands, server: &str, directory: &Path) {
     commands.at(server, "projection enable", &["links"]);
     commands.at(server, "projection reset", &["links", "--yes"]);
     commands.at(server, "projection delete", &["links", "--yes"]);
+}
+
+fn connectors(commands: &mut Commands, server: &str, directory: &Path) {
+    let definition = "name = 'hook'
+        source = { categories = ['hook'], from = 'start', where = '1' }
+        target = { kind = 'http', url = 'http://127.0.0.1:1', allow_private = true }";
+    let file = directory.join("hook.toml");
+    std::fs::write(&file, definition).expect("written");
+    commands.at(server, "stream append", &["hook-1", "--type", "T"]);
+    commands.at(server, "connector try", &[text(&file)]);
+    commands.at(server, "connector apply", &[text(&file)]);
+    support::eventually("the node's own worker has parked the event", || {
+        commands.at(server, "connector ls", &[]).out.contains("\"parked\":1").then_some(())
+    });
+    for command in ["status", "parked", "pause", "resume", "replay"] {
+        commands.at(server, &format!("connector {command}"), &["hook"]);
+    }
+    commands.at(server, "connector drop", &["hook", "--yes"]);
+    commands.at(server, "connector reset", &["hook", "--to", "end", "--yes"]);
+    commands.at(server, "connector delete", &["hook", "--yes"]);
 }
 
 fn accounts(commands: &mut Commands, server: &str) {

@@ -17,7 +17,7 @@ use crate::{Client, Error, Expected, NewEvent};
 /// The part of [`Client::append_many`] that concerns one stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamAppend {
-    /// The stream. It may be in one part only.
+    /// The stream. If it is in several parts, all must expect [`Expected::Any`].
     pub stream: String,
     /// The state that it must be in.
     pub expected: Expected,

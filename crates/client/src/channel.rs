@@ -22,11 +22,22 @@ const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 pub(crate) struct Connector {
     settings: Settings,
     current: Mutex<Option<Channel>>,
+    /// A connection that somebody else has made. No other one is used then.
+    given: Option<Channel>,
 }
 
 impl Connector {
     pub(crate) fn new(settings: Settings) -> Self {
-        Connector { settings, current: Mutex::new(None) }
+        Connector { settings, current: Mutex::new(None), given: None }
+    }
+
+    pub(crate) fn on(channel: Channel, settings: Settings) -> Self {
+        Connector { given: Some(channel), ..Connector::new(settings) }
+    }
+
+    /// Returns one to the same server that is not connected yet.
+    pub(crate) fn another(&self) -> Self {
+        Connector { given: self.given.clone(), ..Connector::new(self.settings.clone()) }
     }
 
     pub(crate) fn settings(&self) -> &Settings {
@@ -35,6 +46,9 @@ impl Connector {
 
     /// The connection, made if there is none.
     pub(crate) async fn channel(&self) -> Result<Channel, Error> {
+        if let Some(channel) = &self.given {
+            return Ok(channel.clone());
+        }
         // Held while connecting, so that callers at the same time share one
         // attempt.
         let mut current = self.current.lock().await;
@@ -53,6 +67,9 @@ impl Connector {
 
     /// Connects to this node from now on.
     pub(crate) async fn move_to(&self, name: String, port: u16) -> Result<(), Error> {
+        if self.given.is_some() {
+            return Err(Error::NotLeader { leader: Host { name, port }.to_string() });
+        }
         let channel = self.connect(&Host { name, port }).await;
         let mut current = self.current.lock().await;
         *current = None;

@@ -66,6 +66,12 @@ impl Client {
         Client { connector: Arc::new(Connector::new(settings)), headers }
     }
 
+    /// A client that makes all calls on this connection, with these headers, and never connects elsewhere.
+    pub fn on_channel(channel: Channel, headers: MetadataMap) -> Self {
+        let settings = "kurrentdb://node?nodePreference=random".parse().expect("it is a connection string");
+        Client { connector: Arc::new(Connector::on(channel, settings)), headers: Arc::new(headers) }
+    }
+
     /// A client for this connection string.
     ///
     /// # Errors
@@ -93,7 +99,7 @@ impl Client {
     /// unread for a while: its events fill the buffers of its connection, and hold up other calls.
     #[must_use]
     pub fn with_own_connection(&self) -> Client {
-        Client { connector: Arc::new(Connector::new(self.settings().clone())), headers: self.headers.clone() }
+        Client { connector: Arc::new(self.connector.another()), headers: self.headers.clone() }
     }
 
     fn with_header(&self, name: &'static str, value: MetadataValue<Ascii>) -> Client {

@@ -127,6 +127,26 @@ impl Events {
         Ok(Reading::new(self.client.call(call).await?, query.stream.clone()))
     }
 
+    /// Finds the newest event with an id, at or before a position. Without an id: the event at the position.
+    /// The server searches for about a second, and the reply says where to go on.
+    ///
+    /// # Errors
+    /// The node cannot be reached, or the caller has no account.
+    pub async fn find(&self, id: Option<uuid::Uuid>, position: Option<u64>) -> Result<pb::FindReply, Error> {
+        let message = pb::FindRequest { id: id.map(|id| id.to_string()).unwrap_or_default(), position };
+        let request = || self.client.request(message.clone(), Deadline::Default);
+        self.client.call(|channel| async move { service(channel).find(request()).await }).await
+    }
+
+    /// Searches the streams that the caller may read, or their categories. The reply says where to go on.
+    ///
+    /// # Errors
+    /// As [`Events::find`].
+    pub async fn search(&self, search: &pb::SearchRequest) -> Result<pb::SearchReply, Error> {
+        let request = || self.client.request(search.clone(), Deadline::Long);
+        self.client.call(|channel| async move { service(channel).search(request()).await }).await
+    }
+
     /// Finds the newest event before a place: a position or a time. With a stream, also the
     /// revision of its newest event before the place.
     ///

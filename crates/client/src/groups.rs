@@ -1,6 +1,7 @@
 //! Operating consumer groups, and consuming.
 
 pub(crate) mod consumer;
+mod update;
 
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;

@@ -7,6 +7,7 @@ mod channel;
 mod client;
 mod cluster;
 pub mod connection_string;
+pub mod connectors;
 pub mod error;
 mod error_code;
 pub mod event;

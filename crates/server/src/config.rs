@@ -154,6 +154,28 @@ options! {
     /// random password, and leaves it in the file `admin-password` in its `data`.
     admin_password_file: Option<PathBuf> = None,
 
+    /// Serve the console to browsers, on the same port and with the same rights as everything else.
+    console_enabled: bool = true,
+
+    /// Take all acts out of the console. The HTTP API still appends.
+    console_read_only: bool = false,
+
+    /// A name that every page of the console shows, such as `production`.
+    console_name: Option<String> = None,
+
+    /// The colour behind that name: `blue`, `green`, `orange`, `red` or `purple`.
+    console_colour: ConsoleColour = ConsoleColour::Blue,
+
+    /// Serve the HTTP API under /api.
+    http_api_enabled: bool = true,
+
+    /// Start a worker for connectors beside this node, once one is defined. `annals dev` does. With
+    /// accounts, give the node the variable ANNALS_URL with the worker's connection string.
+    connector_worker: bool = false,
+
+    /// The address and port on which that worker serves its metrics and takes webhooks, without TLS.
+    connector_listen: Option<SocketAddr> = None,
+
     /// The log level, or directives such as `info,annals_raft=debug`.
     log: String = "info".to_owned(),
 
@@ -341,6 +363,18 @@ options! {
     /// streams are served from here. Other reads use the state's files and their cache, which makes
     /// a read of a short stream cost about twice as much.
     ring_bytes: u64 = 64 * MIB,
+}
+
+/// A colour by which people tell clusters apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[expect(missing_docs, reason = "their names say all")]
+pub enum ConsoleColour {
+    Blue,
+    Green,
+    Orange,
+    Red,
+    Purple,
 }
 
 /// The behaviour of a node that does not lead when a call demands the leader.

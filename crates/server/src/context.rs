@@ -4,7 +4,9 @@
 //! in files of its own: `maintenance/state` is a part, `maintenance` drains a node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use annals_core::StreamName;
 use annals_raft::{Connect, Node};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -66,6 +68,16 @@ pub struct Context {
     pub stopping: CancellationToken,
     /// Cancelled when the node has stopped serving. Telemetry is sent until then.
     pub(crate) stopped: CancellationToken,
+}
+
+impl Context {
+    /// Returns soon after this node has an event of a stream. Never, if that is no name of a stream.
+    pub async fn stream_begun(&self, name: &str) {
+        let name = StreamName::new(name.to_owned()).ok();
+        while name.as_ref().and_then(|name| self.node.store().head(name).ok()?.last).is_none() {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    }
 }
 
 /// A shared [`Context`].

@@ -6,7 +6,7 @@
 //!
 //! JSON has the shape that the protocol's clients, container health checks and scripts expect.
 //! Unknown paths are answered in the caller's protocol: a gRPC call with UNIMPLEMENTED, anything
-//! else with JSON.
+//! else by the console ([`crate::web`]).
 
 pub(crate) mod problem;
 
@@ -26,9 +26,11 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Extensions, HeaderMap, HeaderValue, Method, StatusCode, header};
 use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tonic::metadata::MetadataMap;
+use tonic::transport::{Channel, Endpoint};
 use tower::{Service as _, ServiceExt as _};
 use tower_http::cors::{Any, CorsLayer};
 
@@ -41,8 +43,10 @@ use crate::limits::RemotePeer;
 use crate::members::{self, GossipMember};
 use crate::statistics::statistics;
 use crate::status::Failure;
+use crate::tasks::Tasks;
 use crate::time::rfc3339;
 use crate::tls::ClientIdentity;
+use crate::web::Site;
 use crate::{address, version};
 
 type Shared = State<Arc<Context>>;
@@ -53,17 +57,32 @@ pub(crate) struct App {
     streams: streams::Server,
     context: Arc<Context>,
     router: Router,
+    site: Option<Site>,
 }
 
 impl App {
-    pub(crate) fn new(context: &Arc<Context>) -> Self {
+    pub(crate) fn new(context: &Arc<Context>, site: Option<Site>) -> Self {
         let streams = streams::service(context.clone());
-        App { router: router(context, streams.clone()), context: context.clone(), streams }
+        App { router: router(context, streams.clone()), context: context.clone(), streams, site }
     }
 
     /// Returns the service for one connection, with the identity that its peer has proved, if any.
     pub(crate) fn to(&self, peer: RemotePeer, identity: Option<ClientIdentity>) -> Connected {
         Connected { app: self.clone(), peer, identity }
+    }
+
+    /// Returns a connection in memory, whose calls count as those of a peer. They do not have the peer's
+    /// certificate: a browser shows that also to requests that other sites make.
+    fn in_memory(self, peer: RemotePeer) -> Channel {
+        const BUFFER_BYTES: u32 = 256 * 1024;
+        let connect = tower::service_fn(move |_| {
+            let (near, far) = tokio::io::duplex(BUFFER_BYTES as usize);
+            let protocol = hyper::server::conn::http2::Builder::new(Tasks);
+            tokio::spawn(protocol.serve_connection(TokioIo::new(far), self.to(peer.clone(), None)));
+            std::future::ready(Ok::<_, Infallible>(TokioIo::new(near)))
+        });
+        let endpoint = Endpoint::from_static("http://node").initial_stream_window_size(BUFFER_BYTES);
+        endpoint.max_frame_size(BUFFER_BYTES).connect_with_connector_lazy(connect)
     }
 }
 
@@ -81,7 +100,7 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
     type Future = Answering;
 
     fn call(&self, mut request: Request<Incoming>) -> Answering {
-        let App { streams, context, router } = &self.app;
+        let App { streams, context, router, site } = &self.app;
         let peer = self.peer.begin();
         let is_grpc = calls::is_grpc(request.headers());
         let path = request.uri().path();
@@ -96,8 +115,11 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
         if let Some(identity) = &self.identity {
             request.extensions_mut().insert(identity.clone());
         }
+        if !is_grpc && site.is_some() {
+            request.extensions_mut().insert(self.app.clone());
+        }
         let (parts, body) = request.into_parts();
-        let body = context.inbound.of(&parts.uri, body);
+        let body = if is_grpc { context.inbound.of(&parts.uri, body) } else { Receiving::uncounted(body) };
         let request = Request::from_parts(parts, body);
         let answer = match call {
             Some(call) => PendingAnswer::Called(streams.clone().call(request), Some(call)),
@@ -178,7 +200,6 @@ fn router(context: &Arc<Context>, streams: streams::Server) -> Router {
     // Web pages of any origin may read these, if the browser can reach the port.
     let cors = CorsLayer::new().allow_origin(Any).allow_methods([Method::GET, Method::OPTIONS]).allow_headers(Any);
     let pages = Router::new()
-        .route("/", get(root))
         .route("/info", get(info))
         .route("/ping", get(ping))
         .route("/gossip", get(gossip))
@@ -192,6 +213,7 @@ fn router(context: &Arc<Context>, streams: streams::Server) -> Router {
         .route("/stats/tcp", get(empty_list))
         .route("/stats/{*path}", get(stats_part))
         .layer(cors)
+        .route("/", get(root))
         .with_state(context.clone());
     pages
         .merge(routes::all(context, streams))
@@ -200,12 +222,17 @@ fn router(context: &Arc<Context>, streams: streams::Server) -> Router {
         .layer(middleware::from_fn_with_state(context.clone(), calls::observe))
 }
 
-async fn unknown(request: Request) -> Response {
+async fn unknown(mut request: Request) -> Response {
     if calls::is_grpc(request.headers()) {
-        calls::unimplemented(request.uri().path())
-    } else {
-        problem(StatusCode::NOT_FOUND, &format!("there is nothing at {}", request.uri().path()))
+        return calls::unimplemented(request.uri().path());
     }
+    let extensions = request.extensions_mut();
+    if let Some((app, peer)) = extensions.remove::<App>().zip(extensions.remove::<RemotePeer>())
+        && let Some(site) = app.site.clone()
+    {
+        return site(request, peer.address(), app.in_memory(peer)).await;
+    }
+    problem(StatusCode::NOT_FOUND, &format!("there is nothing at {}", request.uri().path()))
 }
 
 async fn wrong_method(request: Request) -> Response {
@@ -216,15 +243,21 @@ async fn wrong_method(request: Request) -> Response {
     }
 }
 
-async fn root(State(context): Shared) -> String {
+/// Browsers get the console, others a few lines of text.
+async fn root(State(context): Shared, request: Request) -> Response {
+    let is_browser = ["text/html", "text/event-stream"].iter().any(|kind| accepts(request.headers(), kind));
+    if is_browser && context.config.console_enabled {
+        return unknown(request).await;
+    }
     let url = context.config.url();
     format!(
         "Annals {}: a replicated event log.\n\n\
          Connect with a KurrentDB client:  {url}\n\
          Or with the command line:         annals stream ls --server '{url}'\n\n\
-         /info  /gossip  /readyz  /livez  /metrics  /stats\n",
+         /info  /gossip  /readyz  /livez  /metrics  /stats  /openapi.json\n",
         version::VERSION
     )
+    .into_response()
 }
 
 async fn ping() -> Json<Value> {
@@ -314,7 +347,7 @@ async fn readyz(State(context): Shared, Query(query): Query<ReadyQuery>, headers
     let excluded = |name: &str| query.exclude.as_deref().is_some_and(|list| list.split(',').any(|each| each == name));
     let failed = checks.iter().any(|check| check.counts && check.failure.is_some() && !excluded(check.name));
     let status = if failed { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
-    if accepts_json(&headers) {
+    if accepts(&headers, "application/json") {
         let checks: Map<String, Value> = checks
             .into_iter()
             .map(|check| (check.name.to_owned(), check.failure.map_or(json!("ok"), Value::String)))
@@ -343,11 +376,8 @@ async fn readyz_check(State(context): Shared, Path(name): Path<String>) -> Respo
     }
 }
 
-fn accepts_json(headers: &HeaderMap) -> bool {
-    headers
-        .get(header::ACCEPT)
-        .and_then(|accept| accept.to_str().ok())
-        .is_some_and(|accept| accept.contains("application/json"))
+fn accepts(headers: &HeaderMap, kind: &str) -> bool {
+    headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).is_some_and(|accept| accept.contains(kind))
 }
 
 async fn metrics(State(context): Shared) -> Response {

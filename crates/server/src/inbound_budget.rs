@@ -64,6 +64,14 @@ pub(crate) struct Receiving {
     counting: Option<Counting>,
 }
 
+impl Receiving {
+    /// For a request that is no gRPC call. [`crate::calls::observe`] lets none of those reach a service, and
+    /// the console has its own budget.
+    pub(crate) fn uncounted(body: Incoming) -> Self {
+        Receiving { body, counting: None }
+    }
+}
+
 impl HttpBody for Receiving {
     type Data = Bytes;
     type Error = Status;

@@ -45,6 +45,7 @@ pub mod time;
 pub mod tls;
 pub mod verify;
 pub mod version;
+pub mod web;
 mod write_coalescing;
 
 pub use access::local_token::read as read_local_token;

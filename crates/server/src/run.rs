@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_raft::{Connect, Node, OpenError};
+use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -38,6 +39,7 @@ use crate::metrics::Metrics;
 use crate::projections::engines::Engines;
 use crate::telemetry::{Prepared, Telemetry};
 use crate::tls::{self, LoadError, Tls};
+use crate::web::MakeSite;
 use crate::{groups, http, listener, maintenance, memory, projections, scavenge, seeds, version};
 
 /// Election timeouts without a leader after which a node is not ready.
@@ -135,14 +137,31 @@ impl Server {
     /// # Errors
     /// [`RunError`]: nothing is left running.
     pub async fn start(config: Config, listener: Option<TcpListener>) -> Result<Server, RunError> {
-        Server::start_with(config, listener, Logs::default()).await
+        Server::start_with(config, listener, Logs::default(), None).await
     }
 
-    /// As [`Server::start`], for a process whose log can be read and controlled remotely.
+    /// As [`Server::start`], for a process whose log can be read and controlled remotely, and that
+    /// may have a console.
     ///
     /// # Errors
     /// As [`Server::start`].
-    pub async fn start_with(mut config: Config, listener: Option<TcpListener>, logs: Logs) -> Result<Server, RunError> {
+    #[inline(never)]
+    pub fn start_with(
+        config: Config,
+        listener: Option<TcpListener>,
+        logs: Logs,
+        site: Option<MakeSite>,
+    ) -> BoxFuture<'static, Result<Server, RunError>> {
+        // Boxed, or every program and test that starts a server would compile all of its tasks again.
+        Box::pin(Server::starting(config, listener, logs, site))
+    }
+
+    async fn starting(
+        mut config: Config,
+        listener: Option<TcpListener>,
+        logs: Logs,
+        site: Option<MakeSite>,
+    ) -> Result<Server, RunError> {
         // Done before the disks are touched: a port in use is the most common mistake, and must not
         // leave a half-opened node.
         let listener = match listener {
@@ -216,7 +235,7 @@ impl Server {
         let stop_listening = CancellationToken::new();
         let cut = CancellationToken::new();
         let server = listener::Listener {
-            app: http::App::new(&context),
+            app: http::App::new(&context, site.map(|make| make(&context))),
             context: context.clone(),
             tls: tls.clone(),
             stop: stop_listening.clone(),

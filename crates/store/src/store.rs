@@ -574,13 +574,23 @@ impl Store {
         limit: usize,
         system: bool,
     ) -> Result<Vec<(StreamName, Head)>, Error> {
-        let state = {
-            let _writer = self.inner.writer.lock();
-            let state = self.state();
-            state.settle()?;
-            state
-        };
-        state.list_streams(prefix, after, limit, system)
+        self.settled()?.list_streams(prefix, after, limit, system)
+    }
+
+    /// The names of categories, as [`Store::list_streams`].
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn list_categories(&self, prefix: &str, after: &str, limit: usize) -> Result<Vec<String>, Error> {
+        self.settled()?.list_categories(prefix, after, limit)
+    }
+
+    /// Returns the state with all heads in its database.
+    fn settled(&self) -> Result<Arc<State>, Error> {
+        let _writer = self.inner.writer.lock();
+        let state = self.state();
+        state.settle()?;
+        Ok(state)
     }
 
     /// Begins to take over another node's records, beside the state that goes

@@ -1,4 +1,4 @@
-//! Listing streams by name.
+//! Listing streams and categories by name.
 
 use annals_core::{Head, StreamName};
 use bytes::Bytes;
@@ -11,6 +11,19 @@ use crate::record::Corruption;
 use crate::state::State;
 
 impl State {
+    /// See [`crate::Store::list_categories`].
+    pub(crate) fn list_categories(&self, prefix: &str, after: &str, limit: usize) -> Result<Vec<String>, Error> {
+        let (from, to) = bounds(ListKind::Category, prefix, after);
+        let mut found = Vec::new();
+        let mut heads = self.database.scan(Column::Heads, &from, &to, 0);
+        heads.seek_to_first();
+        while let Some(key) = heads.key().filter(|_| found.len() < limit) {
+            found.push(String::from_utf8_lossy(&key[1..]).into_owned());
+            heads.next();
+        }
+        heads.status().map_err(reading).map(|()| found)
+    }
+
     /// See [`crate::Store::list_streams`].
     pub(crate) fn list_streams(
         &self,
@@ -19,16 +32,7 @@ impl State {
         limit: usize,
         system: bool,
     ) -> Result<Vec<(StreamName, Head)>, Error> {
-        let mut from = Vec::new();
-        let mut to = Vec::new();
-        keys::head(ListKind::Stream, prefix.max(after).as_bytes(), &mut from);
-        if !after.is_empty() && after >= prefix {
-            // The first name that follows `after` itself.
-            from.push(0);
-        }
-        // Names hold no byte above 0xF4, so that this follows all of them.
-        keys::head(ListKind::Stream, prefix.as_bytes(), &mut to);
-        to.push(0xff);
+        let (mut from, to) = bounds(ListKind::Stream, prefix, after);
         let mut found = Vec::new();
         let mut heads = self.database.scan(Column::Heads, &from, &to, 0);
         heads.seek_to_first();
@@ -53,4 +57,18 @@ impl State {
         }
         Ok(found)
     }
+}
+
+/// Returns the keys between which the heads with a prefix are, behind a name. The second is exclusive.
+fn bounds(kind: ListKind, prefix: &str, after: &str) -> (Vec<u8>, Vec<u8>) {
+    let (mut from, mut to) = (Vec::new(), Vec::new());
+    keys::head(kind, prefix.max(after).as_bytes(), &mut from);
+    if !after.is_empty() && after >= prefix {
+        // The first name that follows `after` itself.
+        from.push(0);
+    }
+    // Names hold no byte above 0xF4, so that this follows all of them.
+    keys::head(kind, prefix.as_bytes(), &mut to);
+    to.push(0xff);
+    (from, to)
 }

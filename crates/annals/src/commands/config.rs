@@ -57,10 +57,7 @@ pub(crate) fn explain(figment: &Figment, only: Option<&str>) -> Result<(), Failu
     let mut found = false;
     for option in Config::OPTIONS.iter().filter(|option| only.is_none_or(|only| option.name == only)) {
         found = true;
-        let value = match figment.find_value(option.name) {
-            Ok(value) => serde_json::to_string(&value).unwrap_or_else(|error| error.to_string()),
-            Err(_) => "null".to_owned(),
-        };
+        let value = value(figment, option.name);
         output::line(&format!("{} = {value}    ({})", option.name, layers::origin(figment, option.name)))?;
         for line in option.doc.lines().map(str::trim).filter(|line| !line.is_empty()) {
             output::line(&format!("    {line}"))?;
@@ -71,5 +68,13 @@ pub(crate) fn explain(figment: &Figment, only: Option<&str>) -> Result<(), Failu
             Err(Failure::new(Code::NotFound, anyhow::anyhow!("there is no option `{only}`; see annals config explain")))
         }
         Some(_) | None => Ok(()),
+    }
+}
+
+/// Returns the value of an option as JSON.
+pub(crate) fn value(figment: &Figment, name: &str) -> String {
+    match figment.find_value(name) {
+        Ok(value) => serde_json::to_string(&value).unwrap_or_else(|error| error.to_string()),
+        Err(_) => "null".to_owned(),
     }
 }

@@ -11,6 +11,8 @@ mod names;
 
 use std::path::PathBuf;
 
+use annals_client::Client;
+use annals_console::Complaint;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -127,6 +129,23 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         0 => Ok(()),
         failed => Err(Failure::new(Code::Unhealthy, anyhow::anyhow!("{failed} of {} checks failed", findings.len()))),
     }
+}
+
+/// Returns the warnings and failures that a node can find, for its console. `member` connects to another one.
+pub(crate) async fn complaints(
+    client: Client,
+    is_operator: bool,
+    is_admin: bool,
+    member: impl Fn(&str) -> Option<Client>,
+) -> Vec<Complaint> {
+    let findings = cluster::look_from_inside(&client, is_operator, is_admin, member).await;
+    let complaint = |Finding { check, grade, found, advice }| Complaint {
+        code: check.code,
+        is_failure: grade == Grade::Fail,
+        found: format!("{}: {found}", check.name),
+        advice,
+    };
+    findings.into_iter().filter(|finding| finding.grade != Grade::Pass).map(complaint).collect()
 }
 
 fn tell(findings: &[Finding], format: Format) -> Result<(), Failure> {

@@ -7,6 +7,7 @@ pub(crate) mod certs;
 pub(crate) mod cluster;
 pub(crate) mod completion;
 pub(crate) mod config;
+pub(crate) mod connector;
 pub(crate) mod context;
 pub(crate) mod doctor;
 pub(crate) mod explain;

@@ -39,6 +39,8 @@ enum ReferencePage {
     Json,
     /// A file for each schema of this output.
     Schemas,
+    /// The description of the HTTP API.
+    Openapi,
     /// A man page for each command.
     Man,
 }
@@ -49,6 +51,7 @@ pub(crate) fn run(arguments: &Arguments, cli: Clap) -> Result<(), Failure> {
         ReferencePage::Cli => commands(cli),
         ReferencePage::Config => options(),
         ReferencePage::Json => json(),
+        ReferencePage::Openapi => format!("{:#}", annals_console::openapi()),
         ReferencePage::Schemas => return schemas(out),
         ReferencePage::Man => return Ok(clap_mangen::generate_to(cli, out)?),
     };

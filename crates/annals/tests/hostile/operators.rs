@@ -71,7 +71,7 @@ const OPERATORS: [&str; 34] = [
 ];
 
 /// Methods that others may call too.
-const OTHERS: [&str; 12] = [
+const OTHERS: [&str; 14] = [
     "annals.v1.Cluster/Status",
     "annals.v1.Cluster/Hash",
     "annals.v1.Cluster/ScavengeStatus",
@@ -83,6 +83,8 @@ const OTHERS: [&str; 12] = [
     "annals.v1.Projections/Failed",
     "annals.v1.Events/Read",
     "annals.v1.Events/Watch",
+    "annals.v1.Events/Find",
+    "annals.v1.Events/Search",
     "annals.v1.Events/Locate",
 ];
 

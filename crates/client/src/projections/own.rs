@@ -87,6 +87,20 @@ impl Projections {
         partition: Option<&str>,
         as_of: Option<Place>,
     ) -> Result<QueryAnswers, Error> {
+        self.query_last(script, partition, as_of, 0).await
+    }
+
+    /// As [`Projections::query`], over so many of the newest events of the script's source. 0 stands for all.
+    ///
+    /// # Errors
+    /// As [`Projections::query`].
+    pub async fn query_last(
+        &self,
+        script: QueryScript<'_>,
+        partition: Option<&str>,
+        as_of: Option<Place>,
+        last: u32,
+    ) -> Result<QueryAnswers, Error> {
         let message = QueryRequest {
             of: Some(match script {
                 QueryScript::Text(script) => Of::Script(script.to_owned()),
@@ -94,6 +108,7 @@ impl Projections {
             }),
             partition: partition.map(str::to_owned),
             as_of: as_of.map(Into::into),
+            last,
         };
         let request = || self.client.request(message.clone(), Deadline::None);
         let reply = self.client.call(|channel| async move { service(channel).query(request()).await }).await?;

@@ -43,6 +43,8 @@ pub(crate) enum Decision {
     Allowed,
     /// It was denied.
     Denied,
+    /// It was asked for. A denial has a record of its own.
+    Requested,
 }
 
 impl Decision {
@@ -50,6 +52,7 @@ impl Decision {
         match self {
             Decision::Allowed => "allowed",
             Decision::Denied => "denied",
+            Decision::Requested => "requested",
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use annals_core::access::OPS;
 use annals_core::{Principal, Revision};
 use http::Extensions;
+use ring::hmac;
 use tonic::Request;
 use tonic::metadata::MetadataMap;
 
@@ -117,6 +118,13 @@ impl Context {
 }
 
 impl Context {
+    /// See [`crate::web::account_key`]. The hash of a password has a random salt, which is the secret.
+    pub(crate) fn account_key(&self, login: &str) -> Option<[u8; 32]> {
+        let known = self.access.accounts.find(self.node.store(), login).ok()??;
+        let key = hmac::Key::new(hmac::HMAC_SHA256, known.account.hash.as_bytes());
+        hmac::sign(&key, b"annals session").as_ref().try_into().ok()
+    }
+
     /// Returns the principal of an account as of now; none if it is gone or disabled.
     ///
     /// # Errors

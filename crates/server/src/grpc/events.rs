@@ -1,14 +1,19 @@
 //! `annals.v1.Events`: reads for which the protocol of official clients has no words. A request
 //! becomes the same query as one of theirs, and is answered in the same way.
 
+mod search;
+
 use std::sync::Arc;
 
 use annals_core::{Moment, Position, Revision, Right, StreamName, Timestamp};
 use annals_proto::annals::v1::events_server::{Events, EventsServer};
 use annals_proto::annals::v1::place::At;
-use annals_proto::annals::v1::{EventsRequest, LocateReply, LocateRequest, Place};
+use annals_proto::annals::v1::{
+    EventsRequest, FindReply, FindRequest, LocateReply, LocateRequest, Place, SearchReply, SearchRequest,
+};
 use annals_reading::{ReadOptions, ReadScope, Source, Start};
-use annals_store::{Direction, IndexName, Located};
+use annals_store::{Direction, IndexName, Located, Store};
+use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use super::streams::ANSWER_BYTES_MAX;
@@ -51,6 +56,36 @@ impl Events for Service {
         let located = locate(&self.context, request).await;
         let (stamp, reply) = located.map_err(|failure| consistency::refuse_v1(&self.context, &failure))?;
         Ok(stamp.answer(reply))
+    }
+
+    async fn find(&self, request: Request<FindRequest>) -> Result<Response<FindReply>, Status> {
+        self.searching(request, "log:find", search::find).await
+    }
+
+    async fn search(&self, request: Request<SearchRequest>) -> Result<Response<SearchReply>, Status> {
+        self.searching(request, "streams:list", search::search).await
+    }
+}
+
+impl Service {
+    async fn searching<T: Send + Sync + 'static, R: Send + 'static>(
+        &self,
+        request: Request<T>,
+        act: &'static str,
+        search: fn(&Store, &ReadScope, T) -> Result<R, Failure>,
+    ) -> Result<Response<R>, Status> {
+        /// Searches take long, and must leave threads to reads.
+        static TURNS: Semaphore = Semaphore::const_new(2);
+        let context = &self.context;
+        let answer = async {
+            let caller = context.known(&request, act).await?;
+            let stamp = Freshness::from_headers(request.metadata())?.reach(context).await?;
+            let (store, scope) = (context.node.store().clone(), context.read_scope(&caller)?);
+            let turn = TURNS.acquire().await;
+            let (found, _turn) = blocking(move || (search(&store, &scope, request.into_inner()), turn)).await;
+            found.map(|found| stamp.answer(found))
+        };
+        answer.await.map_err(|failure| consistency::refuse_v1(context, &failure))
     }
 }
 

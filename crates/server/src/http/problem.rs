@@ -2,10 +2,11 @@
 
 use axum::Json;
 use axum::response::{IntoResponse as _, Response};
-use http::StatusCode;
+use http::{StatusCode, header};
 use serde_json::json;
 
-/// Returns an error as JSON.
+/// Returns an error as JSON (RFC 9457). Scripts of the first release read `error`.
 pub(crate) fn problem(status: StatusCode, text: &str) -> Response {
-    (status, Json(json!({ "status": status.as_u16(), "error": text }))).into_response()
+    let body = json!({ "status": status.as_u16(), "title": status.canonical_reason(), "detail": text, "error": text });
+    (status, [(header::CONTENT_TYPE, "application/problem+json")], Json(body)).into_response()
 }

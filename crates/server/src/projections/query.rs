@@ -2,7 +2,7 @@
 //!
 //! Its clock and its random numbers follow from the events, so the same question has the same answer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use annals_core::Position;
@@ -24,6 +24,8 @@ use crate::status::Failure;
 pub(crate) const TIME_MAX: Duration = Duration::from_secs(60);
 /// Bytes of the states of a query, which are in the node's memory.
 pub(crate) const STATES_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The most events that can be asked for as the last ones.
+const LAST_MAX: usize = 100_000;
 /// Bytes that a state costs besides its own.
 const STATE_OVERHEAD: usize = 160;
 
@@ -42,6 +44,7 @@ pub(crate) struct LiveQuery {
 
 impl LiveQuery {
     /// Begins to fold the events up to a position that is applied here: all, or those of one partition.
+    /// Unless `last` is 0, only so many of the newest events of the source are folded.
     ///
     /// # Errors
     /// The script has an error, or too many queries run.
@@ -50,6 +53,7 @@ impl LiveQuery {
         definition: Definition,
         partition: Option<String>,
         as_of: Position,
+        last: usize,
     ) -> Result<LiveQuery, Failure> {
         check_length(&definition)?;
         let turn = context.projections.queries.clone().try_acquire_owned();
@@ -61,7 +65,9 @@ impl LiveQuery {
         let (name, script) = ("query".to_owned(), definition.query.clone());
         let define = Define { name, script, emit_enabled: true, deterministic: true, ..Define::default() };
         let folder = Folder::new(define, vec![Default::default()], Default::default()).await.map_err(refusal)?;
-        let feed = Feed::open(context, &definition.with_source(folder.source()), Position::START).await?;
+        let definition = definition.with_source(folder.source());
+        let after = if last == 0 { Position::START } else { before_last(context, &definition, as_of, last).await? };
+        let feed = Feed::open(context, &definition, after).await?;
         // A shared state needs the events of all partitions.
         let only =
             partition.clone().filter(|_| !folder.source().bi_state).map(|name| Only { after: [(name, 0)].into() });
@@ -140,4 +146,38 @@ impl LiveQuery {
             "The query {limit}, at position {position} of {end}. A one-time projection has no such limit."
         ))
     }
+}
+
+/// Returns the position before the last events of a source. Sources are read forwards only, so this reads
+/// longer and longer ends of the log.
+async fn before_last(
+    context: &Shared,
+    definition: &Definition,
+    end: Position,
+    last: usize,
+) -> Result<Position, Failure> {
+    if last > LAST_MAX {
+        return Err(Failure::invalid("last", format!("ask for at most {LAST_MAX} events, or for all")));
+    }
+    let (mut length, begun) = (last as u64, Instant::now());
+    while length < end.get().saturating_mul(4) {
+        let mut feed = Feed::open(context, definition, Position::new(end.get().saturating_sub(length))).await?;
+        let mut newest = VecDeque::new();
+        while feed.through(0) < end {
+            if begun.elapsed() > TIME_MAX {
+                return Err(Failure::ProjectionLimit(
+                    "The last events were not found in time. Ask for fewer.".to_owned(),
+                ));
+            }
+            feed.fill(end).await?;
+            newest.extend(feed.events().iter().map(|event| event.position));
+            newest.drain(..newest.len().saturating_sub(last));
+            feed.take(feed.events().len());
+        }
+        if newest.len() == last {
+            return Ok(Position::new(newest[0] - 1));
+        }
+        length *= 4;
+    }
+    Ok(Position::START)
 }

@@ -2,8 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
+use annals_client::connectors::ConnectorInfo;
+use annals_client::connectors::ConnectorState::{Paused, Running, Starting};
 use annals_client::{Client, Host, Lifetimes, ProjectionInfo, Settings};
 use annals_proto::annals::v1::{Node, StatusReply};
+use tokio::time::timeout;
 
 use super::clocks::{self, Clock};
 use super::machine::gib;
@@ -12,6 +15,9 @@ use crate::commands::{alone, host};
 
 /// Time between two looks: long enough to see another election if there are many.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
+
+/// The longest wait for another node while a page of the console is made.
+const PAGE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Maximum number of entries that a member may be behind under load.
 const LAG_MAX: u64 = 10_000;
@@ -62,6 +68,7 @@ pub(super) async fn look(settings: &Settings) -> Vec<Finding> {
     }
     // A call that fails is told by the other checks.
     findings.extend(client.projections().list(Lifetimes::All).await.ok().map(|all| projections(&all)));
+    findings.extend(client.connectors().list().await.ok().filter(|all| !all.is_empty()).map(|all| connectors(&all)));
     match client.groups().list(None).await {
         Ok(groups) => findings.push(parked(
             groups
@@ -71,6 +78,44 @@ pub(super) async fn look(settings: &Settings) -> Vec<Finding> {
         Err(error) => {
             findings.push(Finding::warn(GROUPS, error.to_string(), "ask the leader, with rights to see them"))
         }
+    }
+    findings
+}
+
+/// Makes the checks that take no time, and do not depend on where a client is.
+pub(super) async fn look_from_inside(
+    client: &Client,
+    is_operator: bool,
+    is_admin: bool,
+    member: impl Fn(&str) -> Option<Client>,
+) -> Vec<Finding> {
+    let Ok(status) = client.cluster().status().await else { return Vec::new() };
+    let asked = status.nodes.iter().map(|node| async {
+        let answer = timeout(PAGE_PATIENCE, async {
+            let cluster = if node.id == status.node { client.cluster() } else { member(&node.address)?.cluster() };
+            Some((cluster.status().await.ok()?, Clock::of(&cluster).await))
+        });
+        let (answer, clock) = answer.await.ok().flatten().unzip();
+        ProbedMember {
+            node: node.clone(),
+            answer: answer.ok_or_else(|| "no answer".to_owned()),
+            clock: clock.flatten(),
+        }
+    });
+    let members = futures::future::join_all(asked).await;
+    let clocks: Vec<(u64, Clock)> = members.iter().filter_map(|member| Some((member.node.id, member.clock?))).collect();
+    let mut findings = vec![leader(&status), voters(&status)];
+    let advice = "is it running, and can the other nodes reach it?";
+    findings.extend(reachable(&members).into_iter().map(|finding| Finding { advice, ..finding }));
+    findings.extend(disks(&members));
+    findings.extend([versions(&members), rules(&members), lag(&members, &status)].into_iter().flatten());
+    findings.extend(clocks::compare(&clocks));
+    findings.extend(client.projections().list(Lifetimes::All).await.ok().map(|all| projections(&all)));
+    if is_admin && let Ok(Ok(all)) = timeout(PAGE_PATIENCE, client.connectors().list()).await {
+        findings.push(connectors(&all));
+    }
+    if is_operator && let Ok(Ok(groups)) = timeout(PAGE_PATIENCE, client.groups().list(None)).await {
+        findings.push(parked(groups.into_iter().map(|group| (group.group_name, group.parked_message_count))));
     }
     findings
 }
@@ -232,6 +277,23 @@ fn projections(all: &[ProjectionInfo]) -> Finding {
         PROJECTIONS,
         format!("something has failed in {}", failed.join(", ")),
         "annals projection show NAME tells why",
+    )
+}
+
+fn connectors(all: &[ConnectorInfo]) -> Finding {
+    const CHECK: Check = Check { name: "connectors", code: "ANN-3021" };
+    let ailing: Vec<&str> = all
+        .iter()
+        .filter(|own| !own.parked.is_empty() || !matches!(own.report.state, Starting | Running | Paused))
+        .map(|own| own.name.as_str())
+        .collect();
+    if ailing.is_empty() {
+        return Finding::pass(CHECK, format!("{}, nothing parked", all.len()));
+    }
+    Finding::warn(
+        CHECK,
+        format!("not running, or with parked events: {}", ailing.join(", ")),
+        "annals connector ls tells more",
     )
 }
 

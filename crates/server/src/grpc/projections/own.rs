@@ -185,7 +185,7 @@ async fn failed(context: &Shared, request: Request<ProjectionRequest>) -> Result
 async fn query(context: &Shared, request: Request<QueryRequest>) -> Result<QueryReplies, Failure> {
     let caller = context.operator(&request, "projections:query").await?;
     let wanted = Freshness::from_headers(request.metadata())?;
-    let QueryRequest { of, partition, as_of } = request.into_inner();
+    let QueryRequest { of, partition, as_of, last } = request.into_inner();
     let query = match of {
         Some(query_request::Of::Script(script)) => script,
         Some(query_request::Of::Name(name)) => changes::current(context, &name).await?.1.query,
@@ -203,7 +203,7 @@ async fn query(context: &Shared, request: Request<QueryRequest>) -> Result<Query
         None => wanted.linearizable().reach(context).await?.as_of,
     };
     let definition = Definition { query, run_as: run_as(&caller), ..Definition::default() };
-    let query = LiveQuery::begin(context, definition, partition, as_of).await?;
+    let query = LiveQuery::begin(context, definition, partition, as_of, last as usize).await?;
     let ((replies, receiver), context) = (mpsc::channel(1), context.clone());
     tokio::spawn(async move {
         let failure = tokio::select! {

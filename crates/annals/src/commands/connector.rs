@@ -1,0 +1,396 @@
+//! `annals connector`: defining and operating connectors, and the worker that runs them.
+
+mod run;
+
+use std::path::{Path, PathBuf};
+
+use annals_client::connectors::{self, ConnectorInfo, ConnectorState};
+use annals_client::{Client, Item, Query};
+use annals_connect::{Beginning, ConnectorDefinition, TriedEvent};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::commands::At;
+use crate::consent::Consent;
+use crate::failure::{Code, Failure};
+use crate::output::{self, Format, Time};
+
+/// Flags of `annals connector`.
+pub(crate) type Arguments = At<Command>;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// Print what a definition would send for the newest events. Sends nothing.
+    #[command(after_help = "\
+Examples:
+  annals connector try reports.toml
+  annals connector try reports.toml --limit 20")]
+    Try {
+        /// TOML file with the definition.
+        file: PathBuf,
+        /// Number of events.
+        #[arg(long, default_value_t = 5)]
+        limit: usize,
+    },
+    /// Check definitions and store them. A connector that exists keeps its place.
+    #[command(after_help = "\
+Examples:
+  annals connector apply reports.toml
+  annals connector apply reports.toml partners.toml --dry-run")]
+    Apply {
+        /// TOML files, each with one definition.
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
+        /// Check them and say what would change, but store nothing.
+        #[arg(long)]
+        dry_run: bool,
+        /// Do not connect to the other system: this machine lacks the way there, or the secrets.
+        #[arg(long)]
+        no_check: bool,
+    },
+    /// Run connectors. Start several workers, and one takes over from another.
+    #[command(after_help = "\
+Examples:
+  annals connector run
+  annals connector run --name reports --listen 0.0.0.0:2120")]
+    Run(run::WorkerFlags),
+    /// List connectors.
+    #[command(after_help = "\
+Examples:
+  annals connector ls
+  annals connector ls -o json")]
+    Ls,
+    /// Show the state, the lag and the last error of a connector.
+    #[command(after_help = "\
+Examples:
+  annals connector status reports
+  annals connector status reports -o json")]
+    Status {
+        /// Name of the connector.
+        name: String,
+    },
+    /// Pause a connector. It keeps its place.
+    #[command(after_help = "\
+Examples:
+  annals connector pause reports
+  annals connector pause reports -o json")]
+    Pause {
+        /// Name of the connector.
+        name: String,
+    },
+    /// Go on with a connector that is paused or has stopped.
+    #[command(after_help = "\
+Examples:
+  annals connector resume reports
+  annals connector resume reports -o json")]
+    Resume {
+        /// Name of the connector.
+        name: String,
+    },
+    /// Begin anew at another place. Drops parked events.
+    #[command(after_help = "\
+Examples:
+  annals connector reset reports --to start --truncate
+  annals connector reset reports --to 2026-01-31T12:00:00Z --yes")]
+    Reset {
+        /// Name of the connector.
+        name: String,
+        /// The first event to send: start, end, a position or a time.
+        #[arg(long, value_name = "WHERE")]
+        to: Beginning,
+        /// Empty the table of events in PostgreSQL first. Not for tables of your own.
+        #[arg(long)]
+        truncate: bool,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// List parked events with their reasons, the oldest first.
+    #[command(after_help = "\
+Examples:
+  annals connector parked reports
+  annals connector parked reports -o json")]
+    Parked {
+        /// Name of the connector.
+        name: String,
+        /// At most this many.
+        #[arg(long)]
+        limit: Option<u64>,
+    },
+    /// Send all parked events again.
+    #[command(after_help = "\
+Examples:
+  annals connector replay reports
+  annals connector replay reports -o json")]
+    Replay {
+        /// Name of the connector.
+        name: String,
+    },
+    /// Drop all parked events. They are never sent.
+    #[command(after_help = "\
+Examples:
+  annals connector drop reports
+  annals connector drop reports --yes")]
+    Drop {
+        /// Name of the connector.
+        name: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Delete a connector. The other system keeps what it has.
+    #[command(after_help = "\
+Examples:
+  annals connector delete reports
+  annals connector delete reports --yes")]
+    Delete {
+        /// Name of the connector.
+        name: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+/// A connector. The worker's part is up to five seconds old.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct DescribedConnector {
+    /// Its name.
+    name: String,
+    /// `to` or `from`, and the kind of the other system.
+    kind: String,
+    /// waiting, starting, running, retrying, misconfigured, paused or stopped.
+    state: String,
+    /// Host and process of the worker that has it; empty without one.
+    worker: String,
+    /// The log is done up to here.
+    position: u64,
+    /// Positions that it has still to go through.
+    lag_events: u64,
+    /// Age of the oldest event that is not done.
+    lag_seconds: u64,
+    /// Number of parked events.
+    parked: u64,
+    /// The last error, also if that is over.
+    error: Option<String>,
+    /// Its definition, as TOML.
+    definition: String,
+}
+
+/// A connector that was changed.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ChangedConnector {
+    /// Its name.
+    name: String,
+    /// The change, in words.
+    change: String,
+}
+
+/// The fate that an event would have.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct TriedLine {
+    /// Its position.
+    position: u64,
+    /// A description of what would be sent; empty if nothing.
+    sent: Vec<String>,
+    /// The reason for which it would be parked.
+    error: Option<String>,
+}
+
+/// An event that a connector has parked.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ParkedByConnector {
+    /// `revision@stream`, or `topic/partition/offset`.
+    origin: String,
+    /// The time at which it was parked.
+    parked: Time,
+    /// The reason, in the words of the other system.
+    reason: String,
+}
+
+pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+    let (client, format) = (arguments.connection.client()?, arguments.connection.format());
+    let connectors = client.connectors();
+    let (done, name, change) = match arguments.command {
+        Command::Run(flags) => return run::run(client, flags).await,
+        Command::Try { file, limit } => return try_out(&client, &read(&file)?, limit, format).await,
+        Command::Apply { files, dry_run, no_check } => return apply(&client, &files, dry_run, no_check, format).await,
+        Command::Ls => return list(connectors.list().await?, false, format),
+        Command::Status { name } => return list(vec![connectors.info(&name).await?], true, format),
+        Command::Parked { name, limit } => return parked(&client, &name, limit, format).await,
+        Command::Pause { name } => (connectors.set_paused(&name, true).await, name, "paused"),
+        Command::Resume { name } => (connectors.set_paused(&name, false).await, name, "resumed"),
+        Command::Replay { name } => {
+            (connectors.replay(&name, u64::MAX).await, name, "its parked events will be sent again")
+        }
+        Command::Reset { name, to, truncate, consent } => {
+            consent.ask("this sends events again or leaves some out, and drops the parked ones", &name)?;
+            let entry = connectors.info(&name).await?.entry;
+            if entry.is_source && !matches!(to, Beginning::Start | Beginning::End) {
+                return Err(Failure::usage("a source is reset to start or end"));
+            }
+            if truncate && !entry.definition.parse().is_ok_and(|own: ConnectorDefinition| own.makes_table()) {
+                return Err(Failure::usage(
+                    "--truncate is only for the table of events that a connector has made itself",
+                ));
+            }
+            (connectors.reset(&name, to.after(&client).await?, truncate).await, name, "reset")
+        }
+        Command::Drop { name, consent } => {
+            consent.ask("this drops the parked events, which are then never sent", &name)?;
+            let before = connectors.info(&name).await?.parked.end;
+            (connectors.drop_parked(&name, before).await, name, "its parked events are dropped")
+        }
+        Command::Delete { name, consent } => {
+            consent.ask("this deletes the connector with its place and its parked events", &name)?;
+            (connectors.delete(&name).await, name, "deleted")
+        }
+    };
+    done?;
+    changed(name, change.to_owned(), format)
+}
+
+fn read(file: &Path) -> Result<ConnectorDefinition, Failure> {
+    let invalid = |error: &dyn std::fmt::Display| Failure::usage(format!("{}: {error}", file.display()));
+    std::fs::read_to_string(file).map_err(|error| invalid(&error))?.parse().map_err(|error| invalid(&error))
+}
+
+async fn apply(
+    client: &Client,
+    files: &[PathBuf],
+    dry_run: bool,
+    no_check: bool,
+    format: Format,
+) -> Result<(), Failure> {
+    let definitions = files.iter().map(|file| read(file)).collect::<Result<Vec<_>, _>>()?;
+    let stored = client.connectors().entries().await?;
+    for definition in &definitions {
+        let name = &definition.name;
+        // This also shows that the author may read what the connector sends.
+        for warning in definition.warnings(client).await? {
+            eprintln!("warning: {name}: {warning}");
+        }
+        if !no_check && let Err(fault) = definition.check().await {
+            let hint = "Nothing was stored. If only the worker's machine can connect, use --no-check.";
+            return Err(Failure::new(Code::Failed, anyhow::anyhow!("{name}: {fault}\n{hint}")));
+        }
+    }
+    for definition in definitions {
+        let new = definition.entry(client).await?;
+        let change = match stored.get(&definition.name) {
+            Some(old) if old.definition == new.definition => "unchanged",
+            Some(old) => {
+                for (sign, one, other) in [('-', old, &new), ('+', &new, old)] {
+                    let own = one.definition.lines().filter(|line| other.definition.lines().all(|same| same != *line));
+                    own.for_each(|line| eprintln!("{sign} {line}"));
+                }
+                "changed"
+            }
+            None => "created",
+        };
+        if !dry_run && change != "unchanged" {
+            client.connectors().apply(&definition.name, new).await?;
+        }
+        changed(definition.name, format!("{}{change}", if dry_run { "would be " } else { "" }), format)?;
+    }
+    Ok(())
+}
+
+async fn try_out(
+    client: &Client,
+    definition: &ConnectorDefinition,
+    limit: usize,
+    format: Format,
+) -> Result<(), Failure> {
+    let tried = definition.try_on(client, limit).await?;
+    let tried = tried.ok_or_else(|| Failure::usage("only a connector that reads the log can be tried"))?;
+    if tried.is_empty() {
+        eprintln!("no event of its source was found");
+    }
+    for TriedEvent { event, sent } in tried {
+        if format == Format::Json {
+            output::json(&TriedLine {
+                position: event.position,
+                error: sent.clone().err(),
+                sent: sent.unwrap_or_default(),
+            })?;
+            continue;
+        }
+        let lines = sent.unwrap_or_else(|why| vec![format!("fails: {why}")]);
+        let left_out = if lines.is_empty() { ": left out" } else { "" };
+        output::line(&format!("{}@{} {}{left_out}", event.revision, event.stream, event.event_type.escape_debug()))?;
+        for line in lines {
+            output::line(&format!("    {}", line.replace(char::is_control, " ")))?;
+        }
+    }
+    Ok(())
+}
+
+fn list(all: Vec<ConnectorInfo>, with_error: bool, format: Format) -> Result<(), Failure> {
+    if all.iter().any(|info| info.report.state == ConnectorState::Waiting) && format == Format::Table {
+        eprintln!("a connector that is waiting needs a worker: annals connector run (for webhooks with --listen)");
+    }
+    let described =
+        all.into_iter().map(|ConnectorInfo { name, entry, report, lag_events, lag, parked }| DescribedConnector {
+            name,
+            kind: format!("{} {}", if entry.is_source { "from" } else { "to" }, entry.kind),
+            state: report.state.name(),
+            worker: report.worker,
+            position: report.done.position,
+            lag_events,
+            lag_seconds: lag.as_secs(),
+            parked: parked.end - parked.start,
+            error: report.error,
+            definition: entry.definition,
+        });
+    let described: Vec<_> = described.collect();
+    if format == Format::Json {
+        return Ok(described.iter().try_for_each(output::json)?);
+    }
+    let row = |own: &DescribedConnector| {
+        let lag = format!("{} events, {} s", own.lag_events, own.lag_seconds);
+        [&own.name, &own.kind, &own.state, &own.position.to_string(), &lag, &own.parked.to_string(), &own.worker]
+            .map(String::clone)
+            .into()
+    };
+    output::table(
+        &["NAME", "KIND", "STATE", "POSITION", "LAG", "PARKED", "WORKER"],
+        described.iter().map(row).collect(),
+    )?;
+    for own in described.iter().filter(|own| with_error || own.state != "running") {
+        if let Some(error) = &own.error {
+            output::line(&format!(
+                "\nlast error of {}{}: {error}",
+                own.name,
+                if own.state == "running" { " (over now)" } else { "" }
+            ))?;
+        }
+    }
+    Ok(())
+}
+
+async fn parked(client: &Client, name: &str, limit: Option<u64>, format: Format) -> Result<(), Failure> {
+    if client.connectors().info(name).await?.parked.is_empty() {
+        eprintln!("nothing is parked");
+        return Ok(());
+    }
+    let mut reading =
+        client.events().read(&Query { stream: Some(connectors::parked(name)), limit, ..Query::default() }).await?;
+    while let Some(item) = reading.next().await? {
+        let Item::Event(resolved) = item else { continue };
+        let Some(event) = resolved.event else { continue };
+        let metadata: serde_json::Value = serde_json::from_slice(&event.metadata).unwrap_or_default();
+        let [origin, reason] = ["origin", "reason"].map(|name| metadata[name].as_str().unwrap_or_default().to_owned());
+        let parked = Time::from(event.created);
+        match format {
+            Format::Json => output::json(&ParkedByConnector { origin, parked, reason })?,
+            Format::Table => output::line(&format!("{parked}  {origin}  {reason}"))?,
+        }
+    }
+    Ok(())
+}
+
+fn changed(name: String, change: String, format: Format) -> Result<(), Failure> {
+    Ok(match format {
+        Format::Json => output::json(&ChangedConnector { name, change }),
+        Format::Table => output::line(&format!("{name}: {change}")),
+    }?)
+}

@@ -1,0 +1,71 @@
+//! Joins the console to its node. Neither knows the other.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use annals_client::Client;
+use annals_console::{Channel, Complaint, Console, ConsoleOptions, HeaderMap, OptionValue, ServingNode};
+use annals_server::web::{self, MakeSite};
+use annals_server::{Config, Context};
+use figment::Figment;
+use futures::future::BoxFuture;
+
+use crate::commands::{config, doctor};
+use crate::{codes, layers};
+
+struct OwnNode(Arc<Context>);
+
+/// Returns the console and the HTTP API for a node with this configuration.
+pub(crate) fn site(figment: Figment) -> MakeSite {
+    Box::new(move |context| {
+        let node = Box::new(OwnNode(context.clone()));
+        let console = Console::start(node, options(&context.config, &figment), context.stopping.clone());
+        Arc::new(move |request, peer, channel| console.clone().answer(request, peer, channel))
+    })
+}
+
+fn options(config: &Config, figment: &Figment) -> ConsoleOptions {
+    let configuration = Config::OPTIONS.iter().map(|option| OptionValue {
+        name: option.name,
+        value: config::value(figment, option.name),
+        origin: layers::origin(figment, option.name),
+        doc: option.doc,
+    });
+    ConsoleOptions {
+        pages: config.console_enabled,
+        api: config.http_api_enabled,
+        read_only: config.console_read_only,
+        name: config.console_name.clone(),
+        colour: format!("{:?}", config.console_colour).to_lowercase(),
+        has_accounts: config.asks_who(),
+        has_tls: config.has_tls(),
+        is_local: config.listen.ip().is_loopback(),
+        address: config.own_address(),
+        configuration: configuration.collect(),
+        limits: annals_server::limits::table::markdown(),
+        explanations: codes::PAGES,
+    }
+}
+
+impl ServingNode for OwnNode {
+    fn metrics(&self) -> String {
+        String::from_utf8(self.0.metrics.render()).unwrap_or_default()
+    }
+
+    fn member(&self, address: &str) -> Option<Channel> {
+        web::member(&self.0, address)
+    }
+
+    fn account_key(&self, login: &str) -> Option<[u8; 32]> {
+        web::account_key(&self.0, login)
+    }
+
+    fn audit(&self, headers: HeaderMap, peer: SocketAddr, act: String, on: String) -> BoxFuture<'_, ()> {
+        Box::pin(async move { web::audit(&self.0, headers, peer, &act, &on).await })
+    }
+
+    fn complaints(&self, client: Client, is_operator: bool, is_admin: bool) -> BoxFuture<'_, Vec<Complaint>> {
+        let member = |address: &str| Some(Client::on_channel(self.member(address)?, Default::default()));
+        Box::pin(doctor::complaints(client, is_operator, is_admin, member))
+    }
+}

@@ -1,0 +1,39 @@
+//! Connectors: a worker that carries events to other systems, and from them. It is a client of the cluster, in
+//! a process of its own. `docs/connectors.md` says what users can rely on.
+//!
+//! ```text
+//! worker ── one task for each connector ── owner ── sink:  feed ─> mapping ─> batch ─> target
+//!    └─ listener: metrics, webhooks                   └── source: Kafka ─> events and offsets, in one append
+//! ```
+//!
+//! - Safety never rests on ownership. A target that holds the checkpoint refuses a worker that was replaced.
+//! - After any failure whose outcome is unknown, a sink begins anew by asking the target how far it has come.
+//! - No checkpoint passes an event before that is in the target, or durably parked.
+#![forbid(unsafe_code)]
+
+mod checkpoint;
+mod definition;
+mod expression;
+mod fault;
+mod feed;
+mod kafka;
+mod listener;
+mod mapping;
+mod metrics;
+mod owner;
+mod parking;
+mod progress;
+mod secret;
+mod seeded;
+mod signature;
+mod sink;
+mod sources;
+mod targets;
+mod trial;
+mod worker;
+
+pub use definition::{Beginning, ConnectorDefinition, InvalidConnector};
+pub use fault::ConnectorFault;
+pub use listener::WorkerListener;
+pub use trial::TriedEvent;
+pub use worker::{WorkerOptions, run};

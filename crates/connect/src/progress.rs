@@ -1,0 +1,174 @@
+//! The state of a connector that this worker owns, and its reports to the log.
+//!
+//! Each report expects the one before it. So of two workers that think they own a connector, one fails.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use annals_client::connectors::{self, ConnectorEntry, ConnectorMark, ConnectorReport, ConnectorState, millis};
+use annals_client::{Client, Expected, NewEvent};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::fault::{ConnectorFault, Result};
+use crate::metrics::METRICS;
+
+const TICK: Duration = Duration::from_secs(1);
+const REPORT_EVERY: Duration = Duration::from_secs(5);
+/// Positions without a selected event that are worth a report. Reports are events too, so this must not be 1.
+const QUIET_POSITIONS: u64 = 10_000;
+/// Silence of the other system after which the state is `retrying`, and after which the call is given up.
+const SLOW: Duration = Duration::from_secs(3);
+const SILENT: Duration = Duration::from_secs(60);
+
+pub(crate) struct ConnectorProgress {
+    pub(crate) client: Client,
+    pub(crate) name: String,
+    pub(crate) cluster: String,
+    pub(crate) report: Mutex<ConnectorReport>,
+    /// The last report in the log, and what the next one expects.
+    stored: tokio::sync::Mutex<(Expected, ConnectorReport)>,
+    /// The last sign of life of the other system, while a call waits for it.
+    waits_since: Mutex<Option<Instant>>,
+    in_metrics: Mutex<String>,
+    changed: Notify,
+}
+
+impl ConnectorProgress {
+    pub(crate) async fn load(client: &Client, name: &str, worker: &str) -> Result<Self> {
+        let stored: (_, ConnectorReport) = client.connectors().newest(&connectors::reports(name)).await?;
+        Ok(ConnectorProgress {
+            client: client.clone(),
+            name: name.to_owned(),
+            cluster: client.cluster().status().await?.cluster,
+            report: Mutex::new(ConnectorReport { worker: worker.to_owned(), ..stored.1.clone() }),
+            stored: stored.into(),
+            waits_since: Mutex::default(),
+            in_metrics: Mutex::default(),
+            changed: Notify::new(),
+        })
+    }
+
+    /// Takes up a definition. Returns false if it is not to run.
+    pub(crate) fn begin(&self, entry: &ConnectorEntry) -> bool {
+        let mut report = self.report.lock();
+        // This worker has not heard of the newest one yet.
+        if report.version > entry.version {
+            return false;
+        }
+        if report.generation != entry.generation {
+            let start = ConnectorMark { position: entry.after, replayed: 0 };
+            (report.generation, report.written, report.done) = (entry.generation, start, start);
+            (report.error, report.oldest) = (None, None);
+        }
+        if report.version != entry.version || report.state != ConnectorState::Stopped {
+            report.state = if entry.paused { ConnectorState::Paused } else { ConnectorState::Starting };
+        }
+        report.version = entry.version;
+        *self.waits_since.lock() = None;
+        self.changed.notify_one();
+        report.state == ConnectorState::Starting
+    }
+
+    pub(crate) fn enter(&self, state: ConnectorState, error: Option<String>) {
+        let mut report = self.report.lock();
+        if report.state != state || (error.is_some() && error != report.error) {
+            match &error {
+                Some(error) => tracing::warn!(connector = self.name, error, "{}", state.name()),
+                None => tracing::info!(connector = self.name, position = report.done.position, "{}", state.name()),
+            }
+            (report.state, report.error) = (state, error.or(report.error.take()));
+            self.changed.notify_one();
+        }
+    }
+
+    /// Notes a sign of life of the other system.
+    pub(crate) fn touch(&self) {
+        *self.waits_since.lock() = Some(Instant::now());
+    }
+
+    /// Makes a call to the other system. A frozen one breaks no connection: only time tells.
+    pub(crate) async fn watching<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
+        self.touch();
+        let silence = async {
+            while self.silence() < SILENT {
+                tokio::time::sleep(TICK).await;
+            }
+            Err(ConnectorFault::Unreachable(format!("no answer for {} s", SILENT.as_secs())))
+        };
+        let result = tokio::select! { result = call => result, result = silence => result };
+        *self.waits_since.lock() = None;
+        result
+    }
+
+    /// Writes the report, if it has changed. Durable on return.
+    pub(crate) async fn store(&self) -> Result<()> {
+        let mut stored = self.stored.lock().await;
+        let report = self.report.lock().clone();
+        if report != stored.1 {
+            let event = NewEvent::new("$ConnectorReported", true, serde_json::json!(report).to_string());
+            let appended = self.client.append(&connectors::reports(&self.name), stored.0, vec![event]).await?;
+            *stored = (appended.revision.map_or(Expected::NoStream, Expected::Exactly), report);
+        }
+        Ok(())
+    }
+
+    /// Keeps the report in the log up to date, until that fails.
+    pub(crate) async fn keep_stored(&self) -> Result<()> {
+        let mut stored_at = Instant::now();
+        loop {
+            let _ = tokio::time::timeout(TICK, self.changed.notified()).await;
+            let old = self.stored.lock().await.1.clone();
+            let new = self.report.lock().clone();
+            let is_news = (new.state, new.version, &new.worker) != (old.state, old.version, &old.worker);
+            let has_moved = (new.written, new.oldest, &new.error) != (old.written, old.oldest, &old.error)
+                || new.done.position.saturating_sub(old.done.position) >= QUIET_POSITIONS;
+            if is_news || (has_moved && stored_at.elapsed() >= REPORT_EVERY) {
+                self.store().await?;
+                stored_at = Instant::now();
+            }
+        }
+    }
+
+    /// Keeps the gauges up to date. Never returns.
+    pub(crate) async fn keep_measured(&self, is_source: bool) {
+        let (mut parked, labels) = (None, [self.name.as_str()]);
+        for tick in 0u64.. {
+            let state = self.report.lock().state;
+            if self.silence() > SLOW && matches!(state, ConnectorState::Running | ConnectorState::Starting) {
+                self.enter(ConnectorState::Retrying, Some("the other system is slow, or does not answer".to_owned()));
+            }
+            let report = self.report.lock().clone();
+            let before = std::mem::replace(&mut *self.in_metrics.lock(), report.state.name());
+            METRICS.state.with_label_values(&[&self.name, &report.state.name()]).set(1.0);
+            if before != report.state.name() {
+                let _ = METRICS.state.remove_label_values(&[&self.name, &before]);
+            }
+            let lag = report.oldest.map_or(0, |then| millis(SystemTime::now()).saturating_sub(then));
+            METRICS.lag_seconds.with_label_values(&labels).set(lag as f64 / 1e3);
+            if !is_source {
+                let is_live = report.state == ConnectorState::Running && report.oldest.is_none();
+                let tail =
+                    if is_live { 0 } else { self.client.cluster().status().await.map_or(0, |status| status.tail) };
+                METRICS.position.with_label_values(&labels).set(report.done.position as f64);
+                METRICS.lag_events.with_label_values(&labels).set(tail.saturating_sub(report.done.position) as f64);
+            }
+            // The worker counts what it parks. Others can only drop.
+            let gauge = METRICS.parked.with_label_values(&labels);
+            if parked.is_none() || (gauge.get() > 0.0 && tick % 5 == 0) {
+                parked = self.client.connectors().parked(&self.name).await.ok();
+                parked.iter().for_each(|parked| gauge.set((parked.end - parked.start) as f64));
+            }
+            tokio::time::sleep(TICK).await;
+        }
+    }
+
+    fn silence(&self) -> Duration {
+        self.waits_since.lock().map(|since| since.elapsed()).unwrap_or_default()
+    }
+}
+
+impl Drop for ConnectorProgress {
+    fn drop(&mut self) {
+        METRICS.forget(&self.name, self.in_metrics.get_mut());
+    }
+}

@@ -1,0 +1,234 @@
+//! A connector that writes to a target: replays first, then the log.
+
+use std::collections::HashSet;
+use std::time::{Duration, SystemTime};
+
+use annals_client::connectors::{self, ConnectorEntry, ConnectorMark, ConnectorState};
+use annals_client::{Direction, Expected, Place, Query, Recorded};
+use serde_json::Value;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use crate::checkpoint::{self, TargetCheckpoint};
+use crate::definition::ConnectorDefinition;
+use crate::fault::{ConnectorFault, Result};
+use crate::feed::{SinkFeed, WAITING_BYTES_MAX};
+use crate::mapping::{EventMapping, Outbound};
+use crate::metrics::METRICS;
+use crate::parking::{self, ParkingRule};
+use crate::progress::ConnectorProgress;
+use crate::seeded::{self, ConnectorBug};
+use crate::targets::{self, SinkTarget};
+
+/// Events after which the checkpoint is stored in the log, if the target holds none. It bounds repetitions.
+const UNSTORED_MAX: usize = 1_000;
+/// The pause between two attempts at an event that was refused.
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(20);
+/// Parked events that are looked at when a sink begins: more than can be parked between two reports.
+const PARKED_LOOK_BACK: u64 = 1_000;
+
+pub(crate) struct ConnectorSink<'a> {
+    progress: &'a ConnectorProgress,
+    definition: &'a ConnectorDefinition,
+    entry: &'a ConnectorEntry,
+    mapping: EventMapping<'a>,
+    /// The beginning of this generation.
+    origin: TargetCheckpoint,
+    parking: ParkingRule<'a>,
+    parked: HashSet<Uuid>,
+    /// A target that has outlived a failure.
+    kept: Option<Box<dyn SinkTarget + 'a>>,
+    unstored: usize,
+    /// True from the beginning of a write until one has been answered.
+    is_writing: bool,
+}
+
+impl<'a> ConnectorSink<'a> {
+    pub(crate) fn new(
+        progress: &'a ConnectorProgress,
+        definition: &'a ConnectorDefinition,
+        entry: &'a ConnectorEntry,
+        mapping: EventMapping<'a>,
+    ) -> Self {
+        let origin = TargetCheckpoint {
+            connector: definition.name.clone(),
+            cluster: progress.cluster.clone(),
+            generation: entry.generation,
+            version: entry.version,
+            mark: ConnectorMark { position: entry.after, replayed: 0 },
+        };
+        let parking = ParkingRule::new(definition, entry);
+        ConnectorSink {
+            progress,
+            definition,
+            entry,
+            mapping,
+            origin,
+            parking,
+            parked: HashSet::new(),
+            kept: None,
+            unstored: 0,
+            is_writing: false,
+        }
+    }
+
+    /// Works until `stop` is cancelled and the batch under way is done. After an error, call it again.
+    pub(crate) async fn run(&mut self, stop: &CancellationToken) -> Result<()> {
+        let mut target = match self.kept.take() {
+            Some(target) => target,
+            None => self.progress.watching(targets::connect(self.mapping.target)).await?,
+        };
+        let result = self.serve(&mut *target, stop).await;
+        self.kept = Some(target).filter(|target| target.outlives_failures());
+        result
+    }
+
+    async fn serve(&mut self, target: &mut dyn SinkTarget, stop: &CancellationToken) -> Result<()> {
+        let progress = self.progress;
+        let in_target = progress.watching(target.take_over(&self.origin, self.entry.truncate)).await?;
+        let reported = progress.report.lock().written;
+        checkpoint::resume(&mut progress.report.lock(), in_target);
+        if in_target.is_some_and(|mark| mark.replayed < reported.replayed) {
+            let why = "the target has lost events that were replayed: reset to get them, or resume to do without";
+            return Err(ConnectorFault::Stop(why.to_owned()));
+        }
+        let last =
+            Query { direction: Direction::Backwards, limit: Some(PARKED_LOOK_BACK), hidden: true, ..Query::default() };
+        let last = parking::read(&progress.client, &progress.name, last).await?;
+        self.parked = last.into_iter().filter_map(|link| Some(link.event?.id)).collect();
+        self.replay(target).await?;
+        // It lags until the feed says otherwise.
+        progress.report.lock().oldest.get_or_insert(connectors::millis(SystemTime::now()));
+        // There may be nothing to write for a long time.
+        if !self.is_writing {
+            progress.enter(ConnectorState::Running, None);
+        }
+        let (room, done) = (Semaphore::new(WAITING_BYTES_MAX), progress.report.lock().done);
+        let (mut feed, reading) = SinkFeed::open(progress, self.mapping, &room, done);
+        let writing = async {
+            while let Some((batch, through)) = stop.run_until_cancelled(feed.next(target.batch_rule())).await {
+                self.deliver(target, batch, false).await?;
+                progress.report.lock().done = through;
+            }
+            Ok(())
+        };
+        // Reading comes first, so that a batch has all that has arrived.
+        tokio::select! { biased; ended = reading => ended, ended = tokio::task::unconstrained(writing) => ended }
+    }
+
+    /// Sends the parked events that are asked for, and then drops them. The checkpoint counts them too.
+    async fn replay(&mut self, target: &mut dyn SinkTarget) -> Result<()> {
+        let (progress, before) = (self.progress, self.entry.replay_before);
+        loop {
+            let done = progress.report.lock().done;
+            if done.replayed >= before {
+                break;
+            }
+            let next =
+                Query { after: done.replayed.checked_sub(1).map(Place::Revision), limit: Some(1), ..Query::default() };
+            let link = parking::read(&progress.client, &progress.name, next).await?.pop().and_then(|link| link.event);
+            let Some(link) = link.filter(|link| link.revision < before) else { break };
+            let mark = ConnectorMark { replayed: link.revision + 1, ..done };
+            let outbound = self.linked(&link).await?.and_then(|event| self.mapping.map(event, mark));
+            self.deliver(target, Vec::from_iter(outbound), true).await?;
+            progress.report.lock().done = mark;
+        }
+        if before > 0 {
+            progress.store().await?;
+            progress.client.connectors().drop_parked(&progress.name, before).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads a parked event from the log, which has it also when its stream hides it. None if a scavenge has
+    /// removed it, or if it was parked before a reset.
+    async fn linked(&self, link: &Recorded) -> Result<Option<Recorded>> {
+        let metadata: Value = serde_json::from_slice(&link.metadata).unwrap_or_default();
+        let position = metadata["position"].as_u64().filter(|_| metadata["generation"] == self.entry.generation);
+        let Some(position) = position else { return Ok(None) };
+        let [after, until] = [position.saturating_sub(1), position].map(|at| Some(Place::Position(at)));
+        let reading =
+            self.progress.client.at_least(position).events().read(&Query { after, until, ..Query::default() }).await?;
+        Ok(reading.collect().await?.pop())
+    }
+
+    /// Writes a batch in order. One that is refused is halved, until the event to blame stands alone.
+    async fn deliver(&mut self, target: &mut dyn SinkTarget, mut batch: Vec<Outbound>, is_replay: bool) -> Result<()> {
+        batch.retain(|outbound| self.parked.is_empty() || !self.parked.contains(&self.parked_id(outbound, is_replay)));
+        let mut parts: Vec<_> =
+            batch.chunk_by(|one, next| one.failure.is_none() && next.failure.is_none()).rev().collect();
+        let mut attempts = 1;
+        while let Some(part) = parts.pop() {
+            let refusal = match &part[0].failure {
+                Some(why) => Some(why.clone()),
+                None => self.write(target, part).await?,
+            };
+            match (refusal, part) {
+                (None, _) => {}
+                (Some(_), [alone]) if alone.failure.is_none() && attempts < self.definition.errors.attempts.get() => {
+                    tokio::time::sleep(ATTEMPT_PAUSE).await;
+                    parts.push(part);
+                    attempts += 1;
+                    continue;
+                }
+                (Some(why), [alone]) => self.park(alone, &why, is_replay).await?,
+                (Some(_), _) => parts.extend(part.chunks(part.len().div_ceil(2)).rev()),
+            }
+            attempts = 1;
+        }
+        Ok(())
+    }
+
+    /// Writes events, at least one. Returns the reason if one of them is refused.
+    async fn write(&mut self, target: &mut dyn SinkTarget, events: &[Outbound]) -> Result<Option<String>> {
+        let (progress, mark) = (self.progress, events[events.len() - 1].mark);
+        if seeded::is(ConnectorBug::CheckpointFirst) {
+            progress.report.lock().done = mark;
+            progress.store().await?;
+        }
+        let timer = METRICS.batch_seconds.with_label_values(&[&progress.name]).start_timer();
+        self.is_writing = true;
+        match progress.watching(target.write(events, &self.origin, progress)).await {
+            Err(ConnectorFault::Refused(why)) => return Ok(Some(why)),
+            other => other?,
+        }
+        self.is_writing = false;
+        timer.observe_duration();
+        if seeded::is(ConnectorBug::CrashAfterWrite) {
+            std::process::exit(9);
+        }
+        checkpoint::resume(&mut progress.report.lock(), Some(mark));
+        progress.enter(ConnectorState::Running, None);
+        METRICS.written.with_label_values(&[&progress.name]).inc_by(events.len() as u64);
+        self.unstored += events.len();
+        if self.unstored >= UNSTORED_MAX && !target.holds_checkpoint() {
+            progress.store().await?;
+            self.unstored = 0;
+        }
+        Ok(None)
+    }
+
+    async fn park(&mut self, outbound: &Outbound, why: &str, is_replay: bool) -> Result<()> {
+        let Recorded { revision, stream, position, .. } = &outbound.event;
+        let origin = format!("{revision}@{stream}");
+        if !is_replay {
+            self.parking.admit(&origin, why)?;
+        }
+        let about = serde_json::json!({ "origin": origin, "position": position });
+        let link = self.parking.event(self.parked_id(outbound, is_replay), "$>", origin.into(), about, why);
+        let (client, stream) = (self.progress.client.clone(), connectors::parked(&self.progress.name));
+        let append = async move { client.append(&stream, Expected::Any, vec![link]).await };
+        if seeded::is(ConnectorBug::ParkLate) {
+            tokio::spawn(futures::FutureExt::then(tokio::time::sleep(Duration::from_secs(2)), |()| append));
+        } else {
+            append.await?;
+        }
+        self.progress.report.lock().done = outbound.mark;
+        self.progress.store().await
+    }
+
+    fn parked_id(&self, Outbound { mark, .. }: &Outbound, is_replay: bool) -> Uuid {
+        self.parking.id(&if is_replay { format!("parked {}", mark.replayed) } else { mark.position.to_string() })
+    }
+}

@@ -1,0 +1,32 @@
+//! Connectors that bring events into the log.
+
+pub(crate) mod kafka;
+pub(crate) mod webhook;
+
+use annals_client::{Error, NewEvent};
+use bytes::Bytes;
+use uuid::Uuid;
+
+use crate::definition::StreamsTarget;
+use crate::expression::JqInput;
+
+/// Returns the stream and the event for a message of another system.
+fn inbound(
+    target: &StreamsTarget,
+    input: &JqInput,
+    id: Uuid,
+    data: Bytes,
+    metadata: &serde_json::Value,
+) -> Result<(String, NewEvent), String> {
+    let (stream, event_type) = (target.stream.name(input)?, target.r#type.name(input)?);
+    // A stranger must not write accounts, metadata or links with the worker's rights.
+    if stream.starts_with('$') || event_type.starts_with('$') {
+        return Err("streams and types that begin with $ belong to the system".to_owned());
+    }
+    Ok((stream, NewEvent { id, event_type, json: input.is_json, data, metadata: metadata.to_string().into() }))
+}
+
+/// True if the cluster will never take one of the events of an append.
+fn is_refusal(error: &Error) -> bool {
+    matches!(error.code(), Some("ANN-2003" | "ANN-2009"))
+}

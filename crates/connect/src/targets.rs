@@ -1,0 +1,63 @@
+//! The systems that a sink writes to. Each library is named in one module.
+
+mod files;
+mod http;
+mod kafka;
+mod nats;
+mod postgres;
+mod rabbitmq;
+
+use annals_client::connectors::ConnectorMark;
+use async_trait::async_trait;
+
+use crate::checkpoint::TargetCheckpoint;
+use crate::definition::TargetSettings;
+use crate::fault::Result;
+use crate::feed::BatchRule;
+use crate::mapping::Outbound;
+use crate::progress::ConnectorProgress;
+
+/// A connection to a target. `origin` is always the checkpoint with which the generation begins.
+#[async_trait]
+pub(crate) trait SinkTarget: Send + Sync {
+    /// Returns the mark of the last event that the target has, if it knows. From now on a write fails if
+    /// another worker has written since.
+    async fn take_over(&mut self, _origin: &TargetCheckpoint, _truncate: bool) -> Result<Option<ConnectorMark>> {
+        Ok(None)
+    }
+
+    /// Writes events, at least one, with their checkpoint. Durable on return.
+    async fn write(
+        &mut self,
+        events: &[Outbound],
+        origin: &TargetCheckpoint,
+        progress: &ConnectorProgress,
+    ) -> Result<()>;
+
+    fn holds_checkpoint(&self) -> bool {
+        true
+    }
+
+    /// True if it can be used again after any error. Others can be only after a refusal.
+    fn outlives_failures(&self) -> bool {
+        false
+    }
+
+    fn batch_rule(&self) -> BatchRule {
+        BatchRule { events: 1_000, bytes: 4 * 1024 * 1024, age: None }
+    }
+}
+
+/// Connects, and checks what can be checked without writing.
+pub(crate) async fn connect(settings: &TargetSettings) -> Result<Box<dyn SinkTarget + '_>> {
+    // Several libraries take the cryptography of the process. An error means that it is installed already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    Ok(match settings {
+        TargetSettings::Postgres(settings) => Box::new(postgres::connect(settings).await?),
+        TargetSettings::Files(settings) => Box::new(files::connect(settings).await?),
+        TargetSettings::Http(settings, _) => Box::new(http::connect(settings).await?),
+        TargetSettings::Kafka(settings, _) => Box::new(kafka::connect(settings).await?),
+        TargetSettings::Nats(settings, _) => Box::new(nats::connect(settings).await?),
+        TargetSettings::Rabbitmq(settings, _) => Box::new(rabbitmq::connect(settings).await?),
+    })
+}

@@ -1,0 +1,36 @@
+//! Lines of JSON, compressed with zstd. The last line has the last position.
+
+use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
+
+use serde_json::json;
+
+use crate::definition::FilesSettings;
+use crate::expression::as_json;
+use crate::mapping::{Outbound, base64_object, created, json_data, json_metadata};
+
+pub(super) fn encode(events: &[Outbound], settings: &FilesSettings) -> io::Result<Vec<u8>> {
+    // Line breaks in JSON are only between its tokens.
+    let one_line = |json: &str| json.replace(['\r', '\n'], " ");
+    let mut out = BufWriter::new(zstd::Encoder::new(Vec::new(), 0)?);
+    for Outbound { event, values, .. } in events {
+        let (stream, kind, data) = (json!(event.stream), json!(event.event_type), json_data(event));
+        write!(
+            out,
+            r#"{{"position":{},"stream":{stream},"revision":{},"type":{kind}"#,
+            event.position, event.revision
+        )?;
+        write!(out, r#","id":"{}","created":"{}","binary":{}"#, event.id, created(event), data.is_none())?;
+        write!(out, r#","data":{}"#, data.map_or_else(|| base64_object(&event.data), one_line))?;
+        write!(out, r#","metadata":{}"#, one_line(json_metadata(event).as_deref().unwrap_or("null")))?;
+        for (name, value) in settings.columns.keys().zip(&values[0].1) {
+            write!(out, r#","{name}":{}"#, as_json(value.to_string().as_bytes()).unwrap_or("null"))?;
+        }
+        out.write_all(b"}\n")?;
+    }
+    out.into_inner()?.finish()
+}
+
+pub(super) fn last(file: &[u8]) -> Option<u64> {
+    let line = BufReader::new(zstd::Decoder::new(file).ok()?).lines().try_fold(String::new(), |_, line| line).ok()?;
+    line.strip_prefix(r#"{"position":"#)?.split(',').next()?.parse().ok()
+}

@@ -1,0 +1,109 @@
+//! RabbitMQ: persistent messages, confirmed by the broker.
+//!
+//! They are `mandatory`. Otherwise one that reaches no queue would be confirmed like any other.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use lapin::options::{BasicPublishOptions, ExchangeDeclareOptions};
+use lapin::types::{AMQPValue, FieldTable, ShortString};
+use lapin::uri::AMQPUri;
+use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, ExchangeKind};
+
+use super::SinkTarget;
+use crate::checkpoint::{self, TargetCheckpoint};
+use crate::definition::RabbitmqSettings;
+use crate::fault::{ConnectorFault, Result, misconfigured, unreachable};
+use crate::mapping::Outbound;
+use crate::progress::ConnectorProgress;
+
+const PERSISTENT: u8 = 2;
+/// A broker that is just starting may never answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+
+pub(super) struct RabbitmqTarget {
+    channel: Channel,
+    _connection: Connection,
+    exchange: ShortString,
+}
+
+pub(super) async fn connect(settings: &RabbitmqSettings) -> Result<RabbitmqTarget> {
+    let mut uri: AMQPUri = settings.url.0.as_str().parse().map_err(ConnectorFault::Misconfigured)?;
+    if let Some(password) = &settings.password {
+        uri.authority.userinfo.password = password.read()?;
+    }
+    let exchange = ShortString::try_new(&settings.exchange).map_err(misconfigured)?;
+    let connection = answered("a connection", Connection::connect_uri(uri, ConnectionProperties::default())).await?;
+    let channel = connection.create_channel().await.map_err(fault)?;
+    channel.confirm_select(Default::default()).await.map_err(fault)?;
+    if !settings.exchange.is_empty() {
+        let only_look = ExchangeDeclareOptions { passive: true, ..Default::default() };
+        channel
+            .exchange_declare(exchange.clone(), ExchangeKind::Topic, only_look, FieldTable::default())
+            .await
+            .map_err(fault)?;
+    }
+    Ok(RabbitmqTarget { channel, _connection: connection, exchange })
+}
+
+#[async_trait]
+impl SinkTarget for RabbitmqTarget {
+    async fn write(
+        &mut self,
+        events: &[Outbound],
+        origin: &TargetCheckpoint,
+        progress: &ConnectorProgress,
+    ) -> Result<()> {
+        let keys: Option<Vec<_>> = events.iter().map(|outbound| ShortString::try_new(&outbound.key).ok()).collect();
+        let keys = keys.ok_or_else(|| ConnectorFault::Refused("a routing key has at most 255 bytes".to_owned()))?;
+        let (mut confirms, options) = (Vec::new(), BasicPublishOptions { mandatory: true, immediate: false });
+        for (outbound, key) in events.iter().zip(keys) {
+            let mut headers = FieldTable::default();
+            for (name, value) in outbound.headers(&origin.cluster, "ce-") {
+                headers.insert(name.into(), AMQPValue::LongString(value.into()));
+            }
+            let properties = BasicProperties::default()
+                .with_message_id(outbound.event.id.to_string().into())
+                .with_content_type(outbound.content_type.into())
+                .with_delivery_mode(PERSISTENT)
+                .with_headers(headers);
+            confirms.push(
+                self.channel
+                    .basic_publish(self.exchange.clone(), key, options, &outbound.body, properties)
+                    .await
+                    .map_err(fault)?,
+            );
+        }
+        let mut refused = None;
+        for (index, confirm) in confirms.into_iter().enumerate() {
+            match answered("a message", confirm).await? {
+                Confirmation::Ack(None) => progress.touch(),
+                // Each further attempt would repeat the others in their queues.
+                Confirmation::Ack(Some(returned)) | Confirmation::Nack(Some(returned)) => {
+                    return Err(ConnectorFault::Stop(format!(
+                        "no queue takes the routing key `{}`",
+                        returned.delivery.routing_key
+                    )));
+                }
+                Confirmation::Nack(None) | Confirmation::NotRequested => refused = refused.or(Some(index)),
+            }
+        }
+        let Some(refused) = refused else { return Ok(()) };
+        // Else a short queue would be filled with the same first messages for ever.
+        checkpoint::resume(&mut progress.report.lock(), events[..refused].last().map(|last| last.mark));
+        Err(ConnectorFault::Unreachable("the broker did not take a message: is a queue full?".into()))
+    }
+
+    fn holds_checkpoint(&self) -> bool {
+        false
+    }
+}
+
+async fn answered<T>(what: &str, call: impl Future<Output = lapin::Result<T>>) -> Result<T> {
+    let late = |_| ConnectorFault::Unreachable(format!("the broker has not confirmed {what} in time"));
+    tokio::time::timeout(ANSWER_WITHIN, call).await.map_err(late)?.map_err(fault)
+}
+
+fn fault(error: lapin::Error) -> ConnectorFault {
+    if error.is_amqp_soft_error() { misconfigured(error) } else { unreachable(error) }
+}

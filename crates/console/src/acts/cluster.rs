@@ -1,0 +1,136 @@
+//! Acts on the cluster and on this node.
+
+use std::time::Duration;
+
+use annals_proto::annals::v1::Node;
+use futures::future::join_all;
+use maud::{Markup, html};
+
+use super::plan::{ActForm, ActPlan, Planned};
+use crate::problem::{HttpProblem, Result};
+use crate::view::parts::{field, filter};
+use crate::view::words::counted;
+use crate::visit::Visit;
+
+/// Shorter than the time after which a request is given up.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(50);
+
+pub(super) fn add<'a>(visit: &'a Visit, form: &mut ActForm) -> Planned<'a> {
+    form.name("Add a member", "/");
+    if !form.ask(filter(visit, "Address of an empty node that waits, as host:port", "address")) {
+        return Ok(None);
+    }
+    let (address, voters) = (visit.given.required("address")?.trim(), voters(visit).count());
+    let votes = voters < visit.status.voters_max as usize;
+    let effect = html! {
+        p { "The node gets a copy of all events. " @if votes { "Then it gets a vote." } @else { "It gets no vote." } }
+        (quorum("Now", voters)) (quorum("Afterwards", voters + usize::from(votes)))
+    };
+    Ok(Some(ActPlan::new("Add", address, effect, async move { visit.client.cluster().add(address).await })))
+}
+
+pub(super) async fn remove<'a>(visit: &'a Visit, form: &mut ActForm) -> Planned<'a> {
+    let node = member(visit, form, "Remove")?;
+    let left =
+        join_all(voters(visit).filter(|other| other.id != node.id).map(|other| visit.metrics_of(other.id))).await;
+    let there = left.iter().filter(|metrics| !metrics.0.is_empty()).count();
+    let effect = html! {
+        p { "The node at " (node.address) " leaves for good. It can come back only with an empty disk." }
+        (quorum("Now", voters(visit).count())) (quorum("Afterwards", left.len()))
+        p.notice.bad[there <= left.len() / 2] { "Of the voters that are left, " (there) " can be reached now." }
+    };
+    let work = async move { visit.client.cluster().remove(node.id, false).await };
+    Ok(Some(ActPlan::new("Remove", &node.address, effect, work).dangerous().resting_on(left.len())))
+}
+
+pub(super) fn hand_over<'a>(visit: &'a Visit, form: &mut ActForm) -> Planned<'a> {
+    let node = member(visit, form, "Hand leadership to")?;
+    let effect = html! {
+        p { "Node " (node.id) " leads. Appends wait for a moment, and the consumers of groups connect again." }
+    };
+    Ok(Some(ActPlan::new("Hand over", &node.address, effect, async move {
+        visit.client.cluster().transfer_leader(Some(node.id)).await
+    })))
+}
+
+pub(super) fn drain<'a>(visit: &'a Visit, form: &mut ActForm, resumes: bool) -> Planned<'a> {
+    let (node, maintenance) =
+        (member(visit, form, if resumes { "Resume" } else { "Drain" })?, visit.client.maintenance());
+    // Behind a load balancer, each request may come to another node.
+    if node.id != visit.status.node {
+        return Err(HttpProblem::invalid(format!(
+            "this is node {}: open the console at {}",
+            visit.status.node, node.address
+        )));
+    }
+    Ok(Some(if resumes {
+        let effect = html! { p { "The node serves as before, and another one may be drained." } };
+        ActPlan::new("Resume", &node.address, effect, async move { maintenance.resume().await })
+    } else {
+        let effect = html! {
+            p {
+                "The node waits until the others can do without it. Then it ends its subscriptions, stops leading, "
+                "and can be restarted. It goes on voting. Load balancers stop sending requests to it."
+            }
+            (quorum("Now", voters(visit).count()))
+        };
+        ActPlan::new(
+            "Drain",
+            &node.address,
+            effect,
+            async move { maintenance.drain(DRAIN_TIMEOUT, None, |_| ()).await },
+        )
+    }))
+}
+
+pub(super) fn scavenge<'a>(visit: &'a Visit, form: &mut ActForm, stops: bool) -> Planned<'a> {
+    form.name(if stops { "Stop the scavenge" } else { "Start a scavenge" }, "/operations");
+    let cluster = visit.client.cluster();
+    Ok(Some(if stops {
+        let effect = html! { p { "It stops where it is. Events that it has removed stay removed." } };
+        ActPlan::new("Stop", "scavenge", effect, async move { cluster.stop_scavenge(None).await })
+    } else {
+        let effect = html! {
+            p { "Deleted, truncated and expired events are removed for good, on all nodes. Appends and reads go on." }
+        };
+        ActPlan::new("Start", "scavenge", effect, async move { cluster.start_scavenge().await }).dangerous()
+    }))
+}
+
+pub(super) fn log_level<'a>(visit: &'a Visit, form: &mut ActForm) -> Planned<'a> {
+    form.name("Change the log level", "/operations/log");
+    if !form.ask(html! {
+        (field("Level, or directives such as raft=debug", "level", visit.given.sent("level").unwrap_or("debug")))
+        (field("Minutes", "minutes", visit.given.sent("minutes").unwrap_or("10")))
+    }) {
+        return Ok(None);
+    }
+    let (level, minutes) = (visit.given.required("level")?, visit.given.number::<u32>("minutes")?.unwrap_or(1).max(1));
+    let effect = html! {
+        p { "Node " (visit.status.node) " logs at " code { (level) } " for " (counted(minutes, "minute")) "." }
+    };
+    let work = async move { visit.client.logs().set_level(level, Some(Duration::from_secs(60) * minutes)).await };
+    Ok(Some(ActPlan::new("Change", level, effect, work).resting_on(visit.status.node)))
+}
+
+fn member<'a>(visit: &'a Visit, form: &mut ActForm, verb: &str) -> Result<&'a Node> {
+    let id = visit.given.number("node")?;
+    let node = visit.status.nodes.iter().find(|node| Some(node.id) == id);
+    let node = node.ok_or_else(|| HttpProblem::not_found("there is no such member"))?;
+    form.name(format!("{verb} node {}", node.id), "/");
+    Ok(node)
+}
+
+fn voters(visit: &Visit) -> impl Iterator<Item = &Node> {
+    visit.status.nodes.iter().filter(|node| node.voter)
+}
+
+fn quorum(when: &str, voters: usize) -> Markup {
+    html! {
+        p {
+            b { (when) ": " }
+            (counted(voters, "voter")) ", a quorum of " (voters / 2 + 1) "; " (voters.saturating_sub(1) / 2)
+            " may fail."
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Acts on connectors.
+
+use annals_client::Query;
+use maud::html;
+
+use super::plan::{ActForm, ActPlan, Planned};
+use crate::selection;
+use crate::view::content::member;
+use crate::view::links;
+use crate::view::words::counted;
+use crate::visit::Visit;
+
+/// Events that the preview of a drop names.
+const NAMED_MAX: u64 = 10;
+
+pub(super) fn pause<'a>(visit: &'a Visit, form: &mut ActForm, pauses: bool) -> Planned<'a> {
+    let (name, verb) = (visit.given.required("name")?, if pauses { "Pause" } else { "Resume" });
+    form.name(format!("{verb} {name}"), links::path("connectors", name));
+    let effect = html! {
+        p { @if pauses { "It ends its batch, and keeps its place." } @else { "It goes on where it stopped." } }
+    };
+    Ok(Some(ActPlan::new(verb, name, effect, async move { visit.client.connectors().set_paused(name, pauses).await })))
+}
+
+pub(super) async fn parked<'a>(visit: &'a Visit, form: &mut ActForm, drops: bool) -> Planned<'a> {
+    let (name, connectors) = (visit.given.required("name")?, visit.client.connectors());
+    let parked = connectors.parked(name).await?;
+    let before = visit.given.number("through")?.unwrap_or(u64::MAX).saturating_add(1).min(parked.end);
+    let events = html! { b { (counted(before.saturating_sub(parked.start), "parked event")) } };
+    let plan = if drops {
+        let limit = Some(before.saturating_sub(parked.start).clamp(1, NAMED_MAX));
+        let first = selection::read(
+            &visit.client,
+            &Query { stream: Some(annals_client::connectors::parked(name)), limit, ..Query::default() },
+        )
+        .await?;
+        let effect = html! {
+            p { "The connector never delivers " (events) ". Events of the log stay in their streams." }
+            @for link in first {
+                @let text = |name| member(&link.metadata, name).unwrap_or_default();
+                p { code { (text("origin")) } " " (text("reason")) }
+            }
+        };
+        ActPlan::new("Drop", name, effect, async move { connectors.drop_parked(name, before).await }).dangerous()
+    } else {
+        let effect = html! {
+            p { "The connector sends " (events) " again, the oldest first. What fails again is parked again." }
+        };
+        ActPlan::new("Replay", name, effect, async move { connectors.replay(name, before).await })
+    };
+    form.name(format!("{} parked events of {name}", plan.button), links::path("connectors", name));
+    Ok(Some(plan.resting_on(before)))
+}

@@ -1,0 +1,205 @@
+//! Acts on projections. The preview of a script is a dry run: a query, which stores and emits nothing.
+
+use std::collections::BTreeMap;
+
+use annals_client::{Lifetime, Place, QueryScript};
+use bytes::Bytes;
+use maud::{Markup, html};
+
+use super::plan::{ActForm, ActPlan, Planned};
+use crate::pages::projections::partition_name;
+use crate::problem::{HttpProblem, Result};
+use crate::view::links;
+use crate::view::parts::{self, check, choice, field, filter, table, text_area};
+use crate::view::words::{count, counted, excerpt};
+use crate::visit::Visit;
+
+const STATES_SHOWN: usize = 20;
+const EXAMPLE: &str = "fromCategory('order')
+  .foreachStream()
+  .when({
+    $init: () => ({ events: 0 }),
+    $any(state, event) {
+      state.events += 1;
+    },
+  });";
+
+pub(super) async fn create<'a>(visit: &'a Visit, form: &mut ActForm) -> Planned<'a> {
+    form.name("New projection", "/projections");
+    let script = visit.given.sent("script").unwrap_or(EXAMPLE);
+    if !form.ask(
+        html! { (filter(visit, "Name", "name")) (editor(visit, script)) (check(visit, "It may emit events", "emit")) },
+    ) {
+        return Ok(None);
+    }
+    let (name, emit) = (visit.given.required("name")?, visit.given.is("emit"));
+    let tried = dry_run(visit, script, None).await?;
+    let effect = html! {
+        (tried) p { "Once it is saved, it folds all events from the beginning" @if emit { ", and emits for them" } "." }
+    };
+    let lifetime = Lifetime::Continuous { name: name.to_owned(), emit, track_emitted_streams: false };
+    let work = async move { visit.client.projections().create(&lifetime, script).await };
+    Ok(Some(ActPlan::new("Save", name, effect, work).leading_to(links::path("projections", name))))
+}
+
+pub(super) async fn edit<'a>(visit: &'a Visit, form: &mut ActForm) -> Planned<'a> {
+    let (name, projections) = (named(visit, form, "Edit")?, visit.client.projections());
+    let (versions, wanted) = (projections.versions(name).await?, visit.given.number("version")?);
+    let shown = versions.iter().find(|own| wanted.map_or(own.current, |wanted: u64| own.revision == wanted));
+    let script = visit.given.sent("script").or(shown.map(|own| own.script.as_str())).unwrap_or_default().to_owned();
+    let states =
+        [("keep", "Keep them, and go on with this script"), ("rebuild", "Build them again, beside the old ones")];
+    if !form.ask(html! { (editor(visit, &script)) (choice("States", "states", visit.given.text("states"), &states)) }) {
+        return Ok(None);
+    }
+    let tried = dry_run(visit, &script, Some(name)).await?;
+    let plan = if visit.given.text("states") == "rebuild" {
+        let effect = html! {
+            (tried) p { "All events are folded again. The old states are shown until the new ones have caught up." }
+        };
+        ActPlan::new("Rebuild", name, effect, async move { projections.rebuild(name, Some(&script), None).await })
+    } else {
+        let effect = html! {
+            (tried) p { "The stored states stay. This script folds the events that have failed, and those to come." }
+        };
+        ActPlan::new("Save", name, effect, async move { projections.update(name, &script, None).await })
+    };
+    Ok(Some(plan.resting_on(versions.first().map_or(0, |newest| newest.revision))))
+}
+
+pub(super) async fn go_on<'a>(visit: &'a Visit, form: &mut ActForm, skips: bool) -> Planned<'a> {
+    let (name, projections) =
+        (named(visit, form, if skips { "Skip an event in" } else { "Retry" })?, visit.client.projections());
+    let is_whole = visit.given.get("partition").is_none() && projections.info(name).await?.is_faulted();
+    let partition = (!is_whole).then(|| visit.given.text("partition"));
+    let position = match partition {
+        Some(partition) => {
+            projections.failed(name).await?.iter().find(|own| own.partition == partition).map(|own| own.position)
+        }
+        None => Some(projections.describe(name).await?.position + 1),
+    };
+    let position = position.ok_or_else(|| HttpProblem::not_found("this has not failed, or not any more"))?;
+    let event = html! { "The event at position " (links::position(position)) };
+    Ok(Some(if skips {
+        let effect = html! { p { (event) " is left out of the state. The projection goes on behind it." } };
+        ActPlan::new("Skip", name, effect, async move { projections.skip(name, partition).await })
+            .dangerous()
+            .resting_on(position)
+    } else {
+        let effect = html! { p { (event) " is given to the script again." } };
+        ActPlan::new("Retry", name, effect, async move { projections.retry(name, partition).await })
+    }))
+}
+
+pub(super) async fn change<'a>(visit: &'a Visit, form: &mut ActForm, act: &str) -> Planned<'a> {
+    let (name, projections) = (visit.given.required("name")?, visit.client.projections());
+    let events = counted(projections.info(name).await?.events, "event");
+    let says = |text: &str| html! { p { (text) } };
+    let plan =
+        match act {
+            "enable-projection" => ActPlan::new("Enable", name, says("It goes on where it stopped."), async move {
+                projections.enable(name).await
+            }),
+            "disable-projection" => {
+                let effect = says("It stops. Its states can still be read, and fall behind.");
+                ActPlan::new("Disable", name, effect, async move { projections.disable(name).await })
+            }
+            "reset-projection" => {
+                let effect =
+                    says(&format!("All states are removed. It folds {events} again, and emits for them again."));
+                ActPlan::new("Reset", name, effect, async move { projections.reset(name).await }).dangerous()
+            }
+            "delete-projection" => {
+                let effect = says("It is removed with all its states. Events that it has emitted stay.");
+                let work = async move {
+                    projections.disable(name).await?;
+                    projections.delete(name).await
+                };
+                ActPlan::new("Delete", name, effect, work).dangerous().leading_to("/projections".to_owned())
+            }
+            _ => {
+                let effect = says("The new states are thrown away. The old ones stay.");
+                ActPlan::new("Stop rebuilding", name, effect, async move { projections.cancel_rebuild(name).await })
+            }
+        };
+    named(visit, form, plan.button)?;
+    Ok(Some(plan))
+}
+
+fn named<'a>(visit: &'a Visit, form: &mut ActForm, verb: &str) -> Result<&'a str> {
+    let name = visit.given.required("name")?;
+    form.name(format!("{verb} {name}"), links::path("projections", name));
+    Ok(name)
+}
+
+fn editor(visit: &Visit, script: &str) -> Markup {
+    html! {
+        (text_area("Script", "script", script, script.lines().count().clamp(8, 30) + 1))
+        (field(
+            "Try it on so many of its newest events (0 for all)",
+            "last",
+            visit.given.sent("last").unwrap_or("1000"),
+        ))
+    }
+}
+
+/// Shows the states that a script makes, beside those that the present script of a projection makes of the
+/// same events. A failure is shown, and does not forbid saving: it may concern one partition.
+async fn dry_run(visit: &Visit, script: &str, present: Option<&str>) -> Result<Markup> {
+    let last = visit.given.number("last")?.unwrap_or(0);
+    let new = match fold(visit, QueryScript::Text(script), last).await {
+        Ok(states) => states,
+        Err(problem)
+            if problem.status == 403
+                || problem.detail.contains("SyntaxError") && !problem.detail.contains("cannot be folded") =>
+        {
+            return Err(problem);
+        }
+        Err(problem) => return Ok(html! { h3 { "The dry run has failed" } (parts::problem(&problem)) }),
+    };
+    let old = match present {
+        Some(name) => Some(fold(visit, QueryScript::Of(name), last).await),
+        None => None,
+    };
+    let compared = old.as_ref().and_then(|old| old.as_ref().ok());
+    let differs = |name: &String| compared.is_some_and(|old| old.get(name) != new.get(name));
+    let gone = compared.into_iter().flat_map(BTreeMap::keys).filter(|name| !new.contains_key(*name));
+    let mut names: Vec<&String> = new.keys().chain(gone).collect();
+    names.sort_by_cached_key(|name| !differs(name));
+    let cell = |state: Option<&Bytes>| {
+        html! {
+            td.prose { code { (state.map_or_else(|| "–".to_owned(), |state| excerpt(state, 600))) } }
+        }
+    };
+    let rows = html! {
+        @for name in names.iter().take(STATES_SHOWN) {
+            tr {
+                td.name { (partition_name(name)) @if differs(name) { " " span.badge.warning { "differs" } } }
+                (cell(new.get(*name))) @if let Some(old) = compared { (cell(old.get(*name))) }
+            }
+        }
+    };
+    let columns = ["Partition", "With this script", "With the script in use"];
+    Ok(html! {
+        p {
+            "A dry run over " @if last == 0 { "all events" } @else { "at most the last " (counted(last, "event")) }
+            " of its source has made " b { (counted(new.len(), "state")) } ". "
+            @match &old {
+                Some(Ok(_)) => { "States that differ: " (count(names.iter().filter(|name| differs(name)).count())) "." }
+                Some(Err(problem)) => { "The script in use fails: " (problem.detail) }
+                None => {}
+            }
+        }
+        @if !names.is_empty() { (table("Dry run", &columns[..2 + usize::from(compared.is_some())], &rows)) }
+    })
+}
+
+async fn fold(visit: &Visit, script: QueryScript<'_>, last: u32) -> Result<BTreeMap<String, Bytes>> {
+    let as_of = Some(Place::Position(visit.status.tail));
+    let (mut answers, mut states) =
+        (visit.client.projections().query_last(script, None, as_of, last).await?, BTreeMap::new());
+    while let Some(answer) = answers.next().await? {
+        states.extend(answer.partitions.into_iter().map(|own| (own.partition, own.result.unwrap_or(own.state))));
+    }
+    Ok(states)
+}

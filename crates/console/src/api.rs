@@ -1,0 +1,135 @@
+//! The HTTP API: `docs/http-api.md`.
+
+mod append;
+pub(crate) mod json;
+pub(crate) mod openapi;
+
+use std::sync::Arc;
+
+use annals_client::{Client, Direction, Item, Place};
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use futures::{StreamExt as _, stream};
+use http::request::Parts;
+use http::{HeaderMap, Method};
+use serde::Serialize;
+use tonic::metadata::MetadataMap;
+use tonic::transport::Channel;
+
+use self::json::{ApiEvent, ApiPage, ApiState};
+use crate::parameters::Parameters;
+use crate::problem::{HttpProblem, Result};
+use crate::selection::{self, EventSearch, EventSelection};
+use crate::sse;
+use crate::visit::Console;
+
+const LIMIT_DEFAULT: usize = 100;
+const LIMIT_MAX: usize = 1_000;
+const POSITION: &str = "annals-position";
+/// The headers of a request that its calls get.
+const HANDED_ON: [&str; 4] = ["authorization", "annals-min-position", "annals-consistency", "traceparent"];
+
+pub(crate) async fn answer(
+    console: &Arc<Console>,
+    path: &[&str],
+    request: &Parts,
+    body: Body,
+    channel: Channel,
+) -> Result<Response> {
+    let given = Parameters::parse(&[], request.uri.query());
+    let method = if request.method == Method::HEAD { &Method::GET } else { &request.method };
+    openapi::check(method, path, &given)?;
+    let handed_on = request.headers.iter().filter(|(name, _)| HANDED_ON.contains(&name.as_str()));
+    let headers: HeaderMap = handed_on.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let mut client = Client::on_channel(channel, MetadataMap::from_headers(headers));
+    if let Some(position) = given.number("minPosition")? {
+        client = client.at_least(position);
+    }
+    let mut _turn = None;
+    if method == Method::GET && matches!(path[0], "streams" | "all" | "events") {
+        // Strangers, and callers that wait for a position, must not hold a turn.
+        client.events().locate(Place::Position(0), None).await?;
+        _turn = Some(console.budget.turn(&client).await);
+    }
+    match *path {
+        ["streams", name] if method == Method::POST => {
+            append::append(console, &client, name, &request.headers, body).await
+        }
+        ["streams", name] => page(console, &client, Some(name), &given).await,
+        ["all"] => page(console, &client, None, &given).await,
+        ["subscribe"] => subscribe(console, &client, &given, &request.headers).await,
+        ["events", name] => match selection::find(&client, name, given.number("from")?).await? {
+            EventSearch::Found(event) => respond(console, event.position, &ApiEvent::of(&event)),
+            EventSearch::Unfinished(next) => Ok(Redirect::temporary(&format!("?from={next}")).into_response()),
+        },
+        ["projections", name, "state"] => state(console, &client, name, given.text("partition")).await,
+        _ => Err(HttpProblem::not_found("there is no such call")),
+    }
+}
+
+async fn page(console: &Console, client: &Client, stream: Option<&str>, given: &Parameters) -> Result<Response> {
+    let limit = given.number("limit")?.unwrap_or(LIMIT_DEFAULT);
+    if !(1..=LIMIT_MAX).contains(&limit) {
+        return Err(HttpProblem::invalid(format!("`limit` must be 1 to {LIMIT_MAX}")));
+    }
+    let page = EventSelection::parse(stream, given, Direction::Forwards)?.page(client, limit).await?;
+    let events = page.events.iter().map(|(_, event)| ApiEvent::of(event)).collect();
+    respond(console, page.as_of, &ApiPage { events, next: page.next, as_of: page.as_of })
+}
+
+async fn subscribe(
+    console: &Arc<Console>,
+    client: &Client,
+    given: &Parameters,
+    headers: &HeaderMap,
+) -> Result<Response> {
+    let mut selection = EventSelection::filters(given.get("stream"), given);
+    selection.from = match (headers.get("last-event-id"), given.get("from")) {
+        (Some(last), _) => {
+            let next = last.to_str().ok().and_then(|last| last.parse::<i64>().ok()?.checked_add(1)?.try_into().ok());
+            Some(next.ok_or_else(|| HttpProblem::invalid("Last-Event-ID must be the id of a message"))?)
+        }
+        (None, Some("start")) => None,
+        (None, None | Some("end")) => {
+            let tail = client.cluster().status().await?.tail;
+            let end = client.events().locate(Place::Position(tail), selection.stream.as_deref()).await?;
+            (if selection.stream.is_some() { end.revision } else { end.position }).map(|last| last + 1)
+        }
+        (None, Some(_)) => given.number("from")?,
+    };
+    // A browser that loses its connection before the first event must not begin at a later end.
+    let begin = format!("id: {}\n\n", i128::from(selection.from.unwrap_or(0)) - 1);
+    let messages = stream::try_unfold((selection.watch(client).await?, selection), |(mut events, selection)| async {
+        loop {
+            let message = match events.next().await? {
+                Item::Event(resolved) => {
+                    let (number, Some(event)) = selection.pick(*resolved) else { continue };
+                    // Line breaks in JSON are only between its tokens.
+                    sse::message(None, Some(number), &json::text(&ApiEvent::of(&event)).replace(['\r', '\n'], " "))
+                }
+                Item::Checkpoint(position) if selection.stream.is_none() => format!("id: {position}\n\n"),
+                Item::CaughtUp => sse::message(Some("caught-up"), None, "{}"),
+                Item::Checkpoint(_) | Item::Confirmed => continue,
+            };
+            return Ok(Some((message, (events, selection))));
+        }
+    });
+    Ok(sse::respond(console, console.budget.place(client).await?, stream::iter([Ok(begin)]).chain(messages).boxed()))
+}
+
+async fn state(console: &Console, client: &Client, name: &str, partition: &str) -> Result<Response> {
+    // This call refuses if the partition has failed before the position that is waited for. The next one has
+    // the state as it was written, with its position.
+    client.projections().state(name, partition).await?;
+    let page = client.projections().partitions(name, partition, None, 1).await?;
+    let found = page.partitions.first().filter(|found| found.partition == partition);
+    let as_of = found.map_or(page.as_of, |found| found.as_of);
+    let state = found.and_then(|found| serde_json::from_slice(&found.state).ok());
+    let result = found.and_then(|found| serde_json::from_slice(found.result.as_ref()?).ok());
+    respond(console, as_of, &ApiState { state, result: result.or(state), as_of })
+}
+
+fn respond(console: &Console, position: u64, body: &impl Serialize) -> Result<Response> {
+    let headers = [("content-type", "application/json".to_owned()), (POSITION, position.to_string())];
+    Ok((headers, console.budget.hold(json::text(body) + "\n")?).into_response())
+}

@@ -1,0 +1,79 @@
+//! The few things that the console needs of its node and cannot ask for as a client.
+
+use std::net::SocketAddr;
+
+use annals_client::Client;
+use futures::future::BoxFuture;
+use http::HeaderMap;
+use tonic::transport::Channel;
+
+/// The node that serves the console.
+pub trait ServingNode: Send + Sync {
+    /// Returns its counters and histograms, in the text format of Prometheus.
+    fn metrics(&self) -> String;
+
+    /// Returns a connection to a member, for what needs no rights.
+    fn member(&self, address: &str) -> Option<Channel>;
+
+    /// Returns a secret that is the same on every node until the account's password is set again.
+    fn account_key(&self, login: &str) -> Option<[u8; 32]>;
+
+    /// Records an act in the audit trail, for the caller whom the headers prove.
+    fn audit(&self, headers: HeaderMap, peer: SocketAddr, act: String, on: String) -> BoxFuture<'_, ()>;
+
+    /// Returns the warnings and failures that `annals doctor` can find from inside the cluster. It makes
+    /// no call for which the caller lacks the role: each would be a denial in the audit trail.
+    fn complaints(&self, client: Client, is_operator: bool, is_admin: bool) -> BoxFuture<'_, Vec<Complaint>>;
+}
+
+/// A finding of `annals doctor`.
+pub struct Complaint {
+    /// The code that explains it.
+    pub code: &'static str,
+    /// False for a warning.
+    pub is_failure: bool,
+    /// The finding.
+    pub found: String,
+    /// The remedy.
+    pub advice: &'static str,
+}
+
+/// The configuration of the console, and texts that it shows.
+pub struct ConsoleOptions {
+    /// Serve the pages.
+    pub pages: bool,
+    /// Serve the API.
+    pub api: bool,
+    /// The pages have no acts.
+    pub read_only: bool,
+    /// The name of the cluster, for every page.
+    pub name: Option<String>,
+    /// Its colour, a class of the style sheet.
+    pub colour: String,
+    /// True if callers must authenticate.
+    pub has_accounts: bool,
+    /// True if the port speaks TLS.
+    pub has_tls: bool,
+    /// True if the node listens on loopback.
+    pub is_local: bool,
+    /// The node's `host:port`.
+    pub address: String,
+    /// All options of the node as they were at its start. For operators.
+    pub configuration: Vec<OptionValue>,
+    /// The limits of a node, as Markdown.
+    pub limits: String,
+    /// Error codes, each with its page as Markdown.
+    pub explanations: &'static [(&'static str, &'static str)],
+}
+
+/// An option of the node.
+pub struct OptionValue {
+    /// Its name.
+    pub name: &'static str,
+    /// Its value, as JSON.
+    pub value: String,
+    /// The file, variable or flag that set it, or `default`.
+    pub origin: String,
+    /// Its meaning.
+    pub doc: &'static str,
+}

@@ -1,0 +1,98 @@
+//! `/users` and `/audit`: who may do what, and who did.
+
+use annals_client::Direction;
+use maud::{Markup, html};
+
+use super::stream;
+use crate::problem::Result;
+use crate::selection::EventSelection;
+use crate::view::content::{member, raw_member};
+use crate::view::layout::WebPage;
+use crate::view::links::{self, act};
+use crate::view::parts::{ROWS, filter, paged, pager, table};
+use crate::view::words::{clip, time};
+use crate::visit::Visit;
+
+pub(super) async fn users(visit: &Visit) -> Result<WebPage> {
+    let users = visit.client.users().list(None).await?;
+    let settings = stream::end(visit, "$settings", true).await?.map(|event| event.data).unwrap_or_default();
+    let (shown, pager) = paged(visit, &users);
+    let rows = html! {
+        @for user in shown {
+            @let named = [("login", user.login.as_str())];
+            tr {
+                td.name { b { (user.login) } } td.name { (clip(&user.full_name, 80)) }
+                td.prose { (clip(&user.groups.join(", "), 400)) }
+                td { @if user.disabled { span.badge.bad { "disabled" } } @else { span.badge.good { "active" } } }
+                td {
+                    .buttons {
+                        (act(visit, "Set password", "password", &named))
+                        @if user.disabled { (act(visit, "Enable", "enable-user", &named)) }
+                        @else { (act(visit, "Disable", "disable-user", &named)) }
+                    }
+                }
+            }
+        }
+    };
+    let body = html! {
+        (without_accounts(visit))
+        (table("Accounts", &["Login", "Name", "Groups", "Status", "Acts"], &rows)) (pager)
+        h2 { "Default rights" }
+        .card {
+            p {
+                code { "$admins" } " may do everything. " code { "$ops" }
+                " operate the cluster, groups and projections."
+            }
+            p {
+                b { "Streams. " }
+                (stream::rights(raw_member(&settings, "$userStreamAcl"), "Every account may read, append and delete."))
+            }
+            p {
+                b { "System streams. " }
+                (stream::rights(raw_member(&settings, "$systemStreamAcl"), "Only administrators have rights."))
+            }
+            p.quiet {
+                "The defaults are the last event of " (links::stream("$settings"))
+                ". The metadata of a stream override them."
+            }
+        }
+    };
+    Ok(WebPage::new("Users", act(visit, "New account", "create-user", &[]), body))
+}
+
+pub(super) async fn audit(visit: &Visit) -> Result<WebPage> {
+    let page =
+        stream::read(visit, &EventSelection::parse(Some("$audit"), &visit.given, Direction::Backwards)?, ROWS).await?;
+    let rows = html! {
+        @for (_, event) in &page.events {
+            @let text = |name| clip(&member(&event.data, name).unwrap_or_default(), 200);
+            tr {
+                td { a href={ "/events/" (event.position) } { (time(event.created)) } }
+                td.name { (text("who")) } td { (text("from")) } td { (text("act")) } td.name { (text("on")) }
+                td.prose {
+                    span.badge.bad[text("decision") == "denied"] { (text("decision")) } " " (text("why"))
+                    @if let Some(more) = member(&event.data, "leftOut") { (more) " more are left out" }
+                }
+            }
+        }
+    };
+    let body = html! {
+        (without_accounts(visit))
+        form.filters {
+            (filter(visit, "Contains", "text")) button { "Search" } a.button href="/audit?text=denied" { "Denials" }
+        }
+        (table("Audit trail", &["Time", "Who", "From", "Act", "On", "Decision"], &rows))
+        (pager(visit, "from", page.next))
+    };
+    Ok(WebPage::new("Audit trail", html! {}, body))
+}
+
+fn without_accounts(visit: &Visit) -> Markup {
+    html! {
+        @if !visit.console.options.has_accounts {
+            p.notice.warning {
+                "This node asks nobody for a password. Accounts have no effect, and acts are not recorded."
+            }
+        }
+    }
+}

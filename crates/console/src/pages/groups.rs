@@ -1,0 +1,143 @@
+//! `/groups`: consumer groups, their consumers and their parked messages.
+
+use annals_client::{Group, Place, Query, connectors};
+use annals_proto::event_store::client::persistent_subscriptions::SubscriptionInfo;
+use maud::{Markup, html};
+
+use crate::metrics::Scraped;
+use crate::problem::Result;
+use crate::selection;
+use crate::view::content::member;
+use crate::view::layout::WebPage;
+use crate::view::links::{self, act};
+use crate::view::parts::{self, ROWS, empty, fact, paged, pager, table};
+use crate::view::words::{clip, count, duration, quoted, time};
+use crate::visit::Visit;
+
+pub(super) async fn list(visit: &Visit) -> Result<WebPage> {
+    let (mut groups, metrics) = (visit.client.groups().list(None).await?, visit.metrics_of(visit.status.leader).await);
+    // Those by which workers share connectors.
+    groups.retain(|info| info.event_source != connectors::ownership("").source);
+    let (shown, pager) = paged(visit, &groups);
+    let rows = html! {
+        @for info in shown {
+            tr {
+                td.name {
+                    b { a href=(links::group(&info.event_source, &info.group_name)) { (clip(&info.group_name, 80)) } }
+                }
+                td.name { (links::stream(&info.event_source)) }
+                @for value in numbers(info, &metrics) { td.number { (value) } }
+            }
+        }
+    };
+    let body = html! {
+        #groups data-live {
+            @if groups.is_empty() {
+                (empty(
+                    "There are no consumer groups yet. A group shares events among its consumers:",
+                    "annals psub create '$ce-order' billing",
+                ))
+            } @else { (table("Groups", &[&["Group", "Source"], &NUMBERS[..]].concat(), &rows)) (pager) }
+        }
+    };
+    Ok(WebPage::new("Consumer groups", html! {}, body))
+}
+
+pub(super) async fn page(visit: &Visit, source: &str, name: &str) -> Result<WebPage> {
+    let group = Group { source: source.to_owned(), name: name.to_owned() };
+    let (info, metrics) = (visit.client.groups().info(&group).await?, visit.metrics_of(visit.status.leader).await);
+    let named = [("source", source), ("group", name)];
+    let row_acts = |revision: u64| {
+        let revision = revision.to_string();
+        let through = [named[0], named[1], ("through", &revision)];
+        html! {
+            (act(visit, "Replay up to here", "replay", &through)) (act(visit, "Drop up to here", "drop", &through))
+        }
+    };
+    let parked = match info.parked_message_count {
+        0 => html! { p.empty { "Nothing is parked." } },
+        _ => parked(visit, &group.parked(), &row_acts).await,
+    };
+    let (consumers, pager) = paged(visit, &info.connections);
+    let rows = html! {
+        @for consumer in consumers {
+            tr {
+                td.name { (clip(&consumer.connection_name, 80)) } td.name { (consumer.username) }
+                td.number { (count(consumer.in_flight_messages)) } td.number { (count(consumer.available_slots)) }
+                td.number { (count(consumer.total_items)) }
+            }
+        }
+    };
+    let body = html! {
+        #group data-live {
+            dl.card.facts {
+                (fact("Source", links::stream(source)))
+                @for (title, value) in NUMBERS.iter().zip(numbers(&info, &metrics)) { (fact(&title[1..], value)) }
+                (fact("Strategy", &info.named_consumer_strategy))
+                (fact("Retries", info.max_retry_count))
+                (fact("Timeout", duration(f64::from(info.message_timeout_milliseconds) / 1e3)))
+            }
+            h2 { "Consumers" }
+            @if consumers.is_empty() {
+                (empty(
+                    "None is connected. Try one:",
+                    &format!("annals psub consume {} {}", quoted(source), quoted(name)),
+                ))
+            } @else {
+                (table("Consumers", &["Connection", "Account", "#Holds", "#Has room for", "#Delivered"], &rows)) (pager)
+            }
+            .heading {
+                h2 { "Parked messages" }
+                @if info.parked_message_count > 0 && visit.is_operator() {
+                    .buttons { (act(visit, "Replay all", "replay", &named)) (act(visit, "Drop all", "drop", &named)) }
+                }
+            }
+            (parked)
+        }
+    };
+    let acts = html! { @if visit.is_operator() { (act(visit, "Settings", "group-settings", &named)) } };
+    Ok(WebPage::new(name, acts, body))
+}
+
+/// Returns a page of a stream of parked links, the oldest first, each with the acts for its revision.
+pub(super) async fn parked(visit: &Visit, stream: &str, acts: &(dyn Fn(u64) -> Markup + Sync)) -> Markup {
+    let after = visit.given.text("after").parse().ok().map(Place::Revision);
+    let query = Query { stream: Some(stream.to_owned()), after, limit: Some(ROWS as u64), ..Query::default() };
+    let parked = match selection::read(&visit.client, &query).await {
+        Ok(parked) => parked,
+        Err(problem) => return parts::problem(&problem),
+    };
+    let rows = html! {
+        @for link in &parked {
+            tr {
+                td.name {
+                    @if link.event_type == "$>" { (links::target(&link.data)) }
+                    @else { (links::event(link.position, &member(&link.metadata, "origin").unwrap_or_default())) }
+                }
+                td { (time(link.created)) }
+                td.prose { (member(&link.metadata, "reason").unwrap_or_default()) }
+                td { .buttons { (acts(link.revision)) } }
+            }
+        }
+    };
+    html! {
+        (table("Parked", &["Event", "Parked", "Reason", "Acts"], &rows))
+        (pager(visit, "after", parked.get(ROWS - 1).map(|last| last.revision)))
+    }
+}
+
+const NUMBERS: [&str; 6] = ["#Lag in events", "#Lag in time", "#Consumers", "#In flight", "#Parked", "#Oldest parked"];
+
+fn numbers(info: &SubscriptionInfo, metrics: &Scraped) -> [Markup; NUMBERS.len()] {
+    let metric = |name| metrics.sum(name, &[("source", &info.event_source), ("group", &info.group_name)]);
+    let age = |name| html! { (metric(name).filter(|seconds| *seconds > 0.0).map_or_else(|| "–".to_owned(), duration)) };
+    let is_parked = info.parked_message_count > 0;
+    [
+        html! { (metric("annals_group_lag_events").map_or_else(|| "–".to_owned(), count)) },
+        age("annals_group_lag_seconds"),
+        html! { (info.connections.len()) },
+        html! { (count(info.total_in_flight_messages)) },
+        html! { span.badge[is_parked].warning[is_parked] { (count(info.parked_message_count)) } },
+        age("annals_group_oldest_parked_seconds"),
+    ]
+}

@@ -1,0 +1,87 @@
+//! `/all`: the log, and its live tail.
+//!
+//! The tail is for eyes. A few times a second it sends the newest rows, and the number of all that came.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use annals_client::{Direction, Item};
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use maud::html;
+use tokio::time::Instant;
+
+use crate::parameters::url;
+use crate::problem::{HttpProblem, Result};
+use crate::selection::EventSelection;
+use crate::sse;
+use crate::view::layout::{WebPage, as_of};
+use crate::view::parts::{self, ROWS, check, copyable, filter, pager};
+use crate::view::words::quoted;
+use crate::visit::Visit;
+
+const SEND_EVERY: Duration = Duration::from_millis(250);
+
+pub(super) async fn page(visit: &Visit) -> Result<WebPage> {
+    let selection = EventSelection::parse(None, &visit.given, Direction::Backwards)?;
+    let page = selection.page(&visit.client, ROWS).await?;
+    let is_live = selection.backwards && selection.from.is_none() && selection.at.is_none();
+    let options = &visit.console.options;
+    let filters = ["type", "prefix", "text", "system"].map(|name| (name, visit.given.text(name)));
+    let scheme = if options.has_tls { "https" } else { "http" };
+    let address = url(&format!("{scheme}://{}/api/subscribe", options.address), &filters);
+    let user = visit.login.as_ref().map(|login| format!(" -u {}", quoted(login))).unwrap_or_default();
+    let body = html! {
+        form.filters {
+            (filter(visit, "Type", "type")) (filter(visit, "Stream begins with", "prefix"))
+            (filter(visit, "Data contain", "text")) (check(visit, "System streams", "system"))
+            button { "Filter" }
+        }
+        details {
+            summary { "This filter as a subscription" } (copyable(&format!("curl -N{user} {}", quoted(&address))))
+        }
+        #log data-tail=[is_live.then_some(page.as_of)] { (parts::events(None, &page.events)) }
+        @if page.events.is_empty() {
+            p #nothing.empty {
+                @if page.next.is_some() { "None so far. The next page searches on." }
+                @else { "There are no such events yet." }
+            }
+        }
+        (pager(visit, "from", page.next))
+    };
+    let acts = html! { @if is_live { span #passed.scripted.quiet { "Live" } button #pause.scripted { "Pause" } } };
+    Ok(WebPage::new("Log", acts, body))
+}
+
+pub(super) async fn tail(visit: Visit) -> Result<BoxStream<'static, Result<String>>> {
+    let after: u64 = visit.given.number("after")?.unwrap_or(visit.status.tail);
+    let selection = EventSelection { from: after.checked_add(1), ..EventSelection::filters(None, &visit.given) };
+    // As a stream, because a timeout must not cancel a subscription that is connecting again.
+    let rows =
+        stream::try_unfold((selection.watch(&visit.client).await?, selection), |(mut events, selection)| async {
+            loop {
+                if let Item::Event(resolved) = events.next().await?
+                    && let (position, Some(event)) = selection.pick(*resolved)
+                {
+                    let row = parts::event_row(event.revision, &event, true).0;
+                    return Ok::<_, HttpProblem>(Some(((position, row), (events, selection))));
+                }
+            }
+        });
+    let messages = stream::try_unfold((visit, rows.boxed()), |(mut visit, mut rows)| async move {
+        let Some((mut last, first)) = rows.next().await.transpose()? else { return Ok(None) };
+        let (mut newest, mut count, end) = (VecDeque::from([first]), 1, Instant::now() + SEND_EVERY);
+        while Instant::now() < end
+            && let Ok(Some(next)) = tokio::time::timeout_at(end, rows.next()).await
+        {
+            let (position, row) = next?;
+            newest.push_front(row);
+            newest.truncate(ROWS);
+            (last, count) = (position, count + 1);
+        }
+        visit.admit().await?;
+        let data = serde_json::json!({ "count": count, "rows": newest, "asOf": as_of(&visit).0 });
+        Ok(Some((sse::message(Some("rows"), Some(last), &data.to_string()), (visit, rows))))
+    });
+    Ok(messages.boxed())
+}

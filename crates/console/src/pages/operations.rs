@@ -1,0 +1,174 @@
+//! `/operations`: scavenge, backups, certificates, and the node's log, configuration and limits.
+
+use std::collections::VecDeque;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use annals_proto::annals::v1::LogLevelReply;
+use annals_proto::annals::v1::scavenge_reply::Phase;
+use futures::future::join_all;
+use maud::{Markup, html};
+
+use crate::metrics::Scraped;
+use crate::problem::{HttpProblem, Result};
+use crate::view::layout::WebPage;
+use crate::view::links::{self, act};
+use crate::view::markdown;
+use crate::view::parts::{choice, empty, fact, filter, table};
+use crate::view::words::{between, clip, count, duration, from_ticks, size, time};
+use crate::visit::Visit;
+
+const TABS: [(&str, &str); 4] =
+    [("", "Upkeep"), ("log", "Node log"), ("configuration", "Configuration"), ("limits", "Limits")];
+const LINES_MAX: usize = 200;
+/// A certificate that ends sooner is marked, in seconds.
+const SOON: f64 = 14.0 * 86_400.0;
+
+pub(super) async fn page(visit: &Visit, tab: &str) -> Result<WebPage> {
+    // Only operators may make this call. It guards the configuration too, for which there is none.
+    let level = visit.client.logs().level().await?;
+    let content = match tab {
+        "" => upkeep(visit).await?,
+        "log" => log(visit, &level).await?,
+        "configuration" => configuration(visit),
+        "limits" => markdown::page(&visit.console.options.limits).1,
+        _ => return Err(HttpProblem::not_found("there is no such page")),
+    };
+    let tabs = html! {
+        @for (name, label) in TABS {
+            a.button href={ "/operations/" (name) } aria-current=[(name == tab).then_some("page")] { (label) }
+        }
+    };
+    Ok(WebPage::new("Operations", tabs, content))
+}
+
+async fn upkeep(visit: &Visit) -> Result<Markup> {
+    let last = visit.client.cluster().scavenge_status().await?;
+    let metrics =
+        join_all(visit.status.nodes.iter().map(|node| async { (node.id, visit.metrics_of(node.id).await) })).await;
+    Ok(html! {
+        #upkeep data-live {
+            .heading {
+                h2 { "Scavenge" }
+                @if last.phase() == Phase::Running { (act(visit, "Stop", "stop-scavenge", &[])) }
+                @else { (act(visit, "Start", "start-scavenge", &[])) }
+            }
+            @if last.phase() == Phase::Unspecified {
+                p.empty {
+                    "There was none yet. A scavenge gives back the space of deleted, truncated and expired events."
+                }
+            } @else {
+                dl.card.facts {
+                    (fact("Status", last.phase().as_str_name().to_lowercase()))
+                    (fact("Progress", html! { progress value=(last.cursor) max=(last.point) aria-label="Scavenge" {} }))
+                    (fact("Started", time(from_ticks(last.started))))
+                    (fact("Events removed", count(last.events)))
+                    (fact("Space won", size(last.bytes)))
+                }
+            }
+            h2 { "Backups" }
+            @for (_, own) in metrics.iter().filter(|(node, _)| *node == visit.status.node) { (backups(own)) }
+            h2 { "Certificates" }
+            (certificates(&metrics))
+        }
+    })
+}
+
+fn moment(seconds: Option<f64>) -> Option<SystemTime> {
+    // Up to the year 10000.
+    seconds
+        .filter(|seconds| (1.0..2.6e11).contains(seconds))
+        .map(|seconds| UNIX_EPOCH + Duration::from_secs_f64(seconds))
+}
+
+fn backups(metrics: &Scraped) -> Markup {
+    let rows = html! {
+        @for kind in ["full", "incremental"] {
+            @let value = |name| metrics.sum(name, &[("kind", kind)]);
+            @if let Some(ended) = moment(value("annals_backup_last_success_timestamp_seconds")) {
+                tr {
+                    td { (kind) } td { (time(ended)) } td.number { (duration(between(ended, SystemTime::now()))) }
+                    td.number { (size(value("annals_backup_last_bytes").unwrap_or_default() as u64)) }
+                    td.number { (links::position(value("annals_backup_last_position").unwrap_or_default() as u64)) }
+                }
+            }
+        }
+    };
+    if rows.0.is_empty() {
+        return empty("This cluster has no backup. Make one:", "annals backup create --to /backups/annals");
+    }
+    table("Backups", &["Last one", "Ended", "#Age", "#Size", "#Up to position"], &rows)
+}
+
+fn certificates(metrics: &[(u64, Scraped)]) -> Markup {
+    let rows = html! {
+        @for (node, own) in metrics {
+            @for (file, label) in [("certificate", "its own"), ("ca", "its CA")] {
+                @let end = own.sum("annals_tls_certificate_expiry_timestamp_seconds", &[("file", file)]);
+                @if let Some(end) = moment(end) {
+                    @let left = between(SystemTime::now(), end);
+                    tr {
+                        td { "Node " (node) } td { (label) } td { (time(end)) }
+                        td.number { span.badge[left < SOON].bad[left < SOON] { (duration(left)) } }
+                    }
+                }
+            }
+        }
+    };
+    html! {
+        @if rows.0.is_empty() { p.empty { "This cluster runs without TLS." } }
+        @else { (table("Certificates", &["Member", "Certificate", "Ends", "#Left"], &rows)) }
+    }
+}
+
+async fn log(visit: &Visit, level: &LogLevelReply) -> Result<Markup> {
+    let (least, wanted) = (visit.given.text("level"), visit.given.text("text").to_lowercase());
+    let (mut lines, mut rows) = (visit.client.logs().lines(0, least, false).await?, VecDeque::new());
+    while let Some(line) = lines.next().await? {
+        let fields: String = line.fields.iter().map(|field| format!(" {}={}", field.name, field.value)).collect();
+        if format!("{} {}{fields}", line.target, line.message).to_lowercase().contains(&wanted) {
+            rows.push_front(html! {
+                tr {
+                    td { (time(from_ticks(line.time))) }
+                    td { span.badge.bad[line.level == "error"].warning[line.level == "warn"] { (line.level) } }
+                    td.prose { (clip(&line.message, 300)) code.quiet { (clip(&fields, 400)) } }
+                }
+            });
+            rows.truncate(LINES_MAX);
+        }
+    }
+    Ok(html! {
+        form.filters {
+            (choice(
+                "At least",
+                "level",
+                least,
+                &[("", "any level"), ("info", "info"), ("warn", "warn"), ("error", "error")],
+            ))
+            (filter(visit, "Contains", "text")) button { "Search" } (act(visit, "Change the level", "log-level", &[]))
+        }
+        #lines data-live {
+            p.quiet {
+                "Node " (level.node) " logs at " code { (level.directives) }
+                @if level.ends != 0 { " until " (time(from_ticks(level.ends))) } ". The newest lines are first."
+            }
+            (table("Lines", &["Time", "Level", "Message"], &html! { @for row in rows { (row) } }))
+        }
+    })
+}
+
+fn configuration(visit: &Visit) -> Markup {
+    let mut options: Vec<_> = visit.console.options.configuration.iter().collect();
+    options.sort_by_key(|option| option.origin == "default");
+    let rows = html! {
+        @for option in options {
+            tr {
+                td.prose { details { summary { code { (option.name) } } p.quiet { (markdown::inline(option.doc)) } } }
+                td.prose { code { (option.value) } } td.prose.quiet[option.origin == "default"] { (option.origin) }
+            }
+        }
+    };
+    html! {
+        p.quiet { "The options of node " (visit.status.node) ", as they were at its start." }
+        (table("Options", &["Option", "Value", "Origin"], &rows))
+    }
+}

@@ -1,0 +1,131 @@
+//! `/`: the members of the cluster, what is wrong, and the load.
+
+use annals_proto::annals::v1::Node;
+use futures::future::{join, join_all};
+use maud::{Markup, html};
+
+use crate::metrics::{CHARTS, SAMPLE_EVERY, SAMPLES_MAX, Scraped};
+use crate::view::layout::WebPage;
+use crate::view::links::{self, act};
+use crate::view::parts::{copyable, fact};
+use crate::view::words::{clip, counted, duration, measured, size};
+use crate::visit::Visit;
+
+pub(super) async fn page(visit: &Visit) -> WebPage {
+    let (status, options) = (&visit.status, &visit.console.options);
+    let metrics = join_all(status.nodes.iter().map(|node| visit.metrics_of(node.id)));
+    let (metrics, complaints) =
+        join(metrics, visit.console.node.complaints(visit.client.clone(), visit.is_operator(), visit.is_admin())).await;
+    let newest = metrics.iter().filter_map(position).max().unwrap_or_default();
+    let voters = || status.nodes.iter().zip(&metrics).filter(|(node, _)| node.voter);
+    let (all, there) = (voters().count(), voters().filter(|(_, own)| position(own).is_some()).count());
+    let samples = visit.console.history.lock().samples.clone();
+    let body = html! {
+        #cluster data-live {
+            @if complaints.is_empty() { p.notice.good { "All is well." } }
+            @for complaint in complaints {
+                p.notice.bad[complaint.is_failure].warning[!complaint.is_failure] {
+                    b { (clip(&complaint.found, 400)) } " – "
+                    @match complaint.found.split(':').next() {
+                        Some(page @ ("connectors" | "groups" | "projections")) => a href={ "/" (page) } { "see why" },
+                        _ => (complaint.advice),
+                    }
+                    " (" a href=(links::path("explain", complaint.code)) { (complaint.code) } ")"
+                }
+            }
+            h2 {
+                "Members" small {
+                    (there) " of " (counted(all, "voter")) " up, " (all / 2 + 1) " needed · term " (status.term)
+                }
+            }
+            .cards { @for (node, own) in status.nodes.iter().zip(&metrics) { (member(visit, node, own, newest)) } }
+            h2 { "Load" small { "the last " (duration(samples.len().max(1) as f64 * SAMPLE_EVERY.as_secs_f64())) } }
+            .cards {
+                @for (index, (title, unit)) in CHARTS.iter().enumerate() {
+                    (chart(title, unit, &samples.iter().map(|sample| sample[index]).collect::<Vec<_>>()))
+                }
+            }
+        }
+        h2 { "Connect" }
+        @let hosts = status.nodes.iter().map(|node| node.address.as_str()).collect::<Vec<_>>().join(",");
+        (copyable(&format!("kurrentdb://{hosts}?tls={}", options.has_tls)))
+    };
+    WebPage::new(
+        "Overview",
+        html! { @if visit.is_operator() { (act(visit, "Add a member", "add-member", &[])) } },
+        body,
+    )
+}
+
+fn position(metrics: &Scraped) -> Option<u64> {
+    metrics.sum("annals_position", &[]).map(|position| position as u64)
+}
+
+fn member(visit: &Visit, node: &Node, metrics: &Scraped, newest: u64) -> Markup {
+    let (is_there, is_own) = (position(metrics).is_some(), node.id == visit.status.node);
+    let leads = node.id == visit.status.leader && is_there;
+    let is_drained = visit.status.lease.is_some_and(|lease| lease.node == node.id);
+    let known = |value: Option<String>| value.filter(|value| !value.is_empty()).unwrap_or_else(|| "–".to_owned());
+    let id = node.id.to_string();
+    html! {
+        section.card.member.leader[leads].away[!is_there] {
+            h3 {
+                "Node " (id) @if !node.address.starts_with(&node.name) { " · " (clip(&node.name, 40)) }
+                @if !is_there { span.badge.bad { "does not answer" } }
+                @else if leads { span.badge.accent { "leader" } }
+                @else if node.replica { span.badge { "replica" } }
+                @else if node.voter { span.badge { "follower" } }
+                @else { span.badge { "learner" } }
+                @if is_drained { span.badge.warning { "in maintenance" } }
+            }
+            p.quiet {
+                @if is_own { (node.address) " · this node" } @else {
+                    a href={ "//" (node.address) "/" } { (node.address) }
+                }
+            }
+            dl.rows {
+                (fact("Votes", if node.voter { "yes" } else { "no" }))
+                (fact("Behind", known(position(metrics).map(|own| counted(newest - own, "event")))))
+                (fact("Free disk", known(node.disk.map(|disk| size(disk.free_bytes)))))
+                (fact(
+                    "Memory",
+                    known(metrics.sum("process_resident_memory_bytes", &[]).map(|bytes| size(bytes as u64))),
+                ))
+                (fact("Version", known(Some(node.version.clone()))))
+            }
+            @if visit.is_operator() {
+                .buttons {
+                    @if is_own && is_drained { (act(visit, "Resume", "resume", &[("node", &id)])) }
+                    @else if is_own { (act(visit, "Drain", "drain", &[("node", &id)])) }
+                    @if node.voter && is_there && !leads { (act(visit, "Make leader", "hand-over", &[("node", &id)])) }
+                    @if visit.status.nodes.len() > 1 { (act(visit, "Remove", "remove-member", &[("node", &id)])) }
+                }
+            }
+        }
+    }
+}
+
+fn chart(title: &str, unit: &str, values: &[f64]) -> Markup {
+    let most = values.iter().copied().fold(0.0, f64::max);
+    let step = SAMPLES_MAX as f64 / (values.len().max(2) - 1) as f64;
+    let point = |(index, value): (usize, &f64)| {
+        format!("{:.1},{:.1} ", index as f64 * step, 39.0 - 37.0 * value / most.max(1.0))
+    };
+    let points: String = values.iter().enumerate().map(point).collect();
+    html! {
+        section.card.chart {
+            h3 { (title) }
+            p {
+                b {
+                    (measured(values.last().copied().unwrap_or_default()))
+                } " " (unit) span { "peak " (measured(most)) }
+            }
+            svg viewBox={ "0 0 " (SAMPLES_MAX) " 40" } preserveAspectRatio="none" aria-hidden="true" {
+                @if values.len() > 1 {
+                    polygon points={ "0,40 " (points) (SAMPLES_MAX) ",40" } {}
+                    polyline points=(points) {}
+                }
+            }
+        }
+    }
+}

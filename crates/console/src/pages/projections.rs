@@ -1,0 +1,212 @@
+//! `/projections`: progress, failures, states and scripts.
+
+use annals_client::{Lifetimes, ProjectionInfo};
+use annals_proto::annals::v1::DescribeReply;
+use maud::{Markup, html};
+
+use crate::parameters::url;
+use crate::problem::{HttpProblem, Result};
+use crate::view::content;
+use crate::view::layout::WebPage;
+use crate::view::links::{self, act};
+use crate::view::parts::{ROWS, empty, fact, filter, paged, pager, table};
+use crate::view::words::{clip, count, counted, duration, excerpt, from_ticks, time};
+use crate::visit::Visit;
+
+pub(super) async fn list(visit: &Visit) -> Result<WebPage> {
+    let mut all = visit.client.projections().list(Lifetimes::All).await?;
+    // The standard projections are indexes here.
+    all.retain(|info| !info.name.starts_with('$'));
+    let (shown, pager) = paged(visit, &all);
+    let rows = html! {
+        @for info in shown {
+            tr {
+                td.name { b { a href=(links::path("projections", &info.name)) { (info.name) } } }
+                td { (badge(info)) } td { (info.mode) }
+                td.number { @if let Some(percent) = info.progress { (percent.floor()) " %" } }
+                td.number { (count(info.events)) } td.prose { (clip(&info.reason, 200)) }
+            }
+        }
+    };
+    let body = html! {
+        #projections data-live {
+            @if all.is_empty() {
+                (empty(
+                    "There are no projections yet. A projection folds events into states:",
+                    "annals projection create totals --file totals.js",
+                ))
+            } @else {
+                (table("Projections", &["Name", "Status", "Mode", "#Progress", "#Events", "Failure"], &rows)) (pager)
+            }
+        }
+    };
+    Ok(WebPage::new(
+        "Projections",
+        html! { @if visit.is_operator() { (act(visit, "New projection", "create-projection", &[])) } },
+        body,
+    ))
+}
+
+pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
+    let projections = visit.client.projections();
+    let (info, described) = (projections.info(name).await?, projections.describe(name).await?);
+    let (failures, states) = (failures(visit, &info, &described).await?, states(visit, name).await?);
+    let scripts = if visit.is_operator() {
+        scripts(visit, name).await?
+    } else {
+        html! {}
+    };
+    let metrics = visit.metrics_of(described.node).await;
+    let [events, seconds] = ["annals_projection_events_total", "annals_projection_engine_seconds_total"]
+        .map(|series| metrics.sum(series, &[("projection", name)]).unwrap_or_default());
+    let named = [("name", name)];
+    let body = html! {
+        #progress data-live {
+            dl.card.facts {
+                (fact("Status", badge(&info)))
+                (fact(
+                    "Position",
+                    html! { (links::position(described.position)) " of " (links::position(described.tail)) },
+                ))
+                (fact("Lag", duration(described.lag_ms as f64 / 1e3)))
+                (fact("Events folded", count(info.events)))
+                @if seconds > 0.0 {
+                    (fact("Speed of the script", format!("{} events/s", count((events / seconds) as u64))))
+                }
+                (fact("Generation", described.generation))
+                @if described.inline { (fact("Runs on", "every node, inline")) }
+                @else if described.node != 0 { (fact("Runs on", format!("node {}", described.node))) }
+            }
+            @if let Some(rebuild) = &described.rebuild {
+                p.notice.warning {
+                    "Generation " (rebuild.generation) " is being built: " (counted(rebuild.events, "event")) " "
+                    progress value=(rebuild.position) max=(described.tail) aria-label="Rebuild" {}
+                    " " (rebuild.fault) " "
+                    @if visit.is_operator() { (act(visit, "Cancel", "cancel-rebuild", &named)) }
+                }
+            }
+            (failures)
+        }
+        h2 { "States" }
+        form.filters { (filter(visit, "Partition begins with", "prefix")) button { "Search" } }
+        #states data-live { (states) }
+        (scripts)
+    };
+    let acts = html! {
+        @if visit.is_operator() {
+            (act(visit, "Edit", "edit-projection", &named))
+            @if info.is_running() { (act(visit, "Disable", "disable-projection", &named)) }
+            @else { (act(visit, "Enable", "enable-projection", &named)) }
+            (act(visit, "Rebuild", "edit-projection", &[named[0], ("states", "rebuild")]))
+            (act(visit, "Reset", "reset-projection", &named))
+            (act(visit, "Delete", "delete-projection", &named))
+        }
+    };
+    Ok(WebPage::new(name, acts, body))
+}
+
+pub(super) async fn state(visit: &Visit, name: &str) -> Result<WebPage> {
+    let partition = visit.given.text("partition");
+    let mut page = visit.client.projections().partitions(name, partition, None, 1).await?;
+    let found = page.partitions.pop().filter(|found| found.partition == partition);
+    let found = found.ok_or_else(|| HttpProblem::not_found("this partition has no state"))?;
+    let body = html! {
+        p {
+            "In " a href=(links::path("projections", name)) { (name) }
+            ", as of position " (links::position(found.as_of)) "."
+        }
+        h2 { "State" } (content::show(&found.state, ""))
+        @if let Some(result) = &found.result { h2 { "Result" } (content::show(result, "")) }
+    };
+    Ok(WebPage::new(&partition_name(partition), html! {}, body))
+}
+
+pub(crate) fn partition_name(partition: &str) -> String {
+    clip(if partition.is_empty() { "(the whole)" } else { partition }, 80)
+}
+
+fn badge(info: &ProjectionInfo) -> Markup {
+    html! { span.badge.good[info.is_running()].bad[info.is_faulted()] { (info.status) } }
+}
+
+async fn failures(visit: &Visit, info: &ProjectionInfo, described: &DescribeReply) -> Result<Markup> {
+    let failed = visit.client.projections().failed(&info.name).await?;
+    let (shown, pager) = paged(visit, &failed);
+    let acts = |partition: &str| {
+        let named = [("name", &*info.name), ("partition", partition)];
+        html! {
+            @if visit.is_operator() {
+                .buttons { (act(visit, "Retry", "retry", &named)) (act(visit, "Skip", "skip", &named)) }
+            }
+        }
+    };
+    let row = |partition: &str, position, reason: &str| {
+        html! {
+            tr {
+                td.name { (partition_name(partition)) } td.number { (links::position(position)) }
+                td.prose { (clip(reason, 500)) } td { (acts(partition)) }
+            }
+        }
+    };
+    let rows = html! {
+        @if info.is_faulted() { (row("", described.position + 1, &info.reason)) }
+        @for failure in shown { (row(&failure.partition, failure.position, &failure.reason)) }
+    };
+    Ok(html! {
+        @if !rows.0.is_empty() {
+            h2 { "Failures" small { "a repaired script goes on with the event that failed" } }
+            (table("Failures", &["Partition", "#Event", "Reason", "Acts"], &rows)) (pager)
+        }
+    })
+}
+
+async fn states(visit: &Visit, name: &str) -> Result<Markup> {
+    let (prefix, after) = (visit.given.text("prefix"), visit.given.get("after").map(str::to_owned));
+    let page = visit.client.projections().partitions(name, prefix, after, ROWS as u32).await?;
+    // The node names a next page until one is empty.
+    let has_more = page.next.is_some()
+        && visit.client.projections().partitions(name, prefix, page.next.clone(), 1).await?.next.is_some();
+    let path = links::path("projections", name) + "/state";
+    let rows = html! {
+        @for own in &page.partitions {
+            tr {
+                td.name { a href=(url(&path, &[("partition", &own.partition)])) { (partition_name(&own.partition)) } }
+                td.number { (links::position(own.as_of)) } td.excerpt { (excerpt(&own.state, 200)) }
+            }
+        }
+    };
+    Ok(html! {
+        @if page.partitions.is_empty() { p.empty { "None so far. States appear here as events are folded." } }
+        @else { (table("States", &["Partition", "#As of", "State"], &rows)) }
+        (pager(visit, "after", page.next.filter(|_| has_more)))
+    })
+}
+
+async fn scripts(visit: &Visit, name: &str) -> Result<Markup> {
+    let versions = visit.client.projections().versions(name).await?;
+    let rows = html! {
+        @for version in versions.iter().take(ROWS) {
+            tr {
+                td.number { (version.revision) } td { (time(from_ticks(version.created))) } td.name { (version.user) }
+                td {
+                    @if version.current { span.badge.good { "in use" } }
+                    @else {
+                        (act(
+                            visit,
+                            "Compare",
+                            "edit-projection",
+                            &[("name", name), ("version", &version.revision.to_string())],
+                        ))
+                    }
+                }
+            }
+        }
+    };
+    Ok(html! {
+        h2 { "Script" }
+        @if let Some(current) = versions.iter().find(|version| version.current) {
+            (content::show(current.script.as_bytes(), "text"))
+        }
+        @if versions.len() > 1 { h2 { "Versions" } (table("Versions", &["#Version", "Saved", "By", "Acts"], &rows)) }
+    })
+}

@@ -1,0 +1,122 @@
+//! `/streams`: all streams, their categories, and those that changed last. Also the search box.
+
+use std::collections::HashSet;
+
+use annals_client::Place;
+use annals_proto::annals::v1::SearchRequest;
+use maud::{Markup, html};
+
+use crate::parameters::url;
+use crate::problem::Result;
+use crate::selection::EventSelection;
+use crate::view::layout::WebPage;
+use crate::view::links::{self, act};
+use crate::view::parts::{ROWS, empty, filter, pager, table};
+use crate::view::words::{clip, count, from_ticks, time};
+use crate::visit::Visit;
+
+const CATEGORIES: u32 = 20;
+const RECENT: usize = 10;
+
+pub(super) async fn page(visit: &Visit) -> Result<WebPage> {
+    let [prefix, contains, after] = ["prefix", "part", "after"].map(|name| visit.given.text(name).to_owned());
+    let is_search = !prefix.is_empty() || !contains.is_empty();
+    let search = SearchRequest { prefix, contains, after, limit: ROWS as u32, categories: false };
+    let found = visit.client.events().search(&search).await?;
+    let rows = html! {
+        @for stream in &found.matches {
+            tr {
+                td.name { (links::stream(&stream.name)) }
+                td.number { (count(stream.events)) }
+                @if let Some(last) = &stream.last {
+                    td.name { (links::event(last.position, &last.r#type)) }
+                    td { (time(from_ticks(last.created))) }
+                } @else {
+                    td colspan="2" { span.badge { @if stream.tombstoned { "deleted for ever" } @else { "empty" } } }
+                }
+            }
+        }
+    };
+    let (categories, recent) = (categories(visit).await?, recent(visit).await);
+    let body = html! {
+        form.filters {
+            (filter(visit, "Name begins with", "prefix")) (filter(visit, "Name contains", "part"))
+            button { "Search" } a.button href="/streams?prefix=$" { "System streams" }
+        }
+        .columns {
+            div {
+                @if !found.matches.is_empty() {
+                    (table("Streams", &["Stream", "#Events", "Last event", "Changed"], &rows))
+                }
+                @else if found.next.is_some() { p.empty { "None so far. The next page searches on." } }
+                @else if is_search { p.empty { "No stream that you may read has such a name." } }
+                @else {
+                    (empty(
+                        "There are no streams yet. A stream begins with its first event:",
+                        r#"annals stream append order-1 --type OrderPlaced --data '{"total": 42}'"#,
+                    ))
+                }
+                (pager(visit, "after", found.next))
+            }
+            .side { (categories) (recent) }
+        }
+    };
+    Ok(WebPage::new("Streams", act(visit, "New stream", "append", &[]), body))
+}
+
+async fn categories(visit: &Visit) -> Result<Markup> {
+    let after = visit.given.text("category").to_owned();
+    let search = SearchRequest { after, limit: CATEGORIES, categories: true, ..SearchRequest::default() };
+    let found = visit.client.events().search(&search).await?;
+    let rows = html! {
+        @for category in &found.matches {
+            tr {
+                td.wrap {
+                    a href=(url("/streams", &[("prefix", &format!("{}-", category.name))])) {
+                        (clip(&category.name, 60))
+                    }
+                }
+                td.number {
+                    a href=(links::path("streams", &format!("$ce-{}", category.name))) { (count(category.events)) }
+                }
+            }
+        }
+    };
+    Ok(html! {
+        @if !found.matches.is_empty() {
+            (table("Categories", &["Category", "#Events"], &rows)) (pager(visit, "category", found.next))
+        }
+    })
+}
+
+/// Others may not read the log by default, and each attempt would be a denial in the audit trail.
+async fn recent(visit: &Visit) -> Markup {
+    if !visit.is_admin() {
+        return html! {};
+    }
+    let page = EventSelection::newest(None).page(&visit.client, ROWS).await.unwrap_or_default();
+    let mut seen = HashSet::new();
+    let rows = html! {
+        @for (_, event) in page.events.iter().filter(|(_, event)| seen.insert(&event.stream)).take(RECENT) {
+            tr { td.wrap { (links::stream(&event.stream)) } td.number { (links::position(event.position)) } }
+        }
+    };
+    html! { @if !page.events.is_empty() { (table("Changed last", &["Changed last", "#Position"], &rows)) } }
+}
+
+/// Returns the page that fits what was typed into the search box.
+pub(super) async fn best_page(visit: &Visit) -> String {
+    let text = visit.given.text("q").trim();
+    for index in ["", "$bc-", "$et-"] {
+        let name = format!("{index}{text}");
+        let found = visit.client.events().locate(Place::Position(visit.status.tail), Some(&name)).await;
+        if found.is_ok_and(|found| found.revision.is_some()) {
+            return if index == "$bc-" { links::path("correlations", text) } else { links::path("streams", &name) };
+        }
+    }
+    match text.replace(',', "").parse::<u64>() {
+        Ok(position) if position <= visit.status.tail => format!("/events/{position}"),
+        _ if uuid::Uuid::parse_str(text).is_ok() => links::path("events", text),
+        _ => url("/streams", &[(if text.starts_with('$') { "prefix" } else { "part" }, text)]),
+    }
+}

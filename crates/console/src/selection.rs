@@ -1,0 +1,201 @@
+//! Reading events for pages and for the API: one, a page, or all that come.
+
+use std::time::{Duration, Instant};
+
+use annals_client::{Client, Direction, Error, Filter, Item, Place, Query, Recorded, Resolved, Subscription};
+use uuid::Uuid;
+
+use crate::parameters::Parameters;
+use crate::problem::{HttpProblem, Result};
+
+/// A page ends with the event that brings it above this size.
+const PAGE_BYTES: usize = 4 * 1024 * 1024;
+/// A page also ends when a filter has searched for so long.
+const PAGE_TIME: Duration = Duration::from_secs(1);
+
+/// Some events of a stream, an index or the log.
+#[derive(Clone, Default)]
+pub(crate) struct EventSelection {
+    /// None: the log.
+    pub(crate) stream: Option<String>,
+    /// The first revision, or the first position in the log.
+    pub(crate) from: Option<u64>,
+    pub(crate) backwards: bool,
+    pub(crate) at: Option<Place>,
+    pub(crate) event_type: Option<String>,
+    /// The beginning of the names of streams.
+    pub(crate) prefix: String,
+    /// A part of the data.
+    pub(crate) text: Option<String>,
+    /// Also the events of system streams in the log.
+    pub(crate) system: bool,
+}
+
+/// A page of events. It may be short, or even empty, and still have a next one.
+#[derive(Default)]
+pub(crate) struct EventPage {
+    /// Each with its number in what was read.
+    pub(crate) events: Vec<(u64, Recorded)>,
+    pub(crate) next: Option<u64>,
+    pub(crate) as_of: u64,
+}
+
+impl EventSelection {
+    pub(crate) fn newest(stream: Option<&str>) -> Self {
+        EventSelection { stream: stream.map(str::to_owned), backwards: true, ..EventSelection::default() }
+    }
+
+    /// Takes only the filters from the parameters.
+    pub(crate) fn filters(stream: Option<&str>, given: &Parameters) -> Self {
+        EventSelection {
+            stream: stream.filter(|name| *name != "$all").map(str::to_owned),
+            event_type: given.get("type").map(str::to_owned),
+            prefix: given.text("prefix").to_owned(),
+            text: given.get("text").map(str::to_owned),
+            system: given.is("system") || given.text("prefix").starts_with('$'),
+            ..EventSelection::default()
+        }
+    }
+
+    pub(crate) fn parse(stream: Option<&str>, given: &Parameters, default: Direction) -> Result<Self> {
+        let backwards = match given.get("direction") {
+            None => default == Direction::Backwards,
+            Some("forwards") => false,
+            Some("backwards") => true,
+            Some(_) => return Err(HttpProblem::invalid("`direction` must be forwards or backwards")),
+        };
+        let (from, at) = (given.number("from")?, given.moment("at")?);
+        Ok(EventSelection { from, at, backwards, ..EventSelection::filters(stream, given) })
+    }
+
+    /// Reads a page of at most `limit` events. Links in streams are followed.
+    pub(crate) async fn page(&self, client: &Client, limit: usize) -> Result<EventPage> {
+        let is_filtered = self.event_type.is_some() || self.text.is_some() || !self.prefix.is_empty();
+        let examined_max = if is_filtered {
+            u64::MAX
+        } else if self.stream.is_none() {
+            // Some belong to the system.
+            4 * limit as u64 + 100
+        } else {
+            limit as u64
+        };
+        // One more tells if there is a next page. Backwards its number does.
+        let query = Query { limit: Some(examined_max.saturating_add((!self.backwards).into())), ..self.query() };
+        let mut reading = client.events().read(&query).await?;
+        let mut page = EventPage { as_of: reading.as_of().unwrap_or_default(), ..EventPage::default() };
+        let (begun, mut bytes, mut examined, mut is_full) = (Instant::now(), 0, 0, false);
+        while let Some(item) = reading.next().await? {
+            let Item::Event(resolved) = item else { continue };
+            let (number, event) = self.pick(*resolved);
+            if is_full {
+                page.next = Some(number);
+                break;
+            }
+            if let Some(mut event) = event {
+                bytes += event.data.len() + event.metadata.len();
+                if is_filtered {
+                    // Copied, or each would keep the events around it in memory.
+                    (event.data, event.metadata) = (event.data.to_vec().into(), event.metadata.to_vec().into());
+                }
+                page.events.push((number, event));
+            }
+            examined += 1;
+            is_full = page.events.len() == limit
+                || examined == examined_max
+                || bytes > PAGE_BYTES
+                || begun.elapsed() > PAGE_TIME;
+            if is_full && self.backwards {
+                page.next = number.checked_sub(1).filter(|next| *next > 0 || self.stream.is_some());
+                break;
+            }
+        }
+        Ok(page)
+    }
+
+    /// Subscribes. Give its events to [`EventSelection::pick`]: the node applies only one of the filters.
+    pub(crate) async fn watch(&self, client: &Client) -> Result<Subscription> {
+        let filter = match &self.event_type {
+            Some(event_type) => Some(Filter::TypePrefix(vec![event_type.clone()])),
+            None => (!self.prefix.is_empty()).then(|| Filter::StreamPrefix(vec![self.prefix.clone()])),
+        };
+        Ok(client.events().watch(Query { filter: filter.filter(|_| self.stream.is_none()), ..self.query() }).await?)
+    }
+
+    /// Returns the number of an event in what is read, and the event if it is selected.
+    pub(crate) fn pick(&self, resolved: Resolved) -> (u64, Option<Recorded>) {
+        let number =
+            resolved.original().map_or(0, |own| if self.stream.is_some() { own.revision } else { own.position });
+        let is_selected = |event: &Recorded| {
+            (self.system || self.stream.is_some() || !event.stream.starts_with('$'))
+                && event.stream.starts_with(&self.prefix)
+                && self.event_type.as_ref().is_none_or(|wanted| *wanted == event.event_type)
+                && self.text.as_ref().is_none_or(|text| String::from_utf8_lossy(&event.data).contains(text))
+        };
+        (number, resolved.event.filter(is_selected))
+    }
+
+    fn query(&self) -> Query {
+        let place = if self.stream.is_some() { Place::Revision } else { Place::Position };
+        let query = Query {
+            stream: self.stream.clone(),
+            as_of: self.at,
+            resolve_links: self.stream.is_some(),
+            ..Query::default()
+        };
+        if self.backwards {
+            Query { direction: Direction::Backwards, until: self.from.map(place), ..query }
+        } else {
+            Query { after: self.from.and_then(|from| from.checked_sub(1)).map(place), ..query }
+        }
+    }
+}
+
+/// Reads events without following links. A stream that does not exist has none. It ends as a page does.
+pub(crate) async fn read(client: &Client, query: &Query) -> Result<Vec<Recorded>> {
+    let events = async {
+        let (mut reading, mut events, mut bytes) = (client.events().read(query).await?, Vec::new(), 0);
+        while bytes <= PAGE_BYTES
+            && let Some(item) = reading.next().await?
+        {
+            if let Item::Event(resolved) = item {
+                events.extend(resolved.event.inspect(|event| bytes += event.data.len() + event.metadata.len()));
+            }
+        }
+        Ok(events)
+    };
+    match events.await {
+        Err(Error::StreamNotFound(_) | Error::StreamDeleted(_)) => Ok(Vec::new()),
+        other => Ok(other?),
+    }
+}
+
+/// Returns the event at a revision, if it can be seen.
+pub(crate) async fn at_revision(client: &Client, stream: &str, revision: u64) -> Result<Option<Recorded>> {
+    let (after, until) = (revision.checked_sub(1).map(Place::Revision), Some(Place::Revision(revision)));
+    Ok(read(client, &Query { stream: Some(stream.to_owned()), after, until, ..Query::default() }).await?.pop())
+}
+
+/// The result of a search for an event.
+pub(crate) enum EventSearch {
+    Found(Recorded),
+    /// It has to go on at this position.
+    Unfinished(u64),
+}
+
+/// Finds an event by its position, or by its id at or before `from`.
+pub(crate) async fn find(client: &Client, name: &str, from: Option<u64>) -> Result<EventSearch> {
+    let found = match (Uuid::parse_str(name), name.parse()) {
+        (Ok(id), _) => client.events().find(Some(id), from).await?,
+        (_, Ok(position)) => client.events().find(None, Some(position)).await?,
+        _ => return Err(HttpProblem::invalid("an event is named by its id, a UUID, or by its position")),
+    };
+    let missing = || HttpProblem::not_found(format!("there is no event {name} that you may read"));
+    let Some(header) = found.event else { return found.next.map(EventSearch::Unfinished).ok_or_else(missing) };
+    if let Some(event) = at_revision(client, &header.stream, header.revision).await? {
+        return Ok(EventSearch::Found(event));
+    }
+    // The log still has what its stream hides.
+    let [after, until] = [header.position - 1, header.position].map(|position| Some(Place::Position(position)));
+    let hidden = read(client, &Query { after, until, ..Query::default() }).await;
+    hidden.unwrap_or_default().pop().map(EventSearch::Found).ok_or_else(missing)
+}

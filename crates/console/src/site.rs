@@ -1,0 +1,217 @@
+//! The way of a request: to the API, an asset, the sign-in, an act or a page.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use annals_client::Client;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use futures::future::BoxFuture;
+use http::request::Parts;
+use http::uri::Authority;
+use http::{HeaderValue, Method, StatusCode, header};
+use tonic::metadata::MetadataMap;
+use tonic::transport::Channel;
+
+use crate::parameters::{Parameters, segments};
+use crate::problem::{HttpProblem, Result};
+use crate::session::{BrowserSession, SESSION, TOKEN, cookie, set_cookie};
+use crate::view::layout;
+use crate::visit::{Console, Visit};
+use crate::{acts, api, pages};
+
+/// Bytes of a form, and of that of a visitor who has not signed in.
+const FORM_BYTES_MAX: usize = 1024 * 1024;
+const SIGN_IN_BYTES_MAX: usize = 16 * 1024;
+
+const HEADERS: [(&str, &str); 6] = [
+    ("content-security-policy", "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"),
+    ("x-frame-options", "DENY"),
+    ("x-content-type-options", "nosniff"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "same-origin"),
+    ("cache-control", "no-store"),
+];
+
+impl Console {
+    /// Answers a request. Calls on `channel` go to this node, and count as those of `peer`.
+    pub fn answer(
+        self: Arc<Self>,
+        request: Request,
+        peer: SocketAddr,
+        channel: Channel,
+    ) -> BoxFuture<'static, Response> {
+        Box::pin(async move {
+            let mut response = self.route(request, peer, channel).await.into_response();
+            for (name, value) in HEADERS {
+                response.headers_mut().insert(name, HeaderValue::from_static(value));
+            }
+            response
+        })
+    }
+
+    async fn route(self: Arc<Self>, request: Request, peer: SocketAddr, channel: Channel) -> Result<Response> {
+        let (request, body) = request.into_parts();
+        let names = segments(request.uri.path())?;
+        let path: Vec<&str> = names.iter().map(String::as_str).collect();
+        let nothing = || HttpProblem::not_found(format!("there is nothing at {}", request.uri.path()));
+        let asset = |kind, text: &'static str| Ok(([(header::CONTENT_TYPE, kind)], text).into_response());
+        match path[..] {
+            ["openapi.json"] if self.options.api => Ok(axum::Json(crate::openapi()).into_response()),
+            ["api", ..] if self.options.api => {
+                self.check_host(&request)?;
+                api::answer(&self, &path[1..], &request, body, channel).await
+            }
+            _ if !self.options.pages => Err(nothing()),
+            ["console.css"] => asset("text/css; charset=utf-8", include_str!("../assets/console.css")),
+            ["console.js"] => asset("text/javascript; charset=utf-8", include_str!("../assets/console.js")),
+            ["icon.svg"] => asset("image/svg+xml", include_str!("../assets/icon.svg")),
+            ["web", ..] => Ok(Redirect::permanent("/").into_response()),
+            [first, ..] if !pages::SECTIONS.contains(&first) && !accepts(&request, "text/html") => Err(nothing()),
+            _ => {
+                self.check_host(&request)?;
+                Ok(self.page(&path, &request, body, peer, channel).await)
+            }
+        }
+    }
+
+    /// Refuses names that a stranger's site could have pointed at loopback (DNS rebinding). Without
+    /// accounts, its scripts could then read and write everything.
+    fn check_host(&self, request: &Parts) -> Result<()> {
+        let (options, host) = (&self.options, host(request));
+        let is_own = host == "localhost"
+            || host.parse::<IpAddr>().is_ok()
+            || options.address.rsplit_once(':').is_some_and(|(own, _)| own.eq_ignore_ascii_case(&host));
+        if is_own || options.has_accounts || options.has_tls || !options.is_local {
+            return Ok(());
+        }
+        Err(HttpProblem::forbidden("a node on loopback without accounts answers only to localhost, or to its address"))
+    }
+
+    async fn page(
+        self: Arc<Self>,
+        path: &[&str],
+        request: &Parts,
+        body: Body,
+        peer: SocketAddr,
+        channel: Channel,
+    ) -> Response {
+        let session = cookie(&request.headers, SESSION)
+            .and_then(|cookie| BrowserSession::open(cookie, |login| self.node.account_key(login), SystemTime::now()));
+        let token = cookie(&request.headers, TOKEN);
+        let mut visit = Visit {
+            console: self,
+            client: client(channel, session.as_ref()),
+            peer,
+            // With two slashes it would name a host.
+            path: format!("/{}", request.uri.path().trim_start_matches('/')),
+            given: Parameters::parse(&[], request.uri.query()),
+            token: token.map_or_else(|| uuid::Uuid::new_v4().simple().to_string(), str::to_owned),
+            login: session.map(|session| session.login),
+            user: None,
+            status: Default::default(),
+        };
+        let mut response = match visiting(&mut visit, path, request, body).await {
+            Ok(response) => response,
+            Err(problem) if problem.status() == StatusCode::UNAUTHORIZED => {
+                visit.user = None;
+                let back = request.uri.path_and_query().map_or("/", |whole| whole.as_str());
+                pages::sign_in::form(&visit, back, is_private(&visit, request), None)
+            }
+            Err(problem) => layout::failure(&visit, &problem),
+        };
+        if token.is_none() {
+            response.headers_mut().append(header::SET_COOKIE, set_cookie(TOKEN, &visit.token));
+        }
+        response
+    }
+}
+
+async fn visiting(visit: &mut Visit, path: &[&str], request: &Parts, body: Body) -> Result<Response> {
+    match (&request.method, path) {
+        (&Method::POST, ["sign-in"]) => {
+            receive_form(visit, request, body, SIGN_IN_BYTES_MAX).await?;
+            sign_in(visit, request).await
+        }
+        (&Method::POST, ["sign-out"]) => {
+            receive_form(visit, request, body, SIGN_IN_BYTES_MAX).await?;
+            Ok(([(header::SET_COOKIE, set_cookie(SESSION, ""))], Redirect::to("/")).into_response())
+        }
+        (&Method::POST, ["acts", name]) => {
+            visit.admit().await?;
+            receive_form(visit, request, body, FORM_BYTES_MAX).await?;
+            acts::answer(visit, name, true).await
+        }
+        (&Method::GET | &Method::HEAD, _) => {
+            visit.admit().await?;
+            match path {
+                ["acts", name] => acts::answer(visit, name, false).await,
+                _ if accepts(request, "text/event-stream") => pages::follow(visit.clone()).await,
+                _ => pages::answer(visit, path).await,
+            }
+        }
+        _ => Err(HttpProblem::wrong_method()),
+    }
+}
+
+/// Receives a form, and refuses it unless it is from one of our pages.
+async fn receive_form(visit: &mut Visit, request: &Parts, body: Body, limit: usize) -> Result<()> {
+    // A link must not confirm an act: a form is posted with the query of its page.
+    if acts::OF_PREVIEW.iter().any(|name| visit.given.sent(name).is_some()) {
+        return Err(HttpProblem::forbidden("this address tries to fill in a confirmation"));
+    }
+    let form = visit.console.budget.receive(body, limit).await?;
+    visit.given = Parameters::parse(&form, request.uri.query());
+    // Other ports of this host can set the cookie with the token. This header they cannot.
+    let is_foreign = request.headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin");
+    if is_foreign || visit.given.text("token") != visit.token {
+        return Err(HttpProblem::forbidden("this form is too old, or from another site: load its page again"));
+    }
+    Ok(())
+}
+
+async fn sign_in(visit: &Visit, request: &Parts) -> Result<Response> {
+    let is_own = |path: &&str| {
+        path.starts_with('/')
+            && !path.starts_with("//")
+            && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\')
+    };
+    let back = visit.given.get("back").filter(is_own).unwrap_or("/");
+    if !is_private(visit, request) || !visit.console.options.has_accounts {
+        return Err(HttpProblem::forbidden("signing in needs TLS, and a node with accounts"));
+    }
+    let session =
+        BrowserSession { login: visit.given.text("login").into(), password: visit.given.text("password").into() };
+    let client = client(visit.client.channel().await?, Some(&session));
+    if let Err(error) = client.users().list(Some(&session.login)).await {
+        return Ok(pages::sign_in::form(visit, back, true, Some(error.into())));
+    }
+    let key = visit.console.node.account_key(&session.login).ok_or_else(HttpProblem::unauthenticated)?;
+    let cookie = set_cookie(SESSION, &session.seal(&key, SystemTime::now()));
+    Ok(([(header::SET_COOKIE, cookie)], Redirect::to(back)).into_response())
+}
+
+/// True if a password from the browser does not cross a network in clear text.
+fn is_private(visit: &Visit, request: &Parts) -> bool {
+    let host = host(request);
+    visit.console.options.has_tls
+        || request.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https")
+        || host == "localhost"
+        || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+fn client(channel: Channel, session: Option<&BrowserSession>) -> Client {
+    Client::on_channel(channel, MetadataMap::from_headers(session.map(BrowserSession::headers).unwrap_or_default()))
+}
+
+fn host(request: &Parts) -> String {
+    let named = || Authority::try_from(request.headers.get(header::HOST)?.as_bytes()).ok();
+    let authority = request.uri.authority().cloned().or_else(named);
+    authority.map(|authority| authority.host().trim_matches(['[', ']']).to_owned()).unwrap_or_default()
+}
+
+fn accepts(request: &Parts, kind: &str) -> bool {
+    request.headers.get(header::ACCEPT).and_then(|kinds| kinds.to_str().ok()).is_some_and(|kinds| kinds.contains(kind))
+}

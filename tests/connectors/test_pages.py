@@ -1,0 +1,94 @@
+"""The definitions on the pages of docs/connectors, with only their addresses replaced."""
+
+import functools
+import json
+import os
+import re
+import time
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Producer
+from harness import annals, sql, until
+from servers import SECRET
+from support import Connector, Worker, load, system
+from test_sources import post, signed
+
+os.environ |= {
+    "REPORTS_PASSWORD": "not asked for",
+    "RABBIT_PASSWORD": "guest",
+    "PARTNER_SECRET": SECRET,
+    "STRIPE_SECRET": SECRET,
+}
+PLACED = {"customer": "ada", "cents": 1200}
+
+
+@functools.cache
+def orders():
+    load(
+        [
+            {"stream": "order-1", "type": "OrderPlaced", "data": PLACED},
+            {"stream": "order-1", "type": "OrderPaid", "data": {}},
+        ]
+    )
+
+
+def run(page, **replaced):
+    text = (Path(__file__).parents[2] / f"docs/connectors/{page}.md").read_text()
+    for statement in re.findall(r"(?s)```sql\n(create .*?)```", text):
+        sql(statement)
+    for key, value in replaced.items():
+        text = re.sub(rf"(?m)^{key} *= .*", f"{key} = {value}", text)
+    orders()
+    return [Connector(definition) for definition in re.findall(r"(?s)```toml\n(name.*?)```", text)], Worker()
+
+
+def test_postgres():
+    (copy, _), _ = run("postgres", url=repr(os.environ["DATABASE_URL"]))
+    until("the order is paid", lambda: sql("select * from orders") == ["order-1|ada|1200|t"])
+    copy.wait(state="running")
+    until(
+        "both are copied",
+        lambda: sql("select type, data->'cents' from annals_events") == ["OrderPlaced|1200", "OrderPaid|"],
+    )
+    copy("reset", "--to", *sql("select max(position) from annals_events"), "--truncate", "--yes")
+    until("it has begun anew", lambda: sql("select type from annals_events") == ["OrderPaid"])
+
+
+def test_http():
+    run("http", url=f"'http://localhost:{system('http').port}/orders'\nallow_private = true")
+    [sent] = until("it has come", lambda: system("http").read("orders"))
+    assert (sent["order"], sent["euros"]) == ("order-1", 12)
+
+
+def test_files():
+    [lake], _ = run("files", path=f"'{system('parquet').directory}/orders'", cut_seconds=0)
+    expected = [("OrderPlaced", 1200, True), ("OrderPaid", None, True)]
+    until("they are there", lambda: system("parquet").select("orders", "type, cents, epoch(created) > 1e9") == expected)
+    lake("reset", "--to", "start", "--yes")
+    assert "older files" in lake.wait(state="misconfigured")["error"]
+
+
+@pytest.mark.parametrize("kind", ["nats", "rabbitmq"])
+def test_queues(kind):
+    system(kind).target("orders")
+    run(kind, url=repr(system(kind).url))[0][0].wait(state="running", lagEvents=0)
+    assert [message.get("data", message) for message in system(kind).read("orders")] == [PLACED, {}]
+
+
+def test_kafka():
+    kafka = system("kafka")
+    kafka.target("orders"), kafka.target("stock")
+    run("kafka", brokers=[kafka.address])
+    producer = Producer(kafka.settings)
+    producer.produce("stock", "{}", "ink", headers={"type": "Counted"})
+    producer.flush()
+    record = until("it has come", lambda: kafka.records("orders"))[0]
+    assert (record.key(), dict(record.headers())["ce_type"]) == (b"order-1", b"OrderPlaced")
+    until("it is in the log", lambda: annals("export", "--prefix", "stock-ink"))
+
+
+def test_webhooks():
+    body = json.dumps({"id": "evt_1", "type": "charge.succeeded", "data": {"object": {"id": "ch_1"}}})
+    assert post(run("webhooks")[1], "stripe", body, signed("stripe", "", body, int(time.time())))[0] == 201
+    assert annals("stream", "read", "payment-ch_1")[0]["type"] == "charge.succeeded"

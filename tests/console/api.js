@@ -1,0 +1,119 @@
+"use strict";
+// The HTTP API. console.js runs this, once the shop is there.
+
+const assert = require("node:assert/strict");
+const fs = require("node:fs");
+const readline = require("node:readline");
+const { test } = require("node:test");
+const { ADMIN, NODES, append, caFile, call, open, session, shell } = require("./support");
+
+const event = (n) => ({ type: n % 2 ? "Odd" : "Even", data: { n } });
+const numbers = ({ json }) => json.events.map(({ data }) => data.n);
+
+/** Reads server-sent events up to the next one that is an event of the log. */
+async function next(answer) {
+  let id;
+  for await (const line of readline.createInterface(answer)) {
+    if (line.startsWith("id: ")) id = line.slice(4);
+    if (!line.startsWith('data: {"')) continue;
+    answer.destroy();
+    return { id, ...JSON.parse(line.slice(6)) };
+  }
+}
+
+module.exports = (shop) => {
+  test("API: an append has its conditions, and is written once with one key", async () => {
+    const headers = { "if-none-match": "*", "idempotency-key": "k" };
+    const first = await append("api/ü-1", [event(0), event(1)], { headers });
+    assert.deepEqual([first.status, first.json.firstRevision, first.headers.etag], [201, 0, '"1"']);
+    for (const node of NODES)
+      assert.equal((await append("api/ü-1", [event(0), event(1)], { headers, node })).text, first.text);
+    const late = await append("api/ü-1", event(2), { headers: { "if-match": '"0"' } });
+    assert.deepEqual([late.status, late.json.code, late.json.actualRevision], [412, "ANN-2002", 1]);
+    assert.equal(late.headers["content-type"], "application/problem+json");
+    assert.equal((await append("api/ü-1", event(2), { headers: { "if-match": '"1"' } })).json.revision, 2);
+  });
+
+  test("API: pages have each event once, in both directions, filtered and in the past", async () => {
+    const { position } = (await append("paged-1", [0, 1, 2, 3, 4].map(event))).json;
+    for (const [query, expected] of [
+      ["streams/paged-1?", [0, 1, 2, 3, 4]],
+      ["streams/$ce-paged?direction=backwards", [4, 3, 2, 1, 0]],
+      ["all?prefix=paged&type=Even", [0, 2, 4]],
+      [`all?prefix=paged&direction=backwards&at=${position - 2}`, [2, 1, 0]],
+    ]) {
+      const found = [];
+      for (let from = ""; from !== null;) {
+        const page = await call(`/api/${query}&limit=2&from=${from}`, { node: NODES[1] });
+        assert.equal(page.headers["annals-position"], `${page.json.asOf}`, page.text);
+        found.push(...numbers(page));
+        from = page.json.next;
+      }
+      assert.deepEqual(found, expected, query);
+    }
+  });
+
+  test("API: bytes and digits come back as they were, by id and by position", async () => {
+    const body = `[{"type":"T","data":9007199254740993},{"type":"T","binary":true,"data":{"base64":"AP8="}}]`;
+    const { position } = (await call("/api/streams/exact-1", { body })).json;
+    const first = await call(`/api/events/${position - 1}`);
+    assert.match(first.text, /"data":9007199254740993/);
+    assert.equal((await call(`/api/events/${first.json.id}`)).text, first.text);
+    assert.deepEqual((await call(`/api/events/${position}`)).json.data, { base64: "AP8=" });
+  });
+
+  test("API: a subscription goes on behind its last event on another node", async () => {
+    for (const [n, query] of ["stream=followed-0", "prefix=followed-1"].entries()) {
+      const waiting = await open(`/api/subscribe?${query}`);
+      const [first] = await Promise.all([next(waiting), append(`followed-${n}`, [event(0), event(1)])]);
+      const place = n ? first.position : first.revision;
+      const second = await next(
+        await open(`/api/subscribe?${query}`, { node: NODES[2], headers: { "last-event-id": place } }),
+      );
+      assert.deepEqual([first.data.n, second.data.n], [0, 1]);
+    }
+  });
+
+  test("API: rights are those of gRPC, and a cookie gives none", async () => {
+    const auth = "ann:a-long-password";
+    const bearer = { authorization: `Bearer ${btoa(auth)}` };
+    for (const [path, options, status] of [
+      ["streams/order-1042", { auth: null, headers: bearer }, 200],
+      ["streams/order-1042", { auth: null, headers: await session() }, 401],
+      ["streams/order-1042", { auth: "ann:wrong" }, 401],
+      ["streams/salary-1", { auth }, 403],
+      ["streams/salary-1", { auth, json: event(0) }, 403],
+      ["subscribe?stream=salary-1", { auth }, 403],
+      ["all", { auth }, 403],
+      [`events/${shop().secret}`, { auth }, 404],
+    ])
+      assert.equal((await call(`/api/${path}`, options)).status, status, path);
+    assert.deepEqual((await call("/api/streams/$ce-salary", { auth })).json.events, []);
+  });
+
+  test("API: bad input gets a problem, and writes nothing", async () => {
+    for (const [path, options, status] of [
+      ["streams/bad-1", { body: "{" }, 400],
+      ["streams/bad-1", { body: "[]" }, 400],
+      ["streams/bad-1", { json: [event(0), { type: "", data: 1 }] }, 400],
+      ["streams/bad-1", { json: event(0), headers: { "if-match": "18446744073709551614" } }, 400],
+      ["streams/bad-1", { json: event(0), headers: { "content-type": "text/plain" } }, 415],
+      ["streams/bad-1", { json: { type: "T", data: "x".repeat(17 << 20) } }, 413],
+      ["streams/bad-1", { method: "DELETE" }, 405],
+      ["streams/bad-1?limt=1", {}, 400],
+      ["streams/bad-1?from=18446744073709551615", {}, 400],
+      ["streams/%ff", {}, 400],
+      ["streams/bad-1", {}, 404],
+    ])
+      assert.equal((await call(`/api/${path}`, options)).json.status, status, `${path} ${status}`);
+  });
+
+  test("API: the commands of its page work, and it is described as checked in", async () => {
+    const docs = (name) => fs.readFileSync(`${__dirname}/../../docs/${name}`, "utf8");
+    assert.deepEqual((await call("/openapi.json")).json, JSON.parse(docs("openapi.json")));
+    const commands = [...docs("http-api.md").matchAll(/```sh\n(.*?)```/gs)].map(([, text]) => text).join("");
+    const curl = `curl() { command curl -fsS -u ${ADMIN} --cacert ${caFile} -H annals-consistency:linearizable "$@"; }\n`;
+    const printed = await shell(curl + commands.replaceAll("localhost:2113", NODES[0]));
+    assert.match(printed, /"state":\{"orders":\d+/);
+  });
+};

@@ -1,0 +1,432 @@
+"use strict";
+// The console in a real browser. The tests build on each other, and run in this order.
+
+const assert = require("node:assert/strict");
+const { randomUUID } = require("node:crypto");
+const fs = require("node:fs");
+const { after, before, test } = require("node:test");
+const { AxeBuilder } = require("@axe-core/playwright");
+const { chromium } = require("playwright-core");
+const { HOSTILE, fill, fillHostile } = require("./shop");
+const { NODES, PATIENCE, annals, append, background, call, session, shell, sleep, until } = require("./support");
+
+const { PICTURES } = process.env;
+/** Name, path, a text that it has, and the status for an ordinary account. */
+const PAGES = [
+  ["overview", "/", "leader", 200],
+  ["streams", "/streams", "order-1042", 200],
+  ["stream", "/streams/flightleg-123?at=2025-12-15T10:15:00Z", "StandAllocated", 200],
+  ["event", "/streams/order-1042/1", "typewriter", 200],
+  ["flow", "/correlations/checkout-1042", "Slowest step", 200],
+  ["log", "/all", "OrderShipped", 403],
+  ["groups", "/groups", "billing", 403],
+  ["group", "/groups/order-1042/billing", "0@order-1042", 403],
+  ["projections", "/projections", "totals", 200],
+  ["projection", "/projections/totals", "grace", 200],
+  ["connectors", "/connectors", "partners", 403],
+  ["connector", "/connectors/partners", "neither true nor false", 403],
+  ["operations", "/operations", "its CA", 403],
+  ["node-log", "/operations/log", "listening", 403],
+  ["configuration", "/operations/configuration", "flag --listen", 403],
+  ["limits", "/operations/limits", "connections_max", 403],
+  ["users", "/users", "Ann Example", 403],
+  ["audit", "/audit", "users:create", 403],
+  ["explain", "/explain/ANN-3008", "What to do", 200],
+  ["remove", "/acts/remove-member?node=2", "a quorum of 2", 200],
+];
+const IN_DOCS = { overview: "light", flow: "dark", stream: "light", event: "light", log: "dark", "dry-run": "light" };
+
+let browser, page, shop, follower;
+const surprises = [];
+
+async function visitor(login, password, options) {
+  const context = await browser.newContext({
+    baseURL: follower,
+    ignoreHTTPSErrors: true,
+    timezoneId: "UTC",
+    ...options,
+  });
+  const own = await context.newPage();
+  own.setDefaultTimeout(PATIENCE);
+  own.on("dialog", (dialog) => surprises.push(dialog.message()));
+  own.on("pageerror", (error) => surprises.push(error.stack));
+  if (!login) return own;
+  await own.goto("/streams");
+  await own.getByLabel("Name").fill(login);
+  await own.getByLabel("Password").fill(password);
+  await own.keyboard.press("Enter");
+  await own.getByRole("heading", { name: "Streams" }).waitFor();
+  return own;
+}
+
+const sees = (text, on = page) => on.locator("main").getByText(text).filter({ visible: true }).first().waitFor();
+const link = (name) => page.getByRole("link", { name, exact: true }).first().click();
+const button = (name) => page.getByRole("button", { name, exact: true }).click();
+const rows = () => page.locator("#events tbody tr").count();
+const leader = async () => {
+  const { members } = (await call("/gossip")).json;
+  return `https://127.0.0.1:${members.find(({ state }) => state === "Leader").httpEndPointPort}`;
+};
+
+/** Fills in the form of an act, sees its preview, confirms, and finds it in the audit trail. */
+async function act({ fields = {}, preview, confirm = {} } = {}) {
+  await page.waitForURL(/\/acts\//);
+  const name = new URL(page.url()).pathname.split("/")[2];
+  for (const [field, value] of Object.entries(fields)) await page.locator(`main [name=${field}]`).fill(value);
+  if (Object.keys(fields).length > 0) await button("Preview");
+  await sees(preview ?? "What will happen");
+  for (const [field, value] of Object.entries(confirm)) await page.locator(`[name=${field}]`).fill(value);
+  const [answer] = await Promise.all([page.waitForNavigation(), page.locator("[name=confirm]").click()]);
+  assert.equal(answer.status(), 200, await page.locator("main").innerText());
+  await until(
+    name,
+    async () => (await call(`/api/streams/$audit?text=console:${name}%22`)).json.events.at(-1).data.who === "admin",
+  );
+}
+
+/** Checks the page that is open at two widths. */
+async function look(name, on = page) {
+  for (const colorScheme of PICTURES || name in IN_DOCS ? ["light", "dark"] : ["light"]) {
+    await on.emulateMedia({ colorScheme });
+    for (const width of [390, 1280]) {
+      await on.setViewportSize({ width, height: 800 });
+      assert.equal(await on.evaluate("document.documentElement.scrollWidth"), width, `${name} is too wide`);
+      if (PICTURES) await on.screenshot({ path: `${PICTURES}/${name}-${colorScheme}-${width}.png` });
+    }
+    if (!PICTURES && !(name in IN_DOCS)) continue;
+    const { violations } = await new AxeBuilder({ page: on }).setLegacyMode().analyze();
+    const grave = violations.filter(({ impact }) => ["serious", "critical"].includes(impact));
+    surprises.push(...grave.map(({ id, nodes }) => `${name}, ${colorScheme}: ${id}: ${nodes[0].html}`));
+  }
+  if (PICTURES && name in IN_DOCS)
+    fs.copyFileSync(`${PICTURES}/${name}-${IN_DOCS[name]}-1280.png`, `${__dirname}/../../docs/console/${name}.png`);
+}
+
+before(async () => {
+  browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--ignore-certificate-errors"] });
+  shop = await fill();
+  const leads = await leader();
+  follower = NODES.find((node) => node !== leads);
+  page = await visitor("admin", "changeit");
+});
+
+after(() => browser.close());
+
+test("every page has its content, fits two widths, and is accessible", async () => {
+  for (const [name, path, text] of PAGES) {
+    const answer = await page.goto(path);
+    assert.equal(answer.status(), 200, await page.locator("main").innerText());
+    assert.match(answer.headers()["content-security-policy"], /^default-src 'self';/);
+    assert.doesNotMatch(await answer.text(), /<style|style=|<script>/);
+    await sees(text);
+    await look(name);
+  }
+});
+
+test("every page can be read without JavaScript, and the slider works", async () => {
+  const plain = await visitor("admin", "changeit", { javaScriptEnabled: false });
+  for (const [, path, text] of PAGES) await plain.goto(path).then(() => sees(text, plain));
+  await plain.goto("/streams/flightleg-123");
+  await plain.getByLabel("Move through time").press("Home");
+  await plain.getByRole("button", { name: "Go there" }).press("Enter");
+  await sees("as it was at 2025-12-15 10:00", plain);
+  await plain.close();
+});
+
+test("a stranger sees the sign-in, and an ordinary account what it may read", async () => {
+  const [stranger, ann] = [await visitor(), await visitor("ann", "a-long-password")];
+  for (const [name, path, , status] of PAGES) {
+    assert.deepEqual([(await stranger.goto(path)).status(), (await ann.goto(path)).status()], [401, status], name);
+  }
+  await look("sign-in", stranger);
+  for (const path of ["/streams", "/streams/$et-Raised", "/correlations/pay", `/events/${shop.secret}`]) {
+    assert.doesNotMatch(await (await ann.goto(path)).text(), /salary|much/, path);
+  }
+  await ann.goto("/acts/disable-projection?name=totals");
+  await ann.locator("[name=confirm]").click();
+  await sees("access denied", ann);
+  await Promise.all([stranger.close(), ann.close()]);
+});
+
+test("the slider moves a stream back to 10:15, in the reader's zone", async () => {
+  const berlin = await visitor("admin", "changeit", { timezoneId: "Europe/Berlin" });
+  await page.goto("/streams/flightleg-123");
+  assert.equal(await rows(), 5);
+  await page.getByLabel("Move through time").fill(`${Date.parse("2025-12-15T10:15:00Z")}`);
+  await page.waitForURL(/at=2025-12-15T10%3A15/);
+  assert.equal(await rows(), 3);
+  await berlin.goto(page.url());
+  await sees("as it was at 2025-12-15 11:15", berlin);
+  await berlin.close();
+});
+
+test("the keyboard alone leads from a search to an event", async () => {
+  await page.goto("/streams");
+  await page.keyboard.type("/checkout-1042\n");
+  await page.waitForURL(/correlations/);
+  await page.keyboard.type("jjjk\n");
+  await page.waitForURL(/events/);
+  assert.equal(await page.locator("h1").innerText(), "StockReserved");
+  await page.keyboard.type("?");
+  await page.locator("#keys").waitFor();
+});
+
+test("a projection is written, tried, saved, and repaired", async () => {
+  const script = (item) =>
+    `fromCategory('order').foreachStream().when({\n  OrderPlaced: (state, event) => ({ item: ${item} }),\n});`;
+  await page.goto("/projections");
+  await link("New projection");
+  // The last events have lines, the older ones none.
+  await act({
+    fields: { name: "items", script: script("event.data.lines[0].item"), last: "1" },
+    preview: '{"item":"typewriter"}',
+  });
+  await sees("Failures");
+  await link("Edit");
+  await act({
+    fields: { script: script("event.data.lines?.[0].item ?? 'unknown'") },
+    preview: "The script in use fails",
+  });
+  await sees('{"item":"unknown"}');
+  await page.getByText("Failures").waitFor({ state: "detached" });
+  for (const [name, confirm] of [
+    ["Disable"],
+    ["Enable"],
+    ["Reset", { typed: "items" }],
+    ["Delete", { typed: "items" }],
+  ]) {
+    await link(name).then(() => act({ confirm }));
+  }
+  await page.goto("/projections/totals");
+  await link("Rebuild");
+  const field = page.locator("[name=script]");
+  await field.fill((await field.inputValue()).replace("event.data.cents", "Math.min(event.data.cents, 14000)"));
+  await button("Preview");
+  await sees("States that differ: 1.");
+  await page.locator("[name=confirm]").scrollIntoViewIfNeeded();
+  await look("dry-run");
+  await act();
+  await sees('"cents":36500');
+});
+
+test("a parked message is replayed, and the others are dropped", async () => {
+  await page.goto("/groups/order-1042/billing");
+  await link("Replay up to here");
+  await act({ preview: "1 parked message" });
+  assert.match(await annals(["psub", "consume", "order-1042", "billing", "--limit", 1]), /OrderPlaced/);
+  await page.getByText("0@order-1042").waitFor({ state: "detached" });
+  await link("Drop all");
+  await act({ preview: "2 parked messages", confirm: { typed: "billing" } });
+  await sees("Nothing is parked");
+  await link("Settings");
+  await act({ fields: { retries: "77" }, preview: "77" });
+  await sees(/^77$/);
+});
+
+test("a connector is paused, resumed and replayed", async () => {
+  await page.goto("/connectors/partners");
+  await link("Pause")
+    .then(act)
+    .then(() => sees(/^paused$/));
+  await link("Resume")
+    .then(act)
+    .then(() => sees(/^running$/));
+  await link("Replay all");
+  await act({ preview: "2 parked events" });
+  // They fail again, and are parked behind the old ones.
+  await page.locator("a[href$='through=0']").first().waitFor({ state: "detached" });
+  await link("Drop all");
+  await act({ confirm: { typed: "partners" } });
+  await sees("Nothing is parked");
+});
+
+test("the live tail follows 1,000 events a second, and counts while it is paused", async () => {
+  await page.goto("/all?prefix=load-");
+  const load = async (seconds) => {
+    for (let n = 0; n < 10 * seconds; n++)
+      await Promise.all([
+        sleep(100),
+        append("load-1", Array(100).fill({ type: "Ticked", data: n }), { node: follower }),
+      ]);
+  };
+  await load(3).then(() => sees("Live · 3,000 new"));
+  await button("Pause");
+  await load(2).then(() => sees("2,000 passed meanwhile"));
+  const newest = page.locator("tbody td").first();
+  assert.equal(await newest.innerText(), "2,999");
+  await button("Resume");
+  assert.deepEqual([await newest.innerText(), await page.locator("tbody tr").count()], ["4,999", 50]);
+  if (PICTURES)
+    await Promise.all([
+      load(8),
+      sleep(6_000)
+        .then(() => page.goto("/"))
+        .then(() => look("overview")),
+    ]);
+});
+
+test("a flow grows while it is open, and is folded beyond 1,000 events", async () => {
+  await page.goto("/correlations/long");
+  const ids = Array.from({ length: 1_200 }, () => randomUUID());
+  const step = (id, n) => ({
+    id,
+    type: '"'.repeat(200),
+    data: n,
+    metadata: { $correlationId: "long", $causationId: ids[n - 1] },
+  });
+  await append('"'.repeat(200), ids.map(step));
+  await sees("200 events");
+  assert.equal(await page.locator(".flow a").count(), 1_000);
+  assert.ok((await (await page.reload()).body()).length < 1_000_000);
+  assert.match((await call("/correlations/long/flow.svg", { headers: await session() })).text, /^<svg xmlns/);
+});
+
+test("a stream is made, limited, truncated, deleted and ended", async () => {
+  const confirm = { typed: "note-1" };
+  await page.goto("/streams");
+  await link("New stream");
+  await act({ fields: { stream: "note-1", type: "Noted", data: '{"a": 1}' } });
+  await link("Noted").then(() => link("Append one like it"));
+  await act({ fields: { data: '{"a": 2}' } });
+  await link("Metadata");
+  await act({ fields: { metadata: '{"$maxCount": 9}' }, preview: "newest 9 events", confirm });
+  await link("Truncate");
+  await act({ fields: { keep: "1" }, preview: "hides 1 event", confirm });
+  await sees("newest 9 events");
+  assert.equal(await rows(), 1);
+  await link("Delete");
+  await page.locator("[name=typed]").fill("note-2");
+  await button("Delete").then(() => sees("the name that you typed"));
+  await append("note-1", { type: "Noted", data: 3 }, { node: follower });
+  await call("/api/streams/note-1", { node: follower });
+  await page.locator("[name=typed]").fill("note-1");
+  await button("Delete").then(() => sees("changed since the preview"));
+  await act({ preview: "2 events", confirm });
+  assert.equal((await call("/api/streams/note-1")).status, 404);
+  await page.goto("/acts/tombstone?stream=note-1").then(() => act({ confirm }));
+  assert.equal((await call("/api/streams/note-1")).status, 410);
+});
+
+test("forged forms are refused, and a sign-in leads to no other site", async () => {
+  const [headers, path] = [await session(), "/acts/disable-projection?name=totals"];
+  const [, previewed] = /name="previewed" value="(\d+)"/.exec((await call(path, { headers })).text);
+  const form = `confirm=true&previewed=${previewed}&token=`;
+  assert.equal((await call(path, { headers, body: `${form}other` })).status, 403);
+  assert.equal(
+    (await call(path, { headers: { ...headers, "sec-fetch-site": "same-site" }, body: `${form}t` })).status,
+    403,
+  );
+  assert.equal((await call(`${path}&${form}t`, { headers })).status, 200);
+  assert.equal((await call(`${path}&confirm=true&previewed=${previewed}`, { headers, body: "token=t" })).status, 403);
+  assert.match(await annals(["projection", "show", "totals"]), /Running/);
+  const signedIn = await call("/sign-in", {
+    headers,
+    body: "token=t&login=admin&password=changeit&back=/%5Cevil.example",
+  });
+  assert.equal(signedIn.headers.location, "/");
+  assert.match(signedIn.headers["set-cookie"][0], /HttpOnly; Secure; SameSite=Strict/);
+});
+
+test("a new password ends the page that an account has open", async () => {
+  await page.goto("/acts/create-user");
+  await act({ fields: { login: "bob" }, confirm: { password: "the-first-password" } });
+  const bob = await visitor("bob", "the-first-password");
+  await bob.goto("/projections");
+  await page.goto("/acts/password?login=bob").then(() => act({ confirm: { password: "the-second-password" } }));
+  await bob.getByRole("heading", { name: "Sign in" }).waitFor();
+  await page.goto("/acts/disable-user?login=bob").then(() => act({ confirm: { typed: "bob" } }));
+  await link("Enable").then(act);
+  await bob.close();
+});
+
+require("./api")(() => shop);
+
+test("markup and script in names, types and data are text on every page", async () => {
+  for (const path of await fillHostile()) {
+    await page.goto(path);
+    await until(path, async () => (await page.locator("main").textContent()).includes("<img src=x"));
+    assert.equal(await page.locator("main img, main script, #injected, a[href^=javascript]").count(), 0, path);
+  }
+  await page.goto("/all?prefix=live");
+  await append("live-1", { type: HOSTILE, data: HOSTILE });
+  await sees("<img src=x");
+  assert.equal(await page.locator("main img").count(), 0);
+});
+
+test("open pages go on when the leader is killed, also one that the leader serves", async () => {
+  const [leads, tail] = [await leader(), await page.context().newPage()];
+  const other = NODES.find((node) => node !== leads);
+  tail.setDefaultTimeout(PATIENCE);
+  await Promise.all([page.goto(other), tail.goto(`${leads}/all?prefix=failover`)]);
+  await shell(process.env.ANNALS_KILL_LEADER_CMD);
+  try {
+    await Promise.all([sees("does not answer"), sees("not up to date", tail)]);
+    await sees(/^leader$/);
+    if (PICTURES) await look("failover");
+    const event = { id: randomUUID(), type: "Meanwhile", data: {} };
+    await until("an append", async () => (await append("failover-1", event, { node: other })).status === 201);
+  } finally {
+    await shell(process.env.ANNALS_RESTART_CMD);
+  }
+  await Promise.all([sees("3 of 3 voters up"), sees("Meanwhile", tail)]);
+  await tail.close();
+});
+
+test("an operator drains, hands over, scavenges and changes the log level", async () => {
+  for (const name of ["Drain", "Resume", "Make leader"]) await link(name).then(act);
+  await page.goto("/operations");
+  await link("Start").then(() => act({ confirm: { typed: "scavenge" } }));
+  await sees("Space won");
+  await link("Node log").then(() => link("Change the level"));
+  await act({ fields: { level: "warn" } });
+  await sees(/until/);
+});
+
+test("a member is added and removed", async () => {
+  const [address, work] = [
+    `127.0.0.1:${32_001 + (process.pid % 300)}`,
+    /tlsCaFile=(.*)\/certs/.exec(process.env.ANNALS_URL)[1],
+  ];
+  const own = `${work}/certs/node-127.0.0.1`;
+  const tls = ["--tls-cert", `${own}.crt`, "--tls-key", `${own}.key`, "--tls-ca", `${work}/certs/ca.crt`];
+  const node = background(["serve", "--listen", address, "--data", `${work}/fourth`, ...tls], {});
+  await until("it listens", () => call("/livez", { node: `https://${address}` }));
+  await page.goto("/acts/add-member").then(() => act({ fields: { address }, preview: "4 voters, a quorum of 3" }));
+  await sees("4 of 4 voters up");
+  await page.locator(".member", { hasText: address }).getByText("Remove").click();
+  await act({ confirm: { typed: address } });
+  await sees("3 of 3 voters up");
+  node.kill("SIGKILL");
+});
+
+test("without accounts nobody is asked, and options take acts, pages and API away", async () => {
+  const dev = async (port, ...options) => {
+    const node = background(["dev", "--port", port, ...options.flatMap((option) => ["--set", option])], {});
+    await until("it is ready", async () => (await fetch(`http://127.0.0.1:${port}/readyz`)).ok);
+    return [node, `http://127.0.0.1:${port}`];
+  };
+  const status = (url, more = "") => shell(`curl -so /dev/null -w '%{http_code}' ${more} ${url}`);
+  const port = 32_400 + 2 * (process.pid % 150);
+  const [[one, open], [other, closed]] = await Promise.all([
+    dev(port, "console_read_only=true", "console_name=production", "console_colour=red"),
+    dev(port + 1, "console_enabled=false", "http_api_enabled=false"),
+  ]);
+  await page.goto(`${open}/web/index.html`);
+  await link("Streams").then(() => sees("no streams yet"));
+  await look("empty");
+  assert.deepEqual(
+    [await page.locator(".cluster.red").innerText(), await page.locator("a[href^='/acts']").count()],
+    ["production", 0],
+  );
+  const found = [
+    status(`${open}/acts/append`),
+    status(`${open}/api/all`, "-H Host:evil.example"),
+    status(`${closed}/streams`),
+    status(`${closed}/api/all`),
+  ];
+  assert.deepEqual(await Promise.all(found), ["403", "403", "404", "404"]);
+  [one, other].forEach((node) => node.kill());
+});
+
+test("no script has failed, no dialog was opened, and axe has found nothing serious", () =>
+  assert.deepEqual(surprises, []));
