@@ -36,7 +36,9 @@ def test_delay():
     connector.wait(state="running")
     sql(f"alter table {connector.name} add arrived timestamptz default clock_timestamp()")
     appends(10, "live")
-    [p99] = sql(f"select round(1000 * percentile_cont(0.99) within group (order by extract(epoch from arrived - created))) from {connector.name}")
+    [p99] = sql(
+        f"select round(1000 * percentile_cont(0.99) within group (order by extract(epoch from arrived - created))) from {connector.name}"
+    )
     print(f"\n| from the append to the insert, at 1,000 events/s: p99 | {p99} ms |")
 
 
@@ -50,7 +52,9 @@ def test_idle():
         return sum(map(int, ticks)), annals("all", "read", "--backwards", "--limit", 1)[0]["position"]
 
     before, _, after = used(), time.sleep(20), used()
-    print(f"\n| 20 idle connectors | {worker.peak_mb():.0f} MB, {(after[0] - before[0]) / 20} % of a core, {after[1] - before[1]} events in 20 s |")
+    print(
+        f"\n| 20 idle connectors | {worker.peak_mb():.0f} MB, {(after[0] - before[0]) / 20} % of a core, {after[1] - before[1]} events in 20 s |"
+    )
 
 
 def test_guests():

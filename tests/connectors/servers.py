@@ -6,6 +6,7 @@ import base64
 import glob
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -111,6 +112,38 @@ class Parquet:
 
 class Ndjson(Parquet):
     format, reader = "ndjson", "read_ndjson"
+
+
+class S3(Server, Parquet):
+    """SeaweedFS. Its objects are copied into a directory, and read there."""
+
+    def prepare(self):
+        self.url = f"http://127.0.0.1:{self.port}"
+        os.environ |= {"AWS_ENDPOINT": self.url, "AWS_ALLOW_HTTP": "true", "AWS_SKIP_SIGNATURE": "true"}
+        ports = [f"-{part}.port={free_port()}" for part in ("master", "volume", "filer")]
+        return [
+            "weed",
+            "server",
+            "-ip=127.0.0.1",
+            f"-dir={self.directory}",
+            "-master.volumeSizeLimitMB=64",
+            "-s3",
+            f"-s3.port={self.port}",
+            *ports,
+        ]
+
+    def target(self, name):
+        subprocess.run(["curl", "-fsS", "-XPUT", f"{self.url}/{name}"], check=True)
+        return super().target(name).replace(f"{self.directory}/{name}", f"s3://{name}/{name}")
+
+    def read(self, name):
+        for key in re.findall(
+            "<Key>(.*?)</Key>", subprocess.check_output(["curl", "-fsS", f"{self.url}/{name}"], text=True)
+        ):
+            subprocess.run(
+                ["curl", "-fsS", "--create-dirs", "-o", self.directory / key, f"{self.url}/{name}/{key}"], check=True
+            )
+        return super().read(name)
 
 
 class Http:

@@ -1,6 +1,7 @@
 """Workers, nodes and targets are killed. The numbers are those of docs/connectors.md."""
 
 import random
+import shutil
 import signal
 import time
 
@@ -32,6 +33,11 @@ def test_c13_two_owners_at_once_write_each_event_once(kinds, **variables):
     sinks.flow(EVENTS // 4, SECONDS).result()
     workers[0].kill()
     sinks.verify()
+
+
+@pytest.mark.skipif(not shutil.which("weed"), reason="SeaweedFS is missing: conda-forge has it")
+def test_c13_also_in_s3():
+    test_c13_two_owners_at_once_write_each_event_once(["s3"])
 
 
 @pytest.mark.parametrize("kind", ["postgres", "kafka", "nats", "rabbitmq"])
