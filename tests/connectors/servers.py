@@ -120,6 +120,8 @@ class S3(Server, Parquet):
     def prepare(self):
         self.url = f"http://127.0.0.1:{self.port}"
         os.environ |= {"AWS_ENDPOINT": self.url, "AWS_ALLOW_HTTP": "true", "AWS_SKIP_SIGNATURE": "true"}
+        rights = {"identities": [{"name": "anonymous", "actions": ["Admin", "Read", "Write", "List"]}]}
+        (self.directory / "s3.json").write_text(json.dumps(rights))
         ports = [f"-{part}.port={free_port()}" for part in ("master", "volume", "filer")]
         return [
             "weed",
@@ -128,6 +130,7 @@ class S3(Server, Parquet):
             f"-dir={self.directory}",
             "-master.volumeSizeLimitMB=64",
             "-s3",
+            f"-s3.config={self.directory}/s3.json",
             f"-s3.port={self.port}",
             *ports,
         ]
