@@ -63,8 +63,8 @@ def test_guests():
         into_table()
     ratios = []
     for _ in range(3):
-        alone, worker = appends(2, "host")["p99_ms"], Worker()
-        ratios.append(appends(2, "host")["p99_ms"] / alone)
+        alone, worker = appends(2, f"host{time.time_ns()}")["p99_ms"], Worker()
+        ratios.append(appends(2, f"host{time.time_ns()}")["p99_ms"] / alone)
         assert worker.metric("lag_events") > 0, "they were done too early"
         worker.kill()
     print(f"\n| p99 of appends while ten connectors catch up, of that alone | {statistics.median(ratios):.2f} |")
