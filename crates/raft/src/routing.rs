@@ -16,7 +16,7 @@ use crate::error::{AppendError, BarrierError};
 use crate::node::Node;
 use crate::patience::{Patience, is_confirmed_leader};
 use crate::read_index::ReadIndex;
-use crate::status::Phase;
+use crate::status::{Phase, Role};
 use crate::types::NodeInfo;
 
 /// Pause before a command or read is tried again for want of a leader.
@@ -76,6 +76,9 @@ pub(crate) trait Router: Sync {
     /// The leader that is known, with what the membership says of it.
     fn leader(&self) -> Option<(u64, NodeInfo)>;
 
+    /// True if this node leads, but a quorum has not confirmed that lately.
+    fn lacks_quorum(&self) -> bool;
+
     /// True if the node takes no more calls.
     fn is_stopping(&self) -> bool;
 
@@ -132,6 +135,8 @@ pub(crate) async fn append<R: Router>(
         }
         let error = match (router.own_id(), router.leader()) {
             (None, _) => AppendError::NotReady("it takes no part in a cluster".into()),
+            // It would be refused again. If that refusal came after the deadline, the outcome would be unknown.
+            (Some(_), Some(_)) if tried_before && router.lacks_quorum() => AppendError::NotLeader { leader: None },
             (Some(own), Some((id, node))) if id == own || route == Route::Forward => {
                 let given_up = router.given_up(id, leader_by, deadline);
                 let result = if id == own {
@@ -207,6 +212,11 @@ impl Router for Node {
         self.known_leader()
     }
 
+    fn lacks_quorum(&self) -> bool {
+        let status = self.status();
+        status.role == Role::Leader && !is_confirmed_leader(&status, self.config().election_max)
+    }
+
     fn is_stopping(&self) -> bool {
         self.inner.stopping.is_cancelled() || *self.inner.phase.borrow() == Phase::ShuttingDown
     }
@@ -263,6 +273,84 @@ impl Router for Node {
             reached = applied.wait_for(|now| *now >= entries) => reached.map(|_| ()).map_err(|_| BarrierError::ShuttingDown),
             () = tokio::time::sleep_until(deadline) => Err(BarrierError::TimedOut),
             () = self.stopped() => Err(BarrierError::ShuttingDown),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A leader without a quorum, which takes some time to refuse a command.
+    struct CutOff {
+        refuses_after: Duration,
+    }
+
+    impl Router for CutOff {
+        fn own_id(&self) -> Option<u64> {
+            Some(1)
+        }
+
+        fn leader(&self) -> Option<(u64, NodeInfo)> {
+            Some((1, NodeInfo::default()))
+        }
+
+        fn lacks_quorum(&self) -> bool {
+            true
+        }
+
+        fn is_stopping(&self) -> bool {
+            false
+        }
+
+        async fn stopped(&self) {
+            std::future::pending().await
+        }
+
+        async fn given_up(&self, _: u64, _: Instant, deadline: Instant) {
+            tokio::time::sleep_until(deadline).await;
+        }
+
+        async fn propose(
+            &self,
+            _: Bytes,
+            _: Instant,
+            given_up: impl Future<Output = ()> + Send,
+        ) -> Result<Outcome, AppendError> {
+            tokio::select! {
+                () = tokio::time::sleep(self.refuses_after) => Err(AppendError::NotLeader { leader: None }),
+                () = given_up => Err(AppendError::Unknown("it was not committed in time".into())),
+            }
+        }
+
+        async fn forward(
+            &self,
+            _: u64,
+            _: &NodeInfo,
+            _: Bytes,
+            _: Instant,
+            _: impl Future<Output = ()> + Send,
+        ) -> Result<Outcome, AppendError> {
+            unreachable!("it leads")
+        }
+
+        fn reads(&self) -> Option<&ReadIndex> {
+            None
+        }
+
+        async fn wait_applied(&self, _: u64, _: Instant) -> Result<(), BarrierError> {
+            unreachable!("nothing is read")
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_without_a_quorum_refuses_wherever_the_deadline_falls() {
+        let leader = CutOff { refuses_after: Duration::from_millis(10) };
+        for millis in 100..200 {
+            let patience = Duration::from_millis(millis);
+            let patience = Patience { outcome: (Instant::now() + patience).into_std(), leader: patience };
+            let result = append(&leader, Bytes::new(), Route::Forward, patience).await;
+            assert!(matches!(result, Err(AppendError::NotReady(_))), "after {millis} ms: {result:?}");
         }
     }
 }

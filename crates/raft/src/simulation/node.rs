@@ -278,6 +278,11 @@ impl Router for SimulatedNode {
         leader_of(&self.running()?.raft)
     }
 
+    /// Consensus refuses the command then.
+    fn lacks_quorum(&self) -> bool {
+        false
+    }
+
     /// A simulated process is killed.
     fn is_stopping(&self) -> bool {
         false
