@@ -5,7 +5,7 @@ const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const readline = require("node:readline");
 const { test } = require("node:test");
-const { ADMIN, NODES, append, caFile, call, open, session, shell } = require("./support");
+const { ADMIN, NODES, annals, append, caFile, call, open, session, shell } = require("./support");
 
 const event = (n) => ({ type: n % 2 ? "Odd" : "Even", data: { n } });
 const numbers = ({ json }) => json.events.map(({ data }) => data.n);
@@ -74,6 +74,18 @@ module.exports = (shop) => {
     }
   });
 
+  test("API: states are listed, and a partition that fails at its first event is not up to date", async () => {
+    const { position } = (await append("tally-1", [event(0), event(1), event(2)])).json;
+    const script = "fromStream('tally-1').partitionBy((e) => `p${e.data.n}`).when({ Even: () => ({}), Odd: () => a.b })";
+    await annals(["projection", "create", "tally", "--file", "-"], script);
+    const page = async (more) => (await call(`/api/projections/tally/states?minPosition=${position}&${more}`)).json;
+    const first = await page("limit=1");
+    const names = [first, await page(`after=${first.next}`)].map(({ states }) => states.map((own) => own.partition));
+    assert.deepEqual(names, [["p0"], ["p2"]]);
+    const failed = await call("/api/projections/tally/state?partition=p1", { headers: { "annals-consistency": "local" } });
+    assert.deepEqual([failed.json.state, failed.json.asOf], [null, position - 2]);
+  });
+
   test("API: rights are those of gRPC, and a cookie gives none", async () => {
     const auth = "ann:a-long-password";
     const bearer = { authorization: `Bearer ${btoa(auth)}` };
@@ -99,6 +111,7 @@ module.exports = (shop) => {
       ["streams/bad-1", { json: event(0), headers: { "if-match": "18446744073709551614" } }, 400],
       ["streams/bad-1", { json: event(0), headers: { "content-type": "text/plain" } }, 415],
       ["streams/bad-1", { json: { type: "T", data: "x".repeat(17 << 20) } }, 413],
+      ["streams/bad-1", { json: { type: "T", data: "x".repeat(16_770_000) } }, 413],
       ["streams/bad-1", { method: "DELETE" }, 405],
       ["streams/bad-1?limt=1", {}, 400],
       ["streams/bad-1?from=18446744073709551615", {}, 400],

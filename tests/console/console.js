@@ -181,14 +181,14 @@ test("a projection is written, tried, saved, and repaired", async () => {
     fields: { name: "items", script: script("event.data.lines[0].item"), last: "1" },
     preview: '{"item":"typewriter"}',
   });
-  await sees("Failures");
+  await sees("Running, with failures");
   await link("Edit");
   await act({
     fields: { script: script("event.data.lines?.[0].item ?? 'unknown'") },
     preview: "The script in use fails",
   });
   await sees('{"item":"unknown"}');
-  await page.getByText("Failures").waitFor({ state: "detached" });
+  await page.getByRole("heading", { name: "Failures" }).waitFor({ state: "detached" });
   for (const [name, confirm] of [
     ["Disable"],
     ["Enable"],
@@ -235,6 +235,16 @@ test("a connector is paused, resumed and replayed", async () => {
   await act({ preview: "2 parked events" });
   // They fail again, and are parked behind the old ones.
   await page.locator("a[href$='through=0']").first().waitFor({ state: "detached" });
+  // Each level of this would get a new limit of depth if a node parsed it as a serde_json::Value.
+  let deep = "0";
+  for (let level = 0; level < 200; level++) {
+    const inner = `${"[".repeat(120)}${deep}${"]".repeat(120)}`.replace(/[\\"]/g, (own) => `\\u00${own === '"' ? 22 : "5c"}`);
+    deep = `{"$serde_json::private::RawValue":"${inner}"}`;
+  }
+  const metadata = "$$$connector-partners-parked";
+  const [{ data }] = (await call(`/api/streams/${metadata}?direction=backwards&limit=1`)).json.events;
+  const body = `{"type":"$metadata","data":${JSON.stringify(data).slice(0, -1)},"deep":${deep}}}`;
+  assert.equal((await call(`/api/streams/${metadata}`, { body })).status, 201);
   await link("Drop all");
   await act({ confirm: { typed: "partners" } });
   await sees("Nothing is parked");
@@ -334,9 +344,12 @@ test("a new password ends the page that an account has open", async () => {
   await bob.goto("/projections");
   await page.goto("/acts/password?login=bob").then(() => act({ confirm: { password: "the-second-password" } }));
   await bob.getByRole("heading", { name: "Sign in" }).waitFor();
+  const again = await visitor("bob", "the-second-password");
+  await again.goto("about:blank");
   await page.goto("/acts/disable-user?login=bob").then(() => act({ confirm: { typed: "bob" } }));
   await link("Enable").then(act);
-  await bob.close();
+  assert.equal((await again.goto("/streams")).status(), 401, "an old session has come back");
+  await Promise.all([bob.close(), again.close()]);
 });
 
 require("./api")(() => shop);
@@ -362,6 +375,7 @@ test("open pages go on when the leader is killed, also one that the leader serve
   try {
     await Promise.all([sees("does not answer"), sees("not up to date", tail)]);
     await sees(/^leader$/);
+    assert.match(await tail.locator("#offline a").first().getAttribute("href"), /\?prefix=failover$/);
     if (PICTURES) await look("failover");
     const event = { id: randomUUID(), type: "Meanwhile", data: {} };
     await until("an append", async () => (await append("failover-1", event, { node: other })).status === 201);

@@ -1,6 +1,7 @@
 //! Operating consumer groups, and consuming.
 
 pub(crate) mod consumer;
+mod parked;
 mod update;
 
 use annals_proto::event_store::client::Empty;
@@ -183,7 +184,7 @@ impl Groups {
 impl Group {
     /// The stream that holds its parked messages: links, with the reasons in their metadata. Two
     /// groups can have the same name there, `b::c` on `a` and `c` on `a::b`. It then belongs to the
-    /// one that was defined first.
+    /// one that was defined first: [`Groups::parked_stream`] knows that of the other.
     pub fn parked(&self) -> String {
         format!("$persistentsubscription-{}::{}-parked", self.source, self.name)
     }

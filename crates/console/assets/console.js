@@ -64,6 +64,7 @@ function follow(address, kind, receive) {
       const answer = await fetch(location, { method: "HEAD", headers: { accept: "text/html" } }).catch(() => null);
       // The session has ended, or what the page showed is gone.
       if ([401, 403, 404].includes(answer?.status)) location.reload();
+      for (const link of $$("#offline a")) link.search = location.search;
       $("#offline").hidden = false;
     };
   };

@@ -16,7 +16,7 @@ use serde::Serialize;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
-use self::json::{ApiEvent, ApiPage, ApiState};
+use self::json::{ApiEvent, ApiPage, ApiState, ApiStates};
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 use crate::selection::{self, EventSearch, EventSelection};
@@ -46,7 +46,7 @@ pub(crate) async fn answer(
         client = client.at_least(position);
     }
     let mut _turn = None;
-    if method == Method::GET && matches!(path[0], "streams" | "all" | "events") {
+    if method == Method::GET && matches!(path, ["streams" | "all" | "events", ..] | [_, _, "states"]) {
         // Strangers, and callers that wait for a position, must not hold a turn.
         client.events().locate(Place::Position(0), None).await?;
         _turn = Some(console.budget.turn(&client).await);
@@ -59,22 +59,19 @@ pub(crate) async fn answer(
         ["all"] => page(console, &client, None, &given).await,
         ["subscribe"] => subscribe(console, &client, &given, &request.headers).await,
         ["events", name] => match selection::find(&client, name, given.number("from")?).await? {
-            EventSearch::Found(event) => respond(console, event.position, &ApiEvent::of(&event)),
+            EventSearch::Found(event) => respond(console, &client, event.position, &ApiEvent::of(&event)),
             EventSearch::Unfinished(next) => Ok(Redirect::temporary(&format!("?from={next}")).into_response()),
         },
         ["projections", name, "state"] => state(console, &client, name, given.text("partition")).await,
+        ["projections", name, "states"] => states(console, &client, name, &given).await,
         _ => Err(HttpProblem::not_found("there is no such call")),
     }
 }
 
 async fn page(console: &Console, client: &Client, stream: Option<&str>, given: &Parameters) -> Result<Response> {
-    let limit = given.number("limit")?.unwrap_or(LIMIT_DEFAULT);
-    if !(1..=LIMIT_MAX).contains(&limit) {
-        return Err(HttpProblem::invalid(format!("`limit` must be 1 to {LIMIT_MAX}")));
-    }
-    let page = EventSelection::parse(stream, given, Direction::Forwards)?.page(client, limit).await?;
+    let page = EventSelection::parse(stream, given, Direction::Forwards)?.page(client, limit(given)?).await?;
     let events = page.events.iter().map(|(_, event)| ApiEvent::of(event)).collect();
-    respond(console, page.as_of, &ApiPage { events, next: page.next, as_of: page.as_of })
+    respond(console, client, page.as_of, &ApiPage { events, next: page.next, as_of: page.as_of })
 }
 
 async fn subscribe(
@@ -114,22 +111,47 @@ async fn subscribe(
             return Ok(Some((message, (events, selection))));
         }
     });
-    Ok(sse::respond(console, console.budget.place(client).await?, stream::iter([Ok(begin)]).chain(messages).boxed()))
+    let place = console.budget.place(client).await?;
+    Ok(sse::respond(console, client, place, stream::iter([Ok(begin)]).chain(messages).boxed()))
 }
 
 async fn state(console: &Console, client: &Client, name: &str, partition: &str) -> Result<Response> {
-    // This call refuses if the partition has failed before the position that is waited for. The next one has
+    // This call refuses if the partition has failed before the position that is waited for. The page has
     // the state as it was written, with its position.
     client.projections().state(name, partition).await?;
-    let page = client.projections().partitions(name, partition, None, 1).await?;
-    let found = page.partitions.first().filter(|found| found.partition == partition);
-    let as_of = found.map_or(page.as_of, |found| found.as_of);
-    let state = found.and_then(|found| serde_json::from_slice(&found.state).ok());
-    let result = found.and_then(|found| serde_json::from_slice(found.result.as_ref()?).ok());
-    respond(console, as_of, &ApiState { state, result: result.or(state), as_of })
+    let failure = async || {
+        let failures = client.projections().failed(name).await?;
+        Ok::<_, HttpProblem>(failures.into_iter().find(|own| own.partition == partition))
+    };
+    let (before, page) = (failure().await?, client.projections().partitions(name, partition, None, 1).await?);
+    let state = match page.partitions.first().filter(|found| found.partition == partition) {
+        Some(found) => ApiState::of(found),
+        None => {
+            // It may have failed at its first event. That can begin or end while the page is read.
+            let failures = [before, failure().await?].into_iter().flatten();
+            let as_of = failures.map(|failure| failure.position.saturating_sub(1)).fold(page.as_of, u64::min);
+            ApiState { partition, state: None, result: None, as_of }
+        }
+    };
+    respond(console, client, state.as_of, &state)
 }
 
-fn respond(console: &Console, position: u64, body: &impl Serialize) -> Result<Response> {
-    let headers = [("content-type", "application/json".to_owned()), (POSITION, position.to_string())];
-    Ok((headers, console.budget.hold(json::text(body) + "\n")?).into_response())
+async fn states(console: &Console, client: &Client, name: &str, given: &Parameters) -> Result<Response> {
+    let (prefix, after) = (given.text("prefix"), given.sent("after").map(str::to_owned));
+    let page = client.projections().partitions(name, prefix, after, limit(given)? as u32).await?;
+    let states = page.partitions.iter().map(ApiState::of).collect();
+    respond(console, client, page.as_of, &ApiStates { states, next: page.next.as_deref(), as_of: page.as_of })
+}
+
+fn limit(given: &Parameters) -> Result<usize> {
+    let limit = Some(given.number("limit")?.unwrap_or(LIMIT_DEFAULT)).filter(|limit| (1..=LIMIT_MAX).contains(limit));
+    limit.ok_or_else(|| HttpProblem::invalid(format!("`limit` must be 1 to {LIMIT_MAX}")))
+}
+
+fn respond(console: &Console, client: &Client, position: u64, body: &impl Serialize) -> Result<Response> {
+    Ok((json_headers(position), console.budget.hold(client, json::text(body) + "\n")?).into_response())
+}
+
+fn json_headers(position: u64) -> [(&'static str, String); 2] {
+    [("content-type", "application/json".to_owned()), (POSITION, position.to_string())]
 }

@@ -1,12 +1,13 @@
 //! Bounds on the memory and the work of all requests together.
 
 use std::collections::HashMap;
-use std::hash::BuildHasher as _;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use annals_client::Client;
 use axum::body::Body;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::OptionFuture;
@@ -16,8 +17,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::problem::{HttpProblem, Result};
 
-/// Bytes of bodies that are being received, or wait to be sent.
-const BYTES_MAX: usize = 128 * 1024 * 1024;
+/// Bytes of bodies that are being received, or wait to be sent. A client that stops reading keeps them.
+const BYTES: FairShare = FairShare { of_node: 128 * 1024 * 1024, of_caller: 48 * 1024 * 1024 };
 /// Bodies up to this size are not counted: a connection holds as much anyway.
 pub(crate) const SMALL_BYTES: usize = 64 * 1024;
 /// Answers that are made at once. Each may hold a few of the largest events.
@@ -30,43 +31,57 @@ struct FairShare {
     of_caller: usize,
 }
 
-/// Permits of which no caller gets all. Without accounts there is only the bound of the node.
+/// Permits of which no account gets all. Without accounts there is only the bound of the node.
 struct FairPermits {
     all: Arc<Semaphore>,
     of_caller: usize,
-    by_credentials: Mutex<HashMap<u64, Weak<Semaphore>>>,
+    by_login: Mutex<HashMap<Vec<u8>, Weak<Semaphore>>>,
 }
 
 pub(crate) type FairPermit = (Option<OwnedSemaphorePermit>, OwnedSemaphorePermit);
 
 impl FairPermits {
     fn new(FairShare { of_node, of_caller }: FairShare) -> Self {
-        FairPermits { all: Arc::new(Semaphore::new(of_node)), of_caller, by_credentials: Mutex::default() }
+        FairPermits { all: Arc::new(Semaphore::new(of_node)), of_caller, by_login: Mutex::default() }
     }
 
     async fn take(&self, client: &Client) -> FairPermit {
-        let own = client.headers().get("authorization").map(|credentials| {
-            let mut known = self.by_credentials.lock();
-            known.retain(|_, own| own.strong_count() > 0);
-            let key = known.hasher().hash_one(credentials.as_bytes());
-            let own =
-                known.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Semaphore::new(self.of_caller)));
-            known.insert(key, Arc::downgrade(&own));
-            own
-        });
-        let own = OptionFuture::from(own.map(Semaphore::acquire_owned)).await.and_then(|own| own.ok());
-        (own, self.all.clone().acquire_owned().await.expect("it is never closed"))
+        let own = OptionFuture::from(self.share_of(client).map(Semaphore::acquire_owned)).await;
+        (own.and_then(|own| own.ok()), self.all.clone().acquire_owned().await.expect("it is never closed"))
+    }
+
+    fn try_take(&self, client: &Client, count: usize) -> Result<FairPermit> {
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        let take = |permits: Arc<Semaphore>| permits.try_acquire_many_owned(count).map_err(|_| overloaded());
+        let own = if count == 0 { None } else { self.share_of(client) };
+        Ok((own.map(take).transpose()?, take(self.all.clone())?))
+    }
+
+    fn share_of(&self, client: &Client) -> Option<Arc<Semaphore>> {
+        let login = login(client)?;
+        let mut known = self.by_login.lock();
+        known.retain(|_, own| own.strong_count() > 0);
+        let own = known.get(&login).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Semaphore::new(self.of_caller)));
+        known.insert(login, Arc::downgrade(&own));
+        Some(own)
     }
 }
 
+/// Returns the name in a caller's credentials. The header itself can be spelled in many ways.
+fn login(client: &Client) -> Option<Vec<u8>> {
+    let header = std::str::from_utf8(client.headers().get("authorization")?.as_bytes()).ok()?;
+    let decoded = STANDARD.decode(header.split_once(' ')?.1.trim()).ok()?;
+    decoded.split(|byte| *byte == b':').next().map(<[u8]>::to_vec)
+}
+
 pub(crate) struct BodyBudget {
-    bytes: Arc<Semaphore>,
+    bytes: FairPermits,
     turns: FairPermits,
     streams: FairPermits,
 }
 
 /// Bytes that give their share back when they are dropped.
-struct HeldBytes(Bytes, #[expect(dead_code, reason = "held for its drop")] OwnedSemaphorePermit);
+struct HeldBytes(Bytes, #[expect(dead_code, reason = "held for its drop")] FairPermit);
 
 impl AsRef<[u8]> for HeldBytes {
     fn as_ref(&self) -> &[u8] {
@@ -77,22 +92,23 @@ impl AsRef<[u8]> for HeldBytes {
 impl BodyBudget {
     pub(crate) fn new() -> Self {
         BodyBudget {
-            bytes: Arc::new(Semaphore::new(BYTES_MAX)),
+            bytes: FairPermits::new(BYTES),
             turns: FairPermits::new(TURNS),
             streams: FairPermits::new(STREAMS),
         }
     }
 
     /// Counts bytes until the last reference to them is dropped.
-    pub(crate) fn hold(&self, bytes: impl Into<Bytes>) -> Result<Bytes> {
+    pub(crate) fn hold(&self, client: &Client, bytes: impl Into<Bytes>) -> Result<Bytes> {
         let bytes = bytes.into();
-        let share = self.take(bytes.len().saturating_sub(SMALL_BYTES))?;
+        let share = self.bytes.try_take(client, bytes.len().saturating_sub(SMALL_BYTES))?;
         Ok(Bytes::from_owner(HeldBytes(bytes, share)))
     }
 
     /// Receives a body of at most `limit` bytes, which count as they arrive.
-    pub(crate) async fn receive(&self, body: Body, limit: usize) -> Result<Bytes> {
-        let (mut chunks, mut whole, mut share) = (body.into_data_stream(), Vec::new(), self.take(0)?);
+    pub(crate) async fn receive(&self, client: &Client, body: Body, limit: usize) -> Result<Bytes> {
+        let (mut chunks, mut whole) = (body.into_data_stream(), Vec::new());
+        let mut share = self.bytes.try_take(client, 0)?;
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|error| HttpProblem::invalid(format!("the body was not received: {error}")))?;
             if whole.len() + chunk.len() > limit {
@@ -100,7 +116,10 @@ impl BodyBudget {
                 return Err(HttpProblem::new(StatusCode::PAYLOAD_TOO_LARGE, "ANN-2009", why));
             }
             if whole.len() + chunk.len() > SMALL_BYTES {
-                share.merge(self.take(chunk.len())?);
+                let (mut own, of_node) = self.bytes.try_take(client, chunk.len())?;
+                own.iter_mut().zip(share.0.take()).for_each(|(own, before)| own.merge(before));
+                share.0 = own;
+                share.1.merge(of_node);
             }
             whole.extend_from_slice(&chunk);
         }
@@ -116,10 +135,6 @@ impl BodyBudget {
     pub(crate) async fn place(&self, client: &Client) -> Result<FairPermit> {
         tokio::time::timeout(Duration::from_secs(1), self.streams.take(client)).await.map_err(|_| overloaded())
     }
-
-    fn take(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
-        self.bytes.clone().try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX)).map_err(|_| overloaded())
-    }
 }
 
 fn overloaded() -> HttpProblem {
@@ -128,15 +143,34 @@ fn overloaded() -> HttpProblem {
 
 #[cfg(test)]
 mod tests {
+    use tonic::metadata::MetadataMap;
+    use tonic::transport::Endpoint;
+
     use super::*;
 
-    #[test]
-    fn large_answers_are_refused_until_others_are_sent_and_small_ones_never() {
-        let budget = BodyBudget::new();
-        let all = budget.hold(vec![0; BYTES_MAX + SMALL_BYTES]).expect("it fits");
-        assert!(budget.hold(vec![0; SMALL_BYTES + 1]).is_err());
-        assert!(budget.hold(vec![0; SMALL_BYTES]).is_ok());
+    fn caller(scheme: &str, login: &str) -> Client {
+        let mut headers = MetadataMap::new();
+        let header = format!("{scheme} {}", STANDARD.encode(format!("{login}:secret")));
+        headers.insert("authorization", header.parse().expect("ASCII"));
+        Client::on_channel(Endpoint::from_static("http://unused").connect_lazy(), headers)
+    }
+
+    #[tokio::test]
+    async fn large_answers_are_refused_until_others_are_sent_and_small_ones_never() {
+        let (budget, ann) = (BodyBudget::new(), caller("Basic", "ann"));
+        let all = budget.hold(&ann, vec![0; BYTES.of_caller + SMALL_BYTES]).expect("it fits");
+        assert!(budget.hold(&ann, vec![0; SMALL_BYTES + 1]).is_err());
+        assert!(budget.hold(&ann, vec![0; SMALL_BYTES]).is_ok());
         drop(all);
-        assert!(budget.hold(vec![0; SMALL_BYTES + 1]).is_ok());
+        assert!(budget.hold(&ann, vec![0; SMALL_BYTES + 1]).is_ok());
+    }
+
+    #[tokio::test]
+    async fn an_account_has_one_share_however_it_is_spelled_and_leaves_room_for_others() {
+        let (budget, large) = (BodyBudget::new(), || vec![0; BYTES.of_caller]);
+        let _held = budget.receive(&caller("Basic", "ann"), large().into(), usize::MAX).await.expect("it fits");
+        assert!(budget.hold(&caller("bearer ", "ann"), large()).is_err());
+        let _held = budget.hold(&caller("Basic", "ben"), large()).expect("it fits");
+        assert!(budget.hold(&caller("Basic", "cy"), large()).is_err(), "the node has a bound too");
     }
 }

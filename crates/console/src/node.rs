@@ -15,7 +15,7 @@ pub trait ServingNode: Send + Sync {
     /// Returns a connection to a member, for what needs no rights.
     fn member(&self, address: &str) -> Option<Channel>;
 
-    /// Returns a secret that is the same on every node until the account's password is set again.
+    /// Returns a secret that is the same on every node until the account is changed.
     fn account_key(&self, login: &str) -> Option<[u8; 32]>;
 
     /// Records an act in the audit trail, for the caller whom the headers prove.

@@ -19,6 +19,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use futures::StreamExt as _;
 use http::StatusCode;
 use maud::html;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::parameters::segments;
 use crate::problem::{HttpProblem, Result};
@@ -65,19 +66,19 @@ pub(crate) async fn answer(visit: &Visit, path: &[&str]) -> Result<Response> {
 
 /// Sends a page again whenever it has changed.
 pub(crate) async fn follow(visit: Visit) -> Result<Response> {
-    let (console, place) = (visit.console.clone(), visit.console.budget.place(&visit.client).await?);
+    let (console, client) = (visit.console.clone(), visit.client.clone());
+    let place = console.budget.place(&client).await?;
     let messages = if visit.path == "/all" {
         log::tail(visit).await?
     } else {
-        futures::stream::try_unfold((visit, String::new(), REFRESH), |(mut visit, last, mut pause)| async move {
-            let names = segments(&visit.path)?;
-            let path: Vec<&str> = names.iter().map(String::as_str).collect();
+        futures::stream::try_unfold((visit, String::new(), REFRESH), |(visit, last, mut pause)| async move {
             loop {
                 tokio::time::sleep(pause).await;
                 let begun = Instant::now();
-                visit.admit().await?;
-                let _turn = visit.console.budget.turn(&visit.client).await;
-                let text = page(&visit, &path).await?.body.0 + &as_of(&visit).0;
+                // In a task: a browser that stops reading stops this stream, which must not keep a turn then.
+                let made = AbortOnDropHandle::new(tokio::spawn(make_again(visit.clone())));
+                let Ok(text) = made.await else { return Ok(None) };
+                let text = text?;
                 // A page that is costly is made less often.
                 pause = (5 * begun.elapsed()).clamp(REFRESH, 10 * REFRESH);
                 if text != last {
@@ -87,7 +88,15 @@ pub(crate) async fn follow(visit: Visit) -> Result<Response> {
         })
         .boxed()
     };
-    Ok(sse::respond(&console, place, messages.take_until(tokio::time::sleep(FOLLOW_MAX)).boxed()))
+    Ok(sse::respond(&console, &client, place, messages.take_until(tokio::time::sleep(FOLLOW_MAX)).boxed()))
+}
+
+async fn make_again(mut visit: Visit) -> Result<String> {
+    let names = segments(&visit.path)?;
+    let path: Vec<&str> = names.iter().map(String::as_str).collect();
+    visit.admit().await?;
+    let _turn = visit.console.budget.turn(&visit.client).await;
+    Ok(page(&visit, &path).await?.body.0 + &as_of(&visit).0)
 }
 
 async fn page(visit: &Visit, path: &[&str]) -> Result<WebPage> {

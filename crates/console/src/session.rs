@@ -2,7 +2,7 @@
 //!
 //! A session is a cookie and nothing else: the password and the session's end, encrypted with the account's
 //! key ([`crate::ServingNode::account_key`]). So it holds on every node and over restarts, needs no quorum,
-//! and ends with a change of the password. The node checks that password at each call. A mere signature would
+//! and ends with any change of the account. The node checks the password at each call. A mere signature would
 //! let whoever has a backup, and so the key, sign in as anybody.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

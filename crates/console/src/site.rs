@@ -112,6 +112,7 @@ impl Console {
             login: session.map(|session| session.login),
             user: None,
             status: Default::default(),
+            parked_denied: Arc::default(),
         };
         let mut response = match visiting(&mut visit, path, request, body).await {
             Ok(response) => response,
@@ -162,7 +163,7 @@ async fn receive_form(visit: &mut Visit, request: &Parts, body: Body, limit: usi
     if acts::OF_PREVIEW.iter().any(|name| visit.given.sent(name).is_some()) {
         return Err(HttpProblem::forbidden("this address tries to fill in a confirmation"));
     }
-    let form = visit.console.budget.receive(body, limit).await?;
+    let form = visit.console.budget.receive(&visit.client, body, limit).await?;
     visit.given = Parameters::parse(&form, request.uri.query());
     // Other ports of this host can set the cookie with the token. This header they cannot.
     let is_foreign = request.headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin");

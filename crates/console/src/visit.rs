@@ -1,9 +1,9 @@
 //! The state of the console, and that of one request for a page.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use annals_client::{Client, User};
+use annals_client::{Client, Group, User};
 use annals_proto::annals::v1::StatusReply;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -63,6 +63,8 @@ pub(crate) struct Visit {
     pub(crate) user: Option<User>,
     /// The cluster at the beginning of the request. The page has everything up to its tail.
     pub(crate) status: StatusReply,
+    /// The refusal to show parked messages. An open page does not ask again: each denial is audited.
+    pub(crate) parked_denied: Arc<OnceLock<HttpProblem>>,
 }
 
 impl Visit {
@@ -91,6 +93,12 @@ impl Visit {
 
     fn is_in(&self, group: &str) -> bool {
         !self.console.options.has_accounts || self.user.iter().flat_map(|user| &user.groups).any(|own| own == group)
+    }
+
+    /// Returns the stream with a group's parked messages.
+    pub(crate) async fn parked_stream(&self, group: &Group) -> Result<String> {
+        // Only administrators may read the definitions.
+        Ok(if self.is_admin() { self.client.groups().parked_stream(group).await? } else { group.parked() })
     }
 
     /// Returns the address of this page with some parameters changed. Empty ones are left out.

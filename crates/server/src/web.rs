@@ -34,8 +34,8 @@ pub fn member(context: &Context, address: &str) -> Option<Channel> {
     Some(context.peers.connect(endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true)))
 }
 
-/// Returns a secret that is the same on every node, until the account's password is set again. None
-/// without such an account.
+/// Returns a secret that is the same on every node, until the account is changed. None without such an
+/// account.
 pub fn account_key(context: &Context, login: &str) -> Option<[u8; 32]> {
     context.account_key(login)
 }

@@ -318,27 +318,9 @@ fn done(which: &Which, what: &str, format: Format) -> std::io::Result<()> {
 
 /// Reads the parked messages of a group, the oldest first, with links resolved.
 async fn parked(client: &Client, group: &Group, limit: u64) -> Result<Vec<Resolved>, Failure> {
-    let name = parked_stream(client, group).await?;
+    let name = client.groups().parked_stream(group).await?;
     let source = Source::Stream { name, from: Cursor::Start, resolve_links: true };
     Ok(read(client, ReadOptions { source, direction: Direction::Forwards, count: limit }).await?)
-}
-
-/// Returns the stream with a group's parked messages. If two groups would have the same default
-/// name, one has another name, which is in the group definitions.
-async fn parked_stream(client: &Client, group: &Group) -> Result<String, Failure> {
-    let name = "$persistentSubscriptionConfig".to_owned();
-    let source = Source::Stream { name, from: Cursor::End, resolve_links: false };
-    let newest = match read(client, ReadOptions { source, direction: Direction::Backwards, count: 1 }).await {
-        // A user who may not read the definitions gets the default name.
-        Err(annals_client::Error::AccessDenied(_)) => return Ok(group.parked()),
-        newest => newest?,
-    };
-    let data = newest.first().and_then(|newest| newest.event.as_ref()).map_or(&[][..], |event| &event.data[..]);
-    let definitions: serde_json::Value = serde_json::from_slice(data).unwrap_or_default();
-    let is_it = |entry: &&serde_json::Value| entry["source"] == *group.source && entry["group"] == *group.name;
-    let entry = definitions["entries"].as_array().and_then(|entries| entries.iter().find(is_it));
-    let called = entry.and_then(|entry| entry["called"].as_str());
-    Ok(called.map_or_else(|| group.parked(), |called| format!("$persistentsubscription-{called}-parked")))
 }
 
 /// Reads all events. A stream that does not exist has none.

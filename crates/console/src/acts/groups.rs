@@ -18,7 +18,7 @@ pub(super) async fn parked<'a>(visit: &'a Visit, form: &mut ActForm, drops: bool
     );
     let before = visit.given.number::<u64>("through")?.map(|last| last.saturating_add(1));
     let number = match before {
-        Some(before) => revisions(visit, &group.parked())
+        Some(before) => revisions(visit, &visit.parked_stream(&group).await?)
             .await?
             .map_or(0, |(first, last)| before.min(last + 1).saturating_sub(first)),
         None => groups.info(&group).await?.parked_message_count.unsigned_abs(),

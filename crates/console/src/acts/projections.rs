@@ -60,7 +60,12 @@ pub(super) async fn edit<'a>(visit: &'a Visit, form: &mut ActForm) -> Planned<'a
         ActPlan::new("Rebuild", name, effect, async move { projections.rebuild(name, Some(&script), None).await })
     } else {
         let effect = html! {
-            (tried) p { "The stored states stay. This script folds the events that have failed, and those to come." }
+            (tried)
+            p.notice.warning {
+                b { "The stored states stay as they are." }
+                " This script folds only the events that have failed, and those to come. To get states as in the dry \
+                 run, choose “Build them again”."
+            }
         };
         ActPlan::new("Save", name, effect, async move { projections.update(name, &script, None).await })
     };
@@ -136,7 +141,7 @@ fn editor(visit: &Visit, script: &str) -> Markup {
     html! {
         (text_area("Script", "script", script, script.lines().count().clamp(8, 30) + 1))
         (field(
-            "Try it on so many of its newest events (0 for all)",
+            "Number of newest events for the dry run (0 for all)",
             "last",
             visit.given.sent("last").unwrap_or("1000"),
         ))

@@ -11,15 +11,15 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use uuid::Uuid;
 
-use super::json::{ApiAppended, ApiNewEvent};
+use super::json::{self, ApiAppended, ApiNewEvent};
 use crate::budget::SMALL_BYTES;
 use crate::problem::{HttpProblem, Result};
 use crate::visit::Console;
 
 /// Bytes of a body: the largest event as base64, and a little more.
 const BODY_BYTES_MAX: usize = 22 * 1024 * 1024;
-/// Bytes of an event that the node is asked about. Its own limit is a little lower.
-const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Bytes of an event. With its id, it fits into the largest message that the node takes.
+const EVENT_BYTES_MAX: usize = 16_760_000;
 const EVENTS_MAX: usize = 10_000;
 
 #[derive(Deserialize)]
@@ -48,7 +48,7 @@ pub(super) async fn append(
         // Any call that needs an account: strangers get no memory.
         client.events().locate(Place::Position(0), None).await?;
     }
-    let body = console.budget.receive(body, BODY_BYTES_MAX).await?;
+    let body = console.budget.receive(client, body, BODY_BYTES_MAX).await?;
     let key = text(headers, "idempotency-key")?.filter(|key| !key.is_empty());
     let id = |index| match key {
         Some(key) => Uuid::new_v5(&Uuid::NAMESPACE_URL, format!("{stream}\n{key}\n{index}").as_bytes()),
@@ -57,11 +57,19 @@ pub(super) async fn append(
     let events = parse(&body)?.into_iter().enumerate().map(|(index, given)| event(&body, given, id(index)));
     let events = events.collect::<Result<Vec<_>>>()?;
     let (more, ids) = (events.len() as u64 - 1, events.iter().map(|event| event.id).collect());
-    let appended = client.append(stream, expected, events).await?;
+    let appended = client.append(stream, expected, events).await.map_err(|error| {
+        let mut problem = HttpProblem::from(error);
+        if expected == Expected::Any && problem.status() == StatusCode::PRECONDITION_FAILED {
+            problem.detail =
+                "an earlier request with other events had this Idempotency-Key, or one of these ids".into();
+        }
+        problem
+    })?;
     let (revision, position) = (appended.revision.unwrap_or_default(), appended.position.unwrap_or_default());
     let answer = ApiAppended { first_revision: revision.saturating_sub(more), revision, position, ids };
     let headers = [(header::ETAG, format!("\"{revision}\"")), (header::LOCATION, format!("/api/events/{position}"))];
-    Ok((StatusCode::CREATED, headers, super::respond(console, position, &answer)?).into_response())
+    // The budget must not refuse this answer: 429 says that nothing was written.
+    Ok((StatusCode::CREATED, headers, super::json_headers(position), json::text(&answer) + "\n").into_response())
 }
 
 fn parse(body: &[u8]) -> Result<Vec<ApiNewEvent<'_>>> {
@@ -85,8 +93,9 @@ fn event(body: &Bytes, given: ApiNewEvent<'_>, id: Uuid) -> Result<NewEvent> {
         body.slice_ref(given.data.get().as_bytes())
     };
     let metadata = given.metadata.map(|metadata| body.slice_ref(metadata.get().as_bytes())).unwrap_or_default();
-    if data.len() + metadata.len() + given.r#type.len() >= EVENT_BYTES_MAX {
-        return Err(HttpProblem::new(StatusCode::PAYLOAD_TOO_LARGE, "ANN-2009", "an event must have less than 16 MiB"));
+    if data.len() + metadata.len() + given.r#type.len() > EVENT_BYTES_MAX {
+        let why = format!("an event has at most {EVENT_BYTES_MAX} bytes");
+        return Err(HttpProblem::new(StatusCode::PAYLOAD_TOO_LARGE, "ANN-2009", why));
     }
     Ok(NewEvent { id: given.id.unwrap_or(id), event_type: given.r#type, json: !given.binary, metadata, data })
 }

@@ -1,6 +1,7 @@
 //! The bodies of the API. Their comments are its documentation in `openapi.json`.
 
 use annals_client::Recorded;
+use annals_proto::annals::v1::PartitionState;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -84,12 +85,33 @@ pub(super) struct ApiAppended {
 #[derive(Serialize, JsonSchema)]
 #[serde(rename = "State", rename_all = "camelCase")]
 pub(super) struct ApiState<'a> {
+    /// Its name. Empty in a projection without partitions.
+    pub(super) partition: &'a str,
     /// Null if the partition has none.
     pub(super) state: Option<&'a RawValue>,
     /// The state after `transformBy` and `filterBy`.
     pub(super) result: Option<&'a RawValue>,
-    /// It holds all events up to this position.
+    /// It holds all events up to this position. A partition that has failed stays in front of that event.
     pub(super) as_of: u64,
+}
+
+/// A page of states, in the order of their partitions.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "States", rename_all = "camelCase")]
+pub(super) struct ApiStates<'a> {
+    pub(super) states: Vec<ApiState<'a>>,
+    /// The `after` of the next page, which may be empty. Null if there is none.
+    pub(super) next: Option<&'a str>,
+    /// The position of all partitions that have not failed.
+    pub(super) as_of: u64,
+}
+
+impl<'a> ApiState<'a> {
+    pub(super) fn of(found: &'a PartitionState) -> Self {
+        let state = serde_json::from_slice(&found.state).ok();
+        let result = found.result.as_ref().and_then(|result| serde_json::from_slice(result).ok());
+        ApiState { partition: &found.partition, state, result: result.or(state), as_of: found.as_of }
+    }
 }
 
 impl<'a> ApiEvent<'a> {

@@ -5,7 +5,7 @@ use schemars::generate::SchemaSettings;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
-use super::json::{ApiAppended, ApiEvent, ApiNewEvent, ApiPage, ApiState};
+use super::json::{ApiAppended, ApiEvent, ApiNewEvent, ApiPage, ApiState, ApiStates};
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 
@@ -58,8 +58,14 @@ const PARTITION: &[ApiParameter] = &[
     ["path", "name", "string", "A projection."],
     ["query", "partition", "string", "A partition, if the projection has any."],
 ];
+const PARTITIONS: &[ApiParameter] = &[
+    ["path", "name", "string", "A projection."],
+    ["query", "prefix", "string", "Only partitions whose names begin with this."],
+    ["query", "after", "string", "Only partitions behind this one."],
+    ["query", "limit", "integer", "The most states, 1 to 1,000. Default: 100."],
+];
 
-const CALLS: [ApiCall; 6] = [
+const CALLS: [ApiCall; 7] = [
     ApiCall {
         id: "readStream",
         method: "get",
@@ -107,6 +113,14 @@ const CALLS: [ApiCall; 6] = [
         summary: "Reads a state of a projection.",
         parameters: &[PARTITION, CONSISTENCY],
         answer: SchemaGenerator::subschema_for::<ApiState>,
+    },
+    ApiCall {
+        id: "readStates",
+        method: "get",
+        path: "projections/{name}/states",
+        summary: "Reads a page of the states of a projection.",
+        parameters: &[PARTITIONS, CONSISTENCY],
+        answer: SchemaGenerator::subschema_for::<ApiStates>,
     },
 ];
 

@@ -22,6 +22,8 @@ use crate::visit::Visit;
 
 /// Events of one picture. The others are folded into a link to the next one.
 const EVENTS_MAX: usize = 1_000;
+/// Events of the list that narrow screens get in place of the picture. Both together must fit into a page.
+const STEPS_MAX: usize = 200;
 const READ_TIME: Duration = Duration::from_secs(3);
 const COLOURS: [&str; 8] = ["#3b82f6", "#10a37f", "#d97706", "#a855f7", "#0ea5b7", "#ec4899", "#84a10c", "#8b8fa3"];
 const SLOWEST: &str = "#e5484d";
@@ -79,6 +81,7 @@ pub(super) async fn page(visit: &Visit, id: &str) -> Result<WebPage> {
                     @if gaps > 0 { (fact("Gaps", format!("{} whose cause is not here", counted(gaps, "event")))) }
                 }
                 .scroll.flow role="region" aria-label="The flow" tabindex="0" { (flow.picture()) }
+                @if flow.events.len() <= STEPS_MAX { (flow.steps()) }
             } @else {
                 @let metadata = serde_json::json!({ "$correlationId": id }).to_string();
                 (empty(
@@ -104,7 +107,7 @@ pub(super) async fn page(visit: &Visit, id: &str) -> Result<WebPage> {
 pub(super) async fn export(visit: &Visit, id: &str) -> Result<Response> {
     let headers = [("content-type", "image/svg+xml"), ("content-disposition", "attachment")];
     let picture = Flow::read(visit, id).await?.picture();
-    Ok((headers, visit.console.budget.hold(picture.0)?).into_response())
+    Ok((headers, visit.console.budget.hold(&visit.client, picture.0)?).into_response())
 }
 
 impl Flow {
@@ -171,6 +174,28 @@ impl Flow {
             left.extend(effects[index].iter().map(|effect| (*effect, depth + 1)));
         }
         rows
+    }
+
+    /// Returns the rows of the picture as a list, each with a bar for its wait.
+    fn steps(&self) -> Markup {
+        let slowest = self.slowest();
+        html! {
+            ol.card.steps aria-label="The flow" {
+                @for (index, _) in self.rows() {
+                    @let event = &self.events[index];
+                    li.slowest[slowest.is_some_and(|slowest| slowest.position == event.position)] {
+                        div { (links::event(event.position, &event.event_type)) br; small { (clip(&event.stream, 30)) } }
+                        div {
+                            @if event.cause.is_some() { "+" (duration(self.wait(event))) }
+                            @if event.is_orphan { "gap: no cause here" }
+                            @if let Some(slowest) = slowest.filter(|_| event.cause.is_some()) {
+                                progress value=(self.wait(event)) max=(self.wait(slowest)) aria-hidden="true" {}
+                            }
+                        }
+                    }
+                }
+            }
+        }
     }
 
     fn picture(&self) -> Markup {

@@ -49,7 +49,7 @@ pub(super) async fn download(visit: &Visit, name: &str, part: &str) -> Result<Re
         _ => return Err(HttpProblem::not_found("there is no such part of an event")),
     };
     let headers = [("content-type", "application/octet-stream"), ("content-disposition", "attachment")];
-    Ok((headers, visit.console.budget.hold(bytes)?).into_response())
+    Ok((headers, visit.console.budget.hold(&visit.client, bytes)?).into_response())
 }
 
 async fn show(visit: &Visit, event: &Recorded) -> WebPage {

@@ -56,7 +56,7 @@ pub(super) async fn page(visit: &Visit, source: &str, name: &str) -> Result<WebP
     };
     let parked = match info.parked_message_count {
         0 => html! { p.empty { "Nothing is parked." } },
-        _ => parked(visit, &group.parked(), &row_acts).await,
+        _ => parked(visit, &visit.parked_stream(&group).await?, &row_acts).await,
     };
     let (consumers, pager) = paged(visit, &info.connections);
     let rows = html! {
@@ -101,10 +101,16 @@ pub(super) async fn page(visit: &Visit, source: &str, name: &str) -> Result<WebP
 
 /// Returns a page of a stream of parked links, the oldest first, each with the acts for its revision.
 pub(super) async fn parked(visit: &Visit, stream: &str, acts: &(dyn Fn(u64) -> Markup + Sync)) -> Markup {
+    if let Some(problem) = visit.parked_denied.get() {
+        return parts::problem(problem);
+    }
     let after = visit.given.text("after").parse().ok().map(Place::Revision);
     let query = Query { stream: Some(stream.to_owned()), after, limit: Some(ROWS as u64), ..Query::default() };
     let parked = match selection::read(&visit.client, &query).await {
         Ok(parked) => parked,
+        Err(problem) if problem.status() == http::StatusCode::FORBIDDEN => {
+            return parts::problem(visit.parked_denied.get_or_init(|| problem));
+        }
         Err(problem) => return parts::problem(&problem),
     };
     let rows = html! {

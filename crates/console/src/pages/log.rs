@@ -34,7 +34,7 @@ pub(super) async fn page(visit: &Visit) -> Result<WebPage> {
     let body = html! {
         form.filters {
             (filter(visit, "Type", "type")) (filter(visit, "Stream begins with", "prefix"))
-            (filter(visit, "Data contain", "text")) (check(visit, "System streams", "system"))
+            (filter(visit, "Text in the data", "text")) (check(visit, "System streams", "system"))
             button { "Filter" }
         }
         details {

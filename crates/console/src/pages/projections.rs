@@ -90,7 +90,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
         h2 { "States" }
         form.filters { (filter(visit, "Partition begins with", "prefix")) button { "Search" } }
         #states data-live { (states) }
-        (scripts)
+        #scripts data-live { (scripts) }
     };
     let acts = html! {
         @if visit.is_operator() {
@@ -126,7 +126,13 @@ pub(crate) fn partition_name(partition: &str) -> String {
 }
 
 fn badge(info: &ProjectionInfo) -> Markup {
-    html! { span.badge.good[info.is_running()].bad[info.is_faulted()] { (info.status) } }
+    // One that runs has a reason while partitions have failed.
+    let has_failures = info.is_running() && !info.reason.is_empty();
+    html! {
+        span.badge.good[info.is_running() && !has_failures].warning[has_failures].bad[info.is_faulted()] {
+            (info.status) @if has_failures { ", with failures" }
+        }
+    }
 }
 
 async fn failures(visit: &Visit, info: &ProjectionInfo, described: &DescribeReply) -> Result<Markup> {

@@ -35,7 +35,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
     let body = html! {
         @if let Some((first, last)) = ends { (slider(visit, first, last, selection.at)) }
         form.filters {
-            (filter(visit, "Type", "type")) (filter(visit, "Data contain", "text"))
+            (filter(visit, "Type", "type")) (filter(visit, "Text in the data", "text"))
             (filter(visit, "From revision", "from"))
             (choice(
                 "Order",

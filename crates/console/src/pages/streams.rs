@@ -49,7 +49,14 @@ pub(super) async fn page(visit: &Visit) -> Result<WebPage> {
                     (table("Streams", &["Stream", "#Events", "Last event", "Changed"], &rows))
                 }
                 @else if found.next.is_some() { p.empty { "None so far. The next page searches on." } }
-                @else if is_search { p.empty { "No stream that you may read has such a name." } }
+                @else if is_search {
+                    p.empty {
+                        "No stream that you may read has such a name. "
+                        @if let Some(text) = visit.given.get("part") {
+                            a href=(url("/all", &[("text", text)])) { "Search the data of events" }
+                        }
+                    }
+                }
                 @else {
                     (empty(
                         "There are no streams yet. A stream begins with its first event:",

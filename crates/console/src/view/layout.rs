@@ -23,7 +23,7 @@ impl WebPage {
     }
 
     pub(crate) fn respond(&self, visit: &Visit, status: StatusCode) -> Response {
-        visit.console.budget.hold(self.whole(visit).0).map(|bytes| (status, Html(bytes))).into_response()
+        visit.console.budget.hold(&visit.client, self.whole(visit).0).map(|bytes| (status, Html(bytes))).into_response()
     }
 
     fn whole(&self, visit: &Visit) -> Markup {

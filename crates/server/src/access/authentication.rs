@@ -122,7 +122,9 @@ impl Context {
     pub(crate) fn account_key(&self, login: &str) -> Option<[u8; 32]> {
         let known = self.access.accounts.find(self.node.store(), login).ok()??;
         let key = hmac::Key::new(hmac::HMAC_SHA256, known.account.hash.as_bytes());
-        hmac::sign(&key, b"annals session").as_ref().try_into().ok()
+        // With the revision, an account that is enabled again does not get its old sessions back.
+        let revision = known.principal.account?;
+        hmac::sign(&key, format!("annals session {revision}").as_bytes()).as_ref().try_into().ok()
     }
 
     /// Returns the principal of an account as of now; none if it is gone or disabled.
