@@ -288,6 +288,7 @@ class Rabbitmq(Server):
         }
         own |= {name: self.directory / name for name in ("MNESIA_BASE", "LOG_BASE", "PID_FILE", "ENABLED_PLUGINS_FILE")}
         self.variables = {f"RABBITMQ_{name}": str(value) for name, value in own.items()} | {"HOME": str(self.directory)}
+        self.variables["RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"] = "-rabbit max_message_size 1000000"
         self.url, self.taken = f"amqp://127.0.0.1:{self.port}/%2f", defaultdict(list)
         return ["/usr/lib/rabbitmq/bin/rabbitmq-server"]
 

@@ -86,6 +86,20 @@ def test_rabbitmq_tells_of_a_message_that_no_queue_takes():
     assert "two.words" in sink.wait(state="stopped", parked=0)["error"]
 
 
+def test_rabbitmq_tells_of_a_message_that_is_too_large():
+    sink = Sink("rabbitmq")
+    load([event | {"data": os.urandom(1 << 20).hex()} for event in sink.events(1)])
+    Worker()
+    assert "message size" in sink.wait(state="stopped", parked=0)["error"]
+
+
+def test_events_of_two_streams_with_one_id_are_two_deliveries():
+    sink, id, _ = Sink("http"), str(uuid.uuid4()), Worker()
+    for event in sink.events(2):
+        sink.last = load([event | {"id": id}])
+    assert len({data["id"] for data in sink.found()}) == 2
+
+
 def test_c11_secrets_are_refused_and_never_repeated():
     secret, head = uuid.uuid4().hex, "name = 'a'\nsource.from = 'start'\n[target]\nkind = 'postgres'\n"
     for line in f"url = 'postgres://a:{secret}@b'", f"url = 'postgres://b?password={secret}'", f"password = '{secret}'":

@@ -1,13 +1,16 @@
 """Workers, nodes and targets are killed. The numbers are those of docs/connectors.md."""
 
+import contextlib
 import random
 import shutil
 import signal
+import socket
+import threading
 import time
 
 import pytest
 from harness import annals, sql, until
-from support import FAMILIES, FULL, Sink, Sinks, Worker, kill_leader, load
+from support import FAMILIES, FULL, Sink, Sinks, Worker, kill_leader, load, started
 
 EVENTS, SECONDS = (100_000, 25) if FULL else (4_000, 5)
 
@@ -33,6 +36,41 @@ def test_c13_two_owners_at_once_write_each_event_once(kinds, **variables):
     sinks.flow(EVENTS // 4, SECONDS).result()
     workers[0].kill()
     sinks.verify()
+
+
+def test_c13_nats_refuses_the_late_rest_of_a_batch_behind_the_message_of_a_newer_definition():
+    sink = Sink("nats")
+    sink.append(10)
+    # The test is the network of the first worker. It delivers two messages, and the other eight late.
+    listener = started.enter_context(socket.create_server(("127.0.0.1", 0)))
+    slow = sink.target.replace(sink.system.url, f"nats://127.0.0.1:{listener.getsockname()[1]}")
+    sink.file.write_text(sink.file.read_text().replace(sink.target, slow))
+    annals("connector", "apply", sink.file, "--no-check")
+    worker, client = Worker(), listener.accept()[0]
+    server = started.enter_context(socket.create_connection(("127.0.0.1", sink.system.port)))
+    answers = []
+
+    def answer():
+        while chunk := server.recv(1 << 16):
+            answers.append(chunk)
+            with contextlib.suppress(OSError):  # the worker is killed
+                client.sendall(chunk)
+
+    threading.Thread(target=answer, daemon=True).start()
+    sent, delivered = b"", 0
+    while sent.count(b'"s"') < 10:
+        sent += client.recv(1 << 16)
+        early = len(b"HPUB ".join(sent.split(b"HPUB ")[:3]))
+        server.sendall(sent[delivered:early])
+        delivered = early
+    until("both are answered", lambda: b'"seq":2' in b"".join(answers).replace(b" ", b""))
+    worker.kill()
+    sink.apply(sink.source + "\nwhere = '.data.n == 9'", sink.target)
+    worker.start()
+    sink.found()
+    server.sendall(sent[delivered:])
+    until("all are answered", lambda: b"".join(answers).count(b'"seq"') == 10)
+    assert [data["n"] for data in sink.found()] == [0, 1, 9]
 
 
 @pytest.mark.skipif(not shutil.which("weed"), reason="SeaweedFS is missing: conda-forge has it")

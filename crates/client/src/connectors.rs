@@ -14,7 +14,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
+use serde_json::value::{RawValue, to_raw_value};
 use tonic::Status;
 
 use crate::{Client, Direction, Error, Expected, Group, Kind, NewEvent, NewGroup, Query, Recorded};
@@ -189,8 +190,10 @@ impl Connectors {
     /// Creates a connector, or gives it another definition. Then it keeps its place.
     pub async fn apply(&self, name: &str, new: ConnectorEntry) -> Result<(), Error> {
         self.prepare(name).await?;
+        // A deleted connector of this name may have got its version from a clock that is ahead.
+        let (_, report): (_, ConnectorReport) = self.newest(&reports(name)).await?;
         self.rewrite(|all| {
-            let version = next_version(all.get(name).map_or(0, |old| old.version));
+            let version = next_version(all.get(name).map_or(report.version, |old| old.version));
             let entry = match all.remove(name) {
                 Some(old) if (&old.kind, old.is_source) != (&new.kind, new.is_source) => {
                     return Err(invalid("a connector keeps its kind: delete it first, or take another name"));
@@ -232,14 +235,16 @@ impl Connectors {
     /// Drops the parked events before a revision.
     pub async fn drop_parked(&self, name: &str, before: u64) -> Result<(), Error> {
         loop {
-            let (expected, mut metadata): (_, BTreeMap<String, Value>) =
+            // Never as a `Value`: a special key lifts its limit of depth, and the console runs this in a node.
+            let (expected, mut metadata): (_, BTreeMap<String, Box<RawValue>>) =
                 self.newest(&format!("$${}", parked(name))).await?;
             let there = self.parked(name).await?;
             if before.min(there.end) <= there.start {
                 return Ok(());
             }
-            metadata.insert("$tb".to_owned(), before.min(there.end).into());
-            match self.client.set_metadata(&parked(name), expected, json!(metadata).to_string()).await {
+            metadata.insert("$tb".to_owned(), to_raw_value(&before.min(there.end)).expect("a number is JSON"));
+            let metadata = serde_json::to_string(&metadata).expect("its keys are texts");
+            match self.client.set_metadata(&parked(name), expected, metadata).await {
                 // A worker has ended a replay meanwhile.
                 Err(Error::WrongExpectedVersion { .. }) => {}
                 other => return other.map(drop),

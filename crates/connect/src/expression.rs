@@ -1,5 +1,7 @@
 //! Expressions: the part of jq that ends for every input, and looks at nothing but that input.
 
+mod matches;
+
 use std::collections::BTreeMap;
 
 use jaq_core::data::JustLut;
@@ -35,9 +37,11 @@ const LEFT_OUT: &[&str] = &[
     "until",
     "while",
 ];
-/// The library's own parses any JSON, and a text full of brackets would overflow the stack.
+/// The library's own parses any JSON, and a text full of brackets would overflow the stack. The time
+/// for a number grows with the square of its length: see [`DIGITS_MAX`].
 const PRELUDE: &str = r#"def tonumber:
-    if isnumber then . elif test("^-?[0-9][0-9.eE+-]*$") then fromjson else error("this is no number") end;"#;
+    if isnumber then . elif length <= 1000 and test("^-?[0-9][0-9.eE+-]*$") then fromjson
+    else error("this is no number") end;"#;
 const EXPRESSION_BYTES_MAX: usize = 2_000;
 /// Opening brackets of an expression, and levels of a document.
 const BRACKETS_MAX: usize = 64;
@@ -77,7 +81,10 @@ impl TryFrom<String> for JqExpression {
         let (code, arena) = (format!("{PRELUDE} {code}"), Arena::default());
         let loader = Loader::new(jaq_core::defs().chain(jaq_std::defs()).chain(jaq_json::defs()));
         let modules = loader.load(&arena, File { code: code.as_str(), path: () }).map_err(|_| invalid())?;
-        let functions = jaq_core::funs().chain(jaq_std::funs()).chain(jaq_json::funs());
+        let ours = matches::functions();
+        let replaced = ours.each_ref().map(|(name, ..)| *name);
+        let library = jaq_core::funs().chain(jaq_std::funs()).chain(jaq_json::funs());
+        let functions = library.filter(|(name, ..)| !replaced.contains(name)).chain(ours);
         let filter = Compiler::default().with_funs(functions).compile(modules).map_err(|_| invalid())?;
         Ok(JqExpression { text, filter })
     }
@@ -190,7 +197,7 @@ fn words<'a>(tokens: &[Token<&'a str>]) -> Vec<&'a str> {
 mod tests {
     use super::*;
 
-    fn value(expression: &str, data: &str) -> Result<String, String> {
+    pub(super) fn value(expression: &str, data: &str) -> Result<String, String> {
         let input = JqInput::new([], parse(data.as_bytes()));
         JqExpression::try_from(expression.to_owned())?.value(&input).map(|value| value.to_string())
     }
@@ -217,6 +224,7 @@ mod tests {
         let deep = "[".repeat(100_000) + &"]".repeat(100_000);
         assert!(value(".data", &deep).is_err());
         assert!(value(".data | tonumber", &format!("\"{deep}\"")).is_err());
+        assert!(value(".data | tonumber", &format!("\"{}\"", "9".repeat(DIGITS_MAX + 1))).is_err());
         assert_eq!(value(".data | tonumber + 1", "\"41\"").as_deref(), Ok("42"));
     }
 }

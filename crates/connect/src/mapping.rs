@@ -123,6 +123,13 @@ impl Outbound {
         OVERHEAD_BYTES + self.event.data.len().max(self.body.len()) + self.event.metadata.len()
     }
 
+    /// Returns the id by which a receiver knows a repetition. The event's own will not do: events of two streams may
+    /// have the same.
+    pub(crate) fn delivery_id(&self) -> String {
+        let Recorded { id, revision, stream, .. } = &self.event;
+        uuid::Uuid::new_v5(id, format!("{revision}@{stream}").as_bytes()).to_string()
+    }
+
     /// Returns its headers, in ASCII: those of CloudEvents behind a prefix, and two more.
     pub(crate) fn headers(&self, cluster: &str, prefix: &str) -> impl Iterator<Item = (String, String)> {
         let attributes = attributes(&self.event, cluster).map(|(name, value)| match name {

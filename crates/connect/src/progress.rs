@@ -114,7 +114,8 @@ impl ConnectorProgress {
 
     /// Keeps the report in the log up to date, until that fails.
     pub(crate) async fn keep_stored(&self) -> Result<()> {
-        let mut stored_at = Instant::now();
+        // The first write is reported soon. Else a worker that keeps dying young would never get further.
+        let (mut due, mut has_written) = (Instant::now(), false);
         loop {
             let _ = tokio::time::timeout(TICK, self.changed.notified()).await;
             let old = self.stored.lock().await.1.clone();
@@ -122,9 +123,10 @@ impl ConnectorProgress {
             let is_news = (new.state, new.version, &new.worker) != (old.state, old.version, &old.worker);
             let has_moved = (new.written, new.oldest, &new.error) != (old.written, old.oldest, &old.error)
                 || new.done.position.saturating_sub(old.done.position) >= QUIET_POSITIONS;
-            if is_news || (has_moved && stored_at.elapsed() >= REPORT_EVERY) {
+            if is_news || (has_moved && Instant::now() >= due) {
                 self.store().await?;
-                stored_at = Instant::now();
+                has_written |= new.written != old.written;
+                due = Instant::now() + if has_written { REPORT_EVERY } else { TICK };
             }
         }
     }

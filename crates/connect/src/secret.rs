@@ -27,7 +27,10 @@ impl SecretPlace {
     /// Reads the secret as it is now, without a line break at its end.
     pub(crate) fn read(&self) -> Result<String> {
         let (text, place) = match self {
-            SecretPlace::File(path) => (std::fs::read_to_string(path).ok(), format!("the file {}", path.display())),
+            SecretPlace::File(path) => {
+                let whole = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+                (std::fs::read_to_string(path).ok(), format!("the file {}", whole.display()))
+            }
             SecretPlace::Env(name) => (std::env::var(name).ok(), format!("the variable {name}")),
         };
         let text = text.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()).filter(|text| !text.is_empty());

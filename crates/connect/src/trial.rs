@@ -102,7 +102,7 @@ impl ConnectorDefinition {
         Ok(Some(newest(client, source, limit).await?.into_iter().rev().map(tried).collect()))
     }
 
-    /// Warns of expressions that fail for some of the newest events, and of paths that are null in all of them.
+    /// Warns of expressions that fail for some of the newest events, and of paths and types that none of them has.
     ///
     /// # Errors
     /// As [`ConnectorDefinition::try_on`].
@@ -116,6 +116,13 @@ impl ConnectorDefinition {
                 .last()
                 .map(|why| format!("{} of the last {} events fail: {}", failures.len(), tried.len(), self.redact(why))),
         );
+        if let TargetSettings::Postgres(postgres) = target
+            && !tried.is_empty()
+        {
+            let types = postgres.on.iter().filter_map(|rule| rule.r#type.as_ref());
+            let unseen = types.filter(|wanted| tried.iter().all(|own| own.event.event_type != **wanted));
+            warnings.extend(unseen.map(|own| format!("none of the last {} events has the type {own}", tried.len())));
+        }
         let inputs: Vec<_> = tried.iter().map(|own| (&own.event.event_type, mapping::input(&own.event))).collect();
         for (only, expression) in source.r#where.iter().map(|own| (None, own)).chain(expressions(target)) {
             let inputs: Vec<_> = inputs.iter().filter(|(own, _)| only.is_none_or(|only| only == *own)).collect();

@@ -218,18 +218,25 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Parked { name, limit } => return parked(&client, &name, limit, format).await,
         Command::Pause { name } => (connectors.set_paused(&name, true).await, name, "paused"),
         Command::Resume { name } => (connectors.set_paused(&name, false).await, name, "resumed"),
+        Command::Replay { name } if connectors.info(&name).await?.parked.is_empty() => {
+            (Ok(()), name, "nothing is parked")
+        }
         Command::Replay { name } => {
-            (connectors.replay(&name, u64::MAX).await, name, "its parked events will be sent again")
+            let change = "its parked events will be sent again, behind later ones; those that fail are parked again";
+            (connectors.replay(&name, u64::MAX).await, name, change)
         }
         Command::Reset { name, to, truncate, consent } => {
-            consent.ask("this sends events again or leaves some out, and drops the parked ones", &name)?;
+            let effect = "this sends events again or leaves some out, and drops the parked ones; \
+                tables of your own keep their rows";
+            consent.ask(effect, &name)?;
             let entry = connectors.info(&name).await?.entry;
             if entry.is_source && !matches!(to, Beginning::Start | Beginning::End) {
                 return Err(Failure::usage("a source is reset to start or end"));
             }
             if truncate && !entry.definition.parse().is_ok_and(|own: ConnectorDefinition| own.makes_table()) {
                 return Err(Failure::usage(
-                    "--truncate is only for the table of events that a connector has made itself",
+                    "--truncate is only for the table of events that a connector has made itself; \
+                     for one of your own: pause, empty it, reset without --truncate, resume",
                 ));
             }
             (connectors.reset(&name, to.after(&client).await?, truncate).await, name, "reset")
@@ -269,7 +276,8 @@ async fn apply(
             eprintln!("warning: {name}: {warning}");
         }
         if !no_check && let Err(fault) = definition.check().await {
-            let hint = "Nothing was stored. If only the worker's machine can connect, use --no-check.";
+            let hint =
+                "Nothing was stored. Mend that first. If it is so only here, and not for the worker, use --no-check.";
             return Err(Failure::new(Code::Failed, anyhow::anyhow!("{name}: {fault}\n{hint}")));
         }
     }

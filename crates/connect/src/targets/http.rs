@@ -117,7 +117,7 @@ impl SinkTarget for HttpTarget<'_> {
 
 impl HttpTarget<'_> {
     async fn send(&self, outbound: &Outbound, secrets: &HttpSecrets, cluster: &str) -> Result<()> {
-        let (id, time) = (outbound.event.id.to_string(), millis(SystemTime::now()) / 1_000);
+        let (id, time) = (outbound.delivery_id(), millis(SystemTime::now()) / 1_000);
         let mut request = self.client.post(self.settings.url.0.clone()).body(outbound.body.clone());
         request = outbound.headers(cluster, "ce-").fold(request, |request, (name, value)| request.header(name, value));
         request = request.header("webhook-id", &id).header("idempotency-key", &id).header("webhook-timestamp", time);

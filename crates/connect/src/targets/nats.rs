@@ -1,7 +1,8 @@
 //! NATS JetStream: each message carries its checkpoint, and expects the sequence of the one before it.
 //!
-//! So the stream takes no message twice and none behind a gap. Two workers with one definition send the same
-//! message for each sequence.
+//! So the stream takes no message twice and none behind a gap. Within a batch a message also expects the id of the
+//! one before it: a worker that was replaced could otherwise meet its sequence behind the messages of another.
+//! The first of a batch expects no id, because a server forgets the last one when it restarts.
 
 use annals_client::connectors::ConnectorMark;
 use async_nats::jetstream::context::{PublishError, PublishErrorKind};
@@ -9,6 +10,7 @@ use async_nats::jetstream::stream::RawMessageErrorKind;
 use async_nats::jetstream::{self, Context};
 use async_nats::{ConnectErrorKind, ConnectOptions, HeaderMap};
 use async_trait::async_trait;
+use uuid::Uuid;
 
 use super::SinkTarget;
 use crate::checkpoint::TargetCheckpoint;
@@ -71,22 +73,24 @@ impl SinkTarget for NatsTarget<'_> {
 
     async fn write(&mut self, events: &[Outbound], origin: &TargetCheckpoint, _: &ConnectorProgress) -> Result<()> {
         events.iter().try_for_each(|outbound| self.check(outbound))?;
-        // The first goes alone. If another worker has written, a later one could meet the sequence that it expects.
-        for part in [&events[..1], &events[1..]] {
-            let mut acknowledgements = Vec::new();
-            for outbound in part {
-                let mut headers = HeaderMap::new();
-                outbound.headers(&origin.cluster, "ce-").for_each(|(name, value)| headers.insert(name, value));
-                headers.insert(CHECKPOINT, origin.at(outbound.mark));
-                headers.insert("Nats-Expected-Stream", self.stream);
-                headers.insert("Nats-Expected-Last-Sequence", self.sequence.to_string());
-                self.sequence += 1;
-                let published = self.context.publish_with_headers(outbound.key.clone(), headers, outbound.body.clone());
-                acknowledgements.push(published.await.map_err(fault)?);
+        let (batch, mut acknowledgements) = (Uuid::new_v4(), Vec::new());
+        let id = |index: usize| format!("{}-{index}", batch.simple());
+        for (index, outbound) in events.iter().enumerate() {
+            let mut headers = HeaderMap::new();
+            outbound.headers(&origin.cluster, "ce-").for_each(|(name, value)| headers.insert(name, value));
+            headers.insert(CHECKPOINT, origin.at(outbound.mark));
+            headers.insert("Nats-Msg-Id", id(index));
+            headers.insert("Nats-Expected-Stream", self.stream);
+            headers.insert("Nats-Expected-Last-Sequence", self.sequence.to_string());
+            if index > 0 {
+                headers.insert("Nats-Expected-Last-Msg-Id", id(index - 1));
             }
-            for acknowledgement in acknowledgements {
-                acknowledgement.await.map_err(fault)?;
-            }
+            self.sequence += 1;
+            let published = self.context.publish_with_headers(outbound.key.clone(), headers, outbound.body.clone());
+            acknowledgements.push(published.await.map_err(fault)?);
+        }
+        for acknowledgement in acknowledgements {
+            acknowledgement.await.map_err(fault)?;
         }
         Ok(())
     }

@@ -63,7 +63,7 @@ impl SinkTarget for RabbitmqTarget {
                 headers.insert(name.into(), AMQPValue::LongString(value.into()));
             }
             let properties = BasicProperties::default()
-                .with_message_id(outbound.event.id.to_string().into())
+                .with_message_id(outbound.delivery_id().into())
                 .with_content_type(outbound.content_type.into())
                 .with_delivery_mode(PERSISTENT)
                 .with_headers(headers);
@@ -105,5 +105,12 @@ async fn answered<T>(what: &str, call: impl Future<Output = lapin::Result<T>>) -
 }
 
 fn fault(error: lapin::Error) -> ConnectorFault {
-    if error.is_amqp_soft_error() { misconfigured(error) } else { unreachable(error) }
+    if error.to_string().contains("message size") {
+        // The broker has closed the channel. Each further attempt would repeat the messages before that one.
+        ConnectorFault::Stop(error.to_string())
+    } else if error.is_amqp_soft_error() {
+        misconfigured(error)
+    } else {
+        unreachable(error)
+    }
 }
