@@ -27,7 +27,8 @@ const RETRY: Duration = Duration::from_millis(25);
 pub enum Route {
     /// The leader, wherever it is.
     Forward,
-    /// This node, if it leads; otherwise [`AppendError::NotLeader`].
+    /// This node, if it leads; otherwise [`AppendError::NotLeader`]. A node that hands leadership over answers
+    /// once its successor leads.
     LeaderOnly,
 }
 
@@ -129,6 +130,8 @@ pub(crate) async fn append<R: Router>(
     #[cfg(feature = "seeded-bugs")]
     let mut command = command;
     let mut tried_before = false;
+    // True once this node has refused the command because it hands leadership over.
+    let mut hands_over = false;
     loop {
         if router.is_stopping() {
             return Err(AppendError::ShuttingDown);
@@ -145,6 +148,11 @@ pub(crate) async fn append<R: Router>(
                     router.forward(id, &node, command.clone(), deadline, given_up).await
                 };
                 match result {
+                    // Its successor has not won yet. A client that is sent there now would be sent back.
+                    Err(AppendError::NotLeader { leader: Some(_) }) if route == Route::LeaderOnly => {
+                        hands_over = true;
+                        AppendError::NotLeader { leader: None }
+                    }
                     Err(error @ AppendError::NotLeader { .. }) => error,
                     #[cfg(feature = "seeded-bugs")]
                     Err(error @ AppendError::Unknown(_)) if seeded::is(Bug::S21) => {
@@ -159,7 +167,8 @@ pub(crate) async fn append<R: Router>(
             (Some(_), None) if route == Route::Forward => AppendError::NotReady("no leader is known".into()),
             (Some(_), leader) => AppendError::NotLeader { leader: leader.map(|(id, node)| (id, node.address)) },
         };
-        if route == Route::LeaderOnly {
+        let awaits_successor = hands_over && matches!(error, AppendError::NotLeader { leader: None });
+        if route == Route::LeaderOnly && !awaits_successor {
             return Err(error);
         }
         // Certainly not applied, so it may be tried again.

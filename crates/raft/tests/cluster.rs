@@ -178,6 +178,24 @@ fn under_load_and_leader_kills_every_acknowledged_event_is_there_once() {
 }
 
 #[test]
+fn a_leader_that_hands_over_names_its_successor_only_once_that_leads() {
+    let cluster = Cluster::start(3, |_| {});
+    cluster.server(0).append("a-1", 1).expect("appended");
+    let (old, new) = (cluster.server(cluster.await_leader()), cluster.server(cluster.a_follower()));
+    let to = Some(new.status().node);
+    std::thread::scope(|scope| {
+        let handing_over = scope.spawn(|| old.administer(AdminRequest::TransferLeadership { to }));
+        while !handing_over.is_finished() {
+            let result = old.append_as("a-1", 1, Expected::Any, Route::LeaderOnly, support::PATIENCE);
+            if let Err(AppendError::NotLeader { leader: Some((named, _)) }) = result {
+                assert_eq!(old.status().leader.map(|(id, _)| id), Some(named));
+                break;
+            }
+        }
+    });
+}
+
+#[test]
 fn without_a_quorum_nothing_is_acknowledged_and_no_read_is_confirmed() {
     let mut cluster = Cluster::start(3, |_| {});
     cluster.server(0).append("a-1", 1).expect("appended");

@@ -1,7 +1,7 @@
 """Three nodes are rolled to a newer release, back, and forth again, while an application writes and reads.
 
 tests/upgrade/run starts it. The application does not repeat anything: each error that the official client
-passes on is a failure.
+passes on is a failure. The exception is a mistake of 0.1.0, which names its successor before that leads.
 """
 
 import os
@@ -14,17 +14,25 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kurrentdbclient import KurrentDBClient, NewEvent, StreamState
+from kurrentdbclient.exceptions import NodeIsNotLeaderError
 
 URL, OLDER, NEWER = (os.environ[f"ANNALS_{name}"] for name in ("URL", "OLDER", "NEWER"))
 RESTART = shlex.split(os.environ["ANNALS_RESTART_CMD"])
-stop, durations = threading.Event(), []
+stop, older_leaves, durations, misled = threading.Event(), threading.Event(), [], []
 
 
 def write(stream):
     client, ids = KurrentDBClient(URL), []
     while not stop.is_set():
         event, began = NewEvent(type="Counted", data=b"{}"), time.monotonic()
-        client.append_to_stream(stream, current_version=len(ids) - 1 if ids else StreamState.NO_STREAM, events=event)
+        expected = len(ids) - 1 if ids else StreamState.NO_STREAM
+        try:
+            client.append_to_stream(stream, current_version=expected, events=event)
+        except NodeIsNotLeaderError:
+            if not older_leaves.is_set():
+                raise
+            misled.append(stream)
+            continue
         durations.append(time.monotonic() - began)
         ids.append(event.id)
         assert client.get_stream(stream, backwards=True, limit=1)[0].id == event.id
@@ -37,14 +45,17 @@ def roll(program):
     for node in sorted(Path(RESTART[-1]).glob("node-*")):
         time.sleep(2)
         server = f"kurrentdb://127.0.0.1:{int((node / 'port').read_text())}?tls=false"
-        subprocess.run([NEWER, "node", "drain", "--server", server], check=True, stdout=subprocess.DEVNULL)
         process = Path(f"/proc/{int((node / 'pid').read_text())}")
+        if (process / "exe").samefile(OLDER):
+            older_leaves.set()
+        subprocess.run([NEWER, "node", "drain", "--server", server], check=True, stdout=subprocess.DEVNULL)
         os.kill(int(process.name), signal.SIGTERM)
         while (process / "exe").exists() or len(list(process.glob("task/*"))) > 1:
             time.sleep(0.02)
         (node / "command").write_text("\0".join([program, *(node / "command").read_text().split("\0")[1:]]))
         subprocess.run(RESTART, check=True, stderr=subprocess.DEVNULL)
         assert Path(f"/proc/{int((node / 'pid').read_text())}/exe").samefile(program)
+        older_leaves.clear()
 
 
 def phase(name, work):
@@ -68,4 +79,4 @@ with ThreadPoolExecutor() as pool:
     finally:
         stop.set()
         written = sum(writer.result() for writer in writers)
-print(f"{written:,} appends: none was refused, and all are there, once and in order")
+print(f"{written:,} appends are there, once and in order; {len(misled)} more were refused when 0.1.0 handed over")
