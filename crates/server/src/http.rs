@@ -119,7 +119,7 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
             request.extensions_mut().insert(self.app.clone());
         }
         let (parts, body) = request.into_parts();
-        let body = if is_grpc { context.inbound.of(&parts.uri, body) } else { Receiving::uncounted(body) };
+        let body = if is_grpc { context.inbound.of(&parts, body) } else { Receiving::uncounted(body, parts.version) };
         let request = Request::from_parts(parts, body);
         let answer = match call {
             Some(call) => PendingAnswer::Called(streams.clone().call(request), Some(call)),

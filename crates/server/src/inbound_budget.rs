@@ -20,12 +20,14 @@ use std::task::{Context, Poll, ready};
 use annals_core::limits::MESSAGE_BYTES_MAX;
 use axum::body::HttpBody;
 use bytes::Bytes;
-use http::Uri;
+use http::request::Parts;
+use http::{Uri, Version};
 use hyper::body::{Frame, Incoming, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
 use self::weight::{TooHeavy, WEIGHT_MAX, Weigher};
+use crate::request_body::RequestBody;
 use crate::status::Failure;
 
 /// Messages up to this size are not counted.
@@ -51,24 +53,27 @@ impl InboundBudget {
         InboundBudget(Arc::new(Semaphore::new(bytes)))
     }
 
-    /// Wraps the body of a request to this path, so that it is counted.
-    pub(crate) fn of(&self, uri: &Uri, body: Incoming) -> Receiving {
-        let counting = (!BETWEEN_NODES.contains(&uri.path())).then(|| Counting::new(self.0.clone(), uri.clone()));
-        Receiving { body, counting }
+    /// Wraps the body of a gRPC call, so that it is counted.
+    pub(crate) fn of(&self, request: &Parts, body: Incoming) -> Receiving {
+        if BETWEEN_NODES.contains(&request.uri.path()) {
+            return Receiving { body: RequestBody::between_nodes(body), counting: None };
+        }
+        let counting = Counting::new(self.0.clone(), request.uri.clone());
+        Receiving { body: RequestBody::new(body, request.version), counting: Some(counting) }
     }
 }
 
 /// The body of a request.
 pub(crate) struct Receiving {
-    body: Incoming,
+    body: RequestBody,
     counting: Option<Counting>,
 }
 
 impl Receiving {
     /// For a request that is no gRPC call. [`crate::calls::observe`] lets none of those reach a service, and
     /// the console has its own budget.
-    pub(crate) fn uncounted(body: Incoming) -> Self {
-        Receiving { body, counting: None }
+    pub(crate) fn uncounted(body: Incoming, version: Version) -> Self {
+        Receiving { body: RequestBody::new(body, version), counting: None }
     }
 }
 
@@ -82,15 +87,21 @@ impl HttpBody for Receiving {
             counting.forget_what_is_complete();
         }
         let frame = match ready!(Pin::new(&mut this.body).poll_frame(cx)) {
-            Some(Ok(frame)) => frame,
-            Some(Err(error)) => return Poll::Ready(Some(Err(Status::from_error(Box::new(error))))),
-            None => return Poll::Ready(None),
+            Some(Ok(frame)) => Some(frame),
+            Some(Err(status)) => return Poll::Ready(Some(Err(status))),
+            None => None,
         };
-        let counted = match (frame.data_ref(), &mut this.counting) {
-            (Some(data), Some(counting)) => counting.count(data),
-            (Some(_) | None, _) => Ok(()),
+        let Some(counting) = &mut this.counting else { return Poll::Ready(frame.map(Ok)) };
+        let checked = match frame.as_ref().and_then(Frame::data_ref) {
+            Some(data) => counting.count(data).map_err(|failure| failure.v1()),
+            // Trailers, or the end of the body. tonic would silently drop a message that has only
+            // its length or is followed by trailers, and the append would lack its last event.
+            None if counting.framing.is_inside_message() => {
+                Err(Status::internal("the request ended in the middle of a message"))
+            }
+            None => Ok(()),
         };
-        Poll::Ready(Some(counted.map(|()| frame).map_err(|failure| failure.v1())))
+        Poll::Ready(checked.map(|()| frame).transpose())
     }
 
     fn is_end_stream(&self) -> bool {
@@ -210,6 +221,11 @@ impl Framing {
             }
         }
         None
+    }
+
+    /// Returns true if a message has begun and is not complete.
+    fn is_inside_message(&self) -> bool {
+        self.begun > 0 && !self.is_between()
     }
 
     /// Returns true between two messages.

@@ -34,6 +34,7 @@ pub mod memory;
 pub mod metrics;
 mod projections;
 pub mod recover;
+mod request_body;
 pub mod run;
 mod scavenge;
 mod seeds;

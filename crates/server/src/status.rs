@@ -27,6 +27,8 @@ use prost::Message;
 use prost_types::Any;
 use tonic::{Code, Status};
 
+use crate::request_body::CANCELLED_BY_CLIENT;
+
 /// The longest reason that is sent to a client, in characters.
 const WHY_CHARS_MAX: usize = 500;
 
@@ -242,6 +244,7 @@ impl Failure {
             Code::OutOfRange | Code::ResourceExhausted => Failure::MessageTooLarge(message),
             // The message is malformed. INTERNAL would send Rust clients to another node.
             Code::Internal => Failure::invalid("message", message),
+            CANCELLED_BY_CLIENT => Failure::Received { code: Code::Cancelled, message },
             code => Failure::Received { code, message },
         }
     }
