@@ -194,3 +194,46 @@ async fn a_batch_that_does_not_become_final_times_out() {
     drop(sender);
     assert_eq!(answers.message().await.expect("OK"), None);
 }
+
+/// The .NET client sends this number for `StreamRevision.None`, in all four kinds of write.
+#[tokio::test]
+async fn the_largest_expected_revision_means_no_stream_in_every_write() {
+    const NONE: u64 = u64::MAX;
+    let channel = shared().await;
+
+    // Append creates the stream once.
+    let stream = fresh("none");
+    let expected = ExpectedStreamRevision::Revision(NONE);
+    let first = append(&channel, &stream, expected, &events(1)).await;
+    assert!(matches!(first, Ok(s::append_resp::Result::Success(_))), "{first:?}");
+    let second = append(&channel, &stream, expected, &events(1)).await;
+    assert!(matches!(second, Ok(s::append_resp::Result::WrongExpectedVersion(_))), "{second:?}");
+
+    // So does BatchAppend.
+    let other = fresh("none");
+    let create = |n| {
+        let mut request = batch(&number(n), &other, 1, true);
+        let options = request.options.as_mut().expect("set");
+        options.expected_stream_position =
+            Some(batch_append_req::options::ExpectedStreamPosition::StreamPosition(NONE));
+        request
+    };
+    let answers = batches(&channel, vec![create(0), create(1)]).await.expect("ended with OK");
+    assert!(matches!(answers[&number(0)].result, Some(batch_append_resp::Result::Success(_))));
+    assert_eq!(entry(&answers[&number(1)]), (6, "WrongExpectedVersion", "WrongExpectedVersion"));
+
+    // Delete reports a conflict for a stream that exists.
+    let options = s::delete_req::Options {
+        stream_identifier: identifier(&stream),
+        expected_stream_revision: Some(s::delete_req::options::ExpectedStreamRevision::Revision(NONE)),
+    };
+    let conflict = streams(&channel).delete(s::DeleteReq { options: Some(options) }).await.expect_err("it exists");
+    assert_eq!(trailer(&conflict, "expected-version"), Some("-1"), "{conflict}");
+
+    // Tombstone accepts a stream that does not.
+    let options = s::tombstone_req::Options {
+        stream_identifier: identifier(&fresh("none")),
+        expected_stream_revision: Some(s::tombstone_req::options::ExpectedStreamRevision::Revision(NONE)),
+    };
+    streams(&channel).tombstone(s::TombstoneReq { options: Some(options) }).await.expect("it does not exist");
+}

@@ -93,7 +93,13 @@ pub(crate) fn stream_at(wire: Option<StreamIdentifier>) -> Result<(StreamName, O
 }
 
 /// Returns the expectation for a revision that was sent as a number.
+///
+/// 2^64 - 1 is -1 without a sign and means "no stream", as in KurrentDB. The .NET client sends it
+/// for `StreamRevision.None`.
 pub(super) fn exactly(revision: u64) -> Result<Expected, Failure> {
+    if revision == u64::MAX {
+        return Ok(Expected::NoStream);
+    }
     Revision::new(revision).map(Expected::Exactly).ok_or_else(|| {
         Failure::invalid("expected_stream_revision", format!("an expected revision is below 2^63, not {revision}"))
     })
@@ -443,6 +449,11 @@ mod tests {
     fn an_expected_revision_has_63_bits() {
         assert_eq!(exactly(5), Ok(Expected::Exactly(Revision::saturating(5))));
         assert!(exactly(1 << 63).is_err());
-        assert!(exactly(u64::MAX).is_err());
+        assert!(exactly(u64::MAX - 1).is_err());
+    }
+
+    #[test]
+    fn the_largest_expected_revision_means_no_stream() {
+        assert_eq!(exactly(u64::MAX), Ok(Expected::NoStream));
     }
 }
