@@ -200,7 +200,8 @@ async fn serve(
                 }
                 id += 1;
                 pending.insert(id, job.reply);
-                let timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
+                // Rounded up: the leader must not report a timeout before the caller's deadline.
+                let timeout_ms = u32::try_from(left.as_micros().div_ceil(1_000)).unwrap_or(u32::MAX);
                 permit.send(pb::ForwardRequest { id, command: job.command, timeout_ms });
             }
         }

@@ -94,9 +94,13 @@ pub(crate) fn given_up_at(config: &Config, path: &str, headers: &HeaderMap) -> O
     }
     // This is later than a handler's own timeout, because the handler's answer says more.
     let longest = config.request_timeout_max() + config.write_timeout() + GRACE;
-    let own = headers.get("grpc-timeout").and_then(|value| value.to_str().ok()).and_then(deadline::timeout);
-    let patience = own.map_or(longest, |own| own.saturating_add(GRACE).min(longest));
+    let patience = callers_timeout(headers).map_or(longest, |own| own.saturating_add(GRACE).min(longest));
     Some(tokio::time::Instant::now() + patience)
+}
+
+/// Returns the time that the caller waits for the response, if it has set a deadline.
+fn callers_timeout(headers: &HeaderMap) -> Option<Duration> {
+    headers.get("grpc-timeout").and_then(|value| value.to_str().ok()).and_then(deadline::timeout)
 }
 
 /// Returns the answer to a call that was given up. It may have been carried out or not.
@@ -164,6 +168,8 @@ pub(crate) struct Call {
     service: &'static str,
     method: &'static str,
     started: Instant,
+    /// The caller's own timeout, counted from `started`. None for calls between nodes.
+    timeout: Option<Duration>,
     code: Option<Code>,
     #[expect(dead_code, reason = "held for its drop")]
     inflight: Counted,
@@ -176,11 +182,13 @@ pub(crate) struct Call {
 impl Call {
     pub(crate) fn begin(context: &Context, path: &str, headers: &HeaderMap) -> Self {
         let mut call = Call::counted(&context.metrics, path);
-        // Calls between nodes are not traced: there are many each second, and none belongs to a
-        // single client call.
-        if let Some(tracing) = &context.tracing
-            && !path.starts_with(BETWEEN_NODES)
-        {
+        // Calls between nodes have their own timeouts. They are not traced: there are many each
+        // second, and none belongs to a single client call.
+        if path.starts_with(BETWEEN_NODES) {
+            return call;
+        }
+        call.timeout = callers_timeout(headers);
+        if let Some(tracing) = &context.tracing {
             call.span = tracing.call(call.service, call.method, headers);
         }
         call
@@ -190,7 +198,17 @@ impl Call {
     fn counted(metrics: &Metrics, path: &str) -> Self {
         let (service, method) = known(path);
         let (metrics, inflight) = (metrics.clone(), metrics.call(service, method));
-        Call { inflight, metrics, service, method, started: Instant::now(), code: None, peer: None, span: None }
+        Call {
+            inflight,
+            metrics,
+            service,
+            method,
+            started: Instant::now(),
+            timeout: None,
+            code: None,
+            peer: None,
+            span: None,
+        }
     }
 
     /// Makes this call's span the parent of steps in this task.
@@ -212,7 +230,21 @@ impl Call {
         B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
     {
         self.note(response.headers());
+        if self.failed_by_callers_deadline() {
+            self.code = Some(Code::DeadlineExceeded);
+            return late();
+        }
         response.map(|body| Body::new(WatchedBody { body, call: self }))
+    }
+
+    /// Returns true if the handler gave up because the caller's deadline has passed.
+    ///
+    /// A handler then reports what it was waiting for: ABORTED for a commit, UNAVAILABLE for a
+    /// queue or a leader. That status races with the client's own timer. Applications retry on
+    /// DEADLINE_EXCEEDED, so they must get that whichever side wins.
+    fn failed_by_callers_deadline(&self) -> bool {
+        let gave_up = matches!(self.code, Some(Code::Aborted | Code::Unavailable));
+        gave_up && self.timeout.is_some_and(|timeout| self.started.elapsed() >= timeout)
     }
 
     fn note(&mut self, headers: &HeaderMap) {

@@ -1,0 +1,128 @@
+//! Appends while the cluster cannot commit for a moment: what their callers are told, and in which
+//! order they are applied.
+
+mod support;
+
+use annals_proto::event_store::client::streams::append_req::proposed_message::MetadataEntry;
+use annals_proto::event_store::client::streams::{AppendReq, append_req};
+use annals_proto::event_store::client::{Empty, StreamIdentifier, Uuid as WireUuid, uuid as wire_uuid};
+use bytes::Bytes;
+use support::{Running, eventually, get, signal};
+use tonic::Code;
+use uuid::Uuid;
+
+/// Three nodes, as processes that can be paused.
+struct Cluster {
+    leader: Node,
+    followers: Vec<Node>,
+    running: Running,
+}
+
+#[derive(Clone, Copy)]
+struct Node {
+    port: u16,
+    pid: u32,
+}
+
+impl Cluster {
+    fn start(options: &[&str]) -> Cluster {
+        let running = Running::dev(3, options);
+        let nodes: Vec<Node> = (running.port..running.port + 3).map(Node::at).collect();
+        let leader = eventually("a leader", || nodes.iter().copied().find(|node| node.is_leader()));
+        let followers = nodes.into_iter().filter(|node| node.port != leader.port).collect();
+        Cluster { leader, followers, running }
+    }
+}
+
+impl Node {
+    fn at(port: u16) -> Node {
+        let pid = get(port, "/stats").json()["proc"]["id"].as_u64().expect("a pid");
+        Node { port, pid: u32::try_from(pid).expect("a pid") }
+    }
+
+    fn is_leader(self) -> bool {
+        get(self.port, "/info").json()["state"].as_str().is_some_and(|state| state.eq_ignore_ascii_case("leader"))
+    }
+}
+
+/// Nodes that are stopped by SIGSTOP until this is dropped.
+struct Paused(Vec<Node>);
+
+impl Paused {
+    fn new(nodes: &[Node]) -> Paused {
+        for node in nodes {
+            signal(node.pid, "STOP");
+        }
+        Paused(nodes.to_vec())
+    }
+}
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        for node in &self.0 {
+            signal(node.pid, "CONT");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_append_whose_deadline_expires_ends_with_deadline_exceeded() {
+    // With a long election timeout the leader keeps its quorum for the whole test, and only waits.
+    let cluster = Cluster::start(&["--set", "election_min_ms=20000", "--set", "election_max_ms=30000"]);
+    cluster.running.run(&["stream", "append", "warm-up", "--type", "T", "--data", "{}"]).exits(0);
+
+    // A plain HTTP/2 client has no timer of its own, so every status comes from the server.
+    let socket = tokio::net::TcpStream::connect(("127.0.0.1", cluster.leader.port)).await.expect("it listens");
+    let (client, connection) = h2::client::handshake(socket).await.expect("HTTP/2");
+    tokio::spawn(connection);
+
+    let _paused = Paused::new(&cluster.followers);
+    for attempt in 0..20 {
+        let status = append_with_timeout(client.clone(), "5m").await;
+        assert_eq!(status, Code::DeadlineExceeded, "attempt {attempt}");
+    }
+}
+
+/// Appends one event with this `grpc-timeout`, and returns the status in the response's headers.
+async fn append_with_timeout(client: h2::client::SendRequest<Bytes>, timeout: &str) -> Code {
+    let options = append_req::Options {
+        stream_identifier: identifier("late"),
+        expected_stream_revision: Some(append_req::options::ExpectedStreamRevision::Any(Empty {})),
+    };
+    let event = append_req::ProposedMessage {
+        id: wire_id(Uuid::new_v4()),
+        metadata: event_labels(),
+        custom_metadata: Bytes::new(),
+        data: Bytes::from_static(b"{}"),
+    };
+    let mut body = Vec::new();
+    for content in [append_req::Content::Options(options), append_req::Content::ProposedMessage(event)] {
+        let message = prost::Message::encode_to_vec(&AppendReq { content: Some(content) });
+        body.push(0);
+        body.extend(u32::try_from(message.len()).expect("a short message").to_be_bytes());
+        body.extend(message);
+    }
+
+    let request = http::Request::post("http://localhost/event_store.client.streams.Streams/Append")
+        .header("content-type", "application/grpc")
+        .header("grpc-timeout", timeout)
+        .body(())
+        .expect("a valid request");
+    let mut client = client.ready().await.expect("the connection is open");
+    let (response, mut sending) = client.send_request(request, false).expect("a new stream");
+    sending.send_data(body.into(), true).expect("the stream is open");
+    let response = response.await.expect("a response");
+    Code::from_bytes(response.headers().get("grpc-status").expect("the append fails").as_bytes())
+}
+
+fn identifier(stream: &str) -> Option<StreamIdentifier> {
+    Some(StreamIdentifier { stream_name: Bytes::copy_from_slice(stream.as_bytes()) })
+}
+
+fn wire_id(id: Uuid) -> Option<WireUuid> {
+    Some(WireUuid { value: Some(wire_uuid::Value::String(id.to_string())) })
+}
+
+fn event_labels() -> Vec<MetadataEntry> {
+    vec![MetadataEntry::new("type", "T".to_owned()), MetadataEntry::new("content-type", "application/json")]
+}
