@@ -3,10 +3,17 @@
 
 mod support;
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use annals_proto::event_store::client::streams::append_req::proposed_message::MetadataEntry;
-use annals_proto::event_store::client::streams::{AppendReq, append_req};
+use annals_proto::event_store::client::streams::streams_client::StreamsClient;
+use annals_proto::event_store::client::streams::{
+    AppendReq, BatchAppendReq, append_req, batch_append_req, batch_append_resp,
+};
 use annals_proto::event_store::client::{Empty, StreamIdentifier, Uuid as WireUuid, uuid as wire_uuid};
 use bytes::Bytes;
+use futures::{StreamExt as _, stream};
 use support::{Running, eventually, get, signal};
 use tonic::Code;
 use uuid::Uuid;
@@ -80,6 +87,105 @@ async fn an_append_whose_deadline_expires_ends_with_deadline_exceeded() {
     for attempt in 0..20 {
         let status = append_with_timeout(client.clone(), "5m").await;
         assert_eq!(status, Code::DeadlineExceeded, "attempt {attempt}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pipelined_appends_keep_their_order_while_the_leader_loses_and_regains_its_quorum() {
+    let cluster = Cluster::start(&[]);
+    let nodes = [cluster.leader, cluster.followers[0]];
+    let calls = nodes.map(|node| tokio::spawn(pipeline(node.port, 1_200, Duration::from_millis(4))));
+
+    // Each pause is longer than the leader's lease, so that it rejects appends, which are then retried.
+    while !calls.iter().all(tokio::task::JoinHandle::is_finished) {
+        tokio::time::sleep(Duration::from_millis(400)).await;
+        let paused = Paused::new(&cluster.followers);
+        tokio::time::sleep(Duration::from_millis(1_600)).await;
+        drop(paused);
+        tokio::time::sleep(Duration::from_millis(600)).await;
+    }
+    for call in calls {
+        assert_in_order(&call.await.expect("no panic"));
+    }
+}
+
+/// The first appends of a cluster wait until it has written its cluster version.
+#[tokio::test(flavor = "multi_thread")]
+async fn pipelined_appends_keep_their_order_in_a_new_cluster_and_when_forwarded() {
+    const COUNT: usize = 400;
+    let cluster = Cluster::start(&[]);
+    let nodes = [cluster.leader, cluster.followers[0], cluster.followers[1]];
+    let calls = nodes.map(|node| tokio::spawn(pipeline(node.port, COUNT, Duration::ZERO)));
+    for call in calls {
+        assert_in_order(&call.await.expect("no panic"));
+    }
+}
+
+/// Sends appends of one event on one call, without waiting for their results. Returns the revision
+/// of each acknowledged append by its number.
+async fn pipeline(port: u16, count: usize, interval: Duration) -> BTreeMap<u128, u64> {
+    let stream_name = format!("pipelined-{port}");
+    let requests = stream::iter(1..=count as u128).then(move |number| {
+        let request = batch_append(&stream_name, number);
+        async move {
+            if !interval.is_zero() {
+                tokio::time::sleep(interval).await;
+            }
+            request
+        }
+    });
+    let mut client = StreamsClient::connect(format!("http://127.0.0.1:{port}")).await.expect("it listens");
+    let mut responses = client.batch_append(requests).await.expect("the call opens").into_inner();
+
+    // Appends may fail, and a node that loses its leader for long ends the call. Neither affects
+    // the order of those that were acknowledged.
+    let mut revisions = BTreeMap::new();
+    while let Ok(Some(response)) = responses.message().await {
+        let Some(batch_append_resp::Result::Success(success)) = response.result else { continue };
+        let Some(wire_uuid::Value::String(id)) = response.correlation_id.and_then(|id| id.value) else {
+            panic!("the correlation id comes back as it was sent")
+        };
+        let Some(batch_append_resp::success::CurrentRevisionOption::CurrentRevision(revision)) =
+            success.current_revision_option
+        else {
+            panic!("an append of one event has a revision")
+        };
+        revisions.insert(Uuid::parse_str(&id).expect("a UUID").as_u128(), revision);
+    }
+    revisions
+}
+
+#[track_caller]
+fn assert_in_order(revisions: &BTreeMap<u128, u64>) {
+    assert!(revisions.len() > 1, "too few appends were acknowledged to show anything");
+    let in_sending_order: Vec<(&u128, &u64)> = revisions.iter().collect();
+    let overtaken: Vec<_> = in_sending_order.windows(2).filter(|pair| pair[0].1 > pair[1].1).collect();
+    println!("{} appends were acknowledged", revisions.len());
+    assert!(
+        overtaken.is_empty(),
+        "{} appends were overtaken, first (number, revision): {:?}",
+        overtaken.len(),
+        overtaken[0]
+    );
+}
+
+fn batch_append(stream: &str, number: u128) -> BatchAppendReq {
+    let options = batch_append_req::Options {
+        stream_identifier: identifier(stream),
+        expected_stream_position: Some(batch_append_req::options::ExpectedStreamPosition::Any(())),
+        deadline_option: None,
+    };
+    let event = batch_append_req::ProposedMessage {
+        id: wire_id(Uuid::new_v4()),
+        metadata: event_labels(),
+        custom_metadata: Bytes::new(),
+        data: Bytes::from_static(b"{}"),
+    };
+    BatchAppendReq {
+        correlation_id: wire_id(Uuid::from_u128(number)),
+        options: Some(options),
+        proposed_messages: vec![event],
+        is_final: true,
     }
 }
 

@@ -31,6 +31,7 @@ use crate::identity::Identity;
 use crate::network::Channels;
 use crate::observer::Observer;
 use crate::patience::{unless, until};
+use crate::pipeline::Turn;
 use crate::types::NodeInfo;
 
 /// Commands that wait for one leader's stream.
@@ -45,6 +46,9 @@ struct Job {
     deadline: Instant,
     reply: Reply,
 }
+
+/// The queue of one stream to a leader. The leader proposes its commands in the order of the queue.
+pub(crate) struct LinkQueue(mpsc::Sender<Job>);
 
 /// Streams to leaders, of which there is mostly one.
 pub(crate) struct Forwarder {
@@ -75,10 +79,9 @@ impl Forwarder {
     /// returns. The leader itself waits until the deadline.
     pub(crate) async fn forward(
         &self,
-        own: Identity,
-        leader: u64,
-        node: &NodeInfo,
+        link: LinkQueue,
         command: Bytes,
+        turn: Turn<'_>,
         deadline: Instant,
         given_up: impl Future<Output = ()>,
     ) -> Result<Outcome, AppendError> {
@@ -93,8 +96,8 @@ impl Forwarder {
             .expect("the budget is never closed");
         let (reply, outcome) = oneshot::channel();
         let job = Job { command, deadline, reply };
-        match unless(&mut given_up, self.link(own, leader, node).send(job)).await {
-            Some(Ok(())) => {}
+        match unless(&mut given_up, link.0.send(job)).await {
+            Some(Ok(())) => turn.queued(),
             // The stream ended before the command was put on it.
             Some(Err(_)) => return Err(AppendError::NotLeader { leader: None }),
             None => return Err(AppendError::Overloaded),
@@ -106,12 +109,13 @@ impl Forwarder {
         }
     }
 
-    fn link(&self, own: Identity, leader: u64, node: &NodeInfo) -> mpsc::Sender<Job> {
+    /// Returns the queue of the stream to a leader, and opens that stream if there is none.
+    pub(crate) fn link(&self, own: Identity, leader: u64, node: &NodeInfo) -> LinkQueue {
         let mut links = self.links.lock();
         if let Some(link) = links.get(&leader)
             && !link.is_closed()
         {
-            return link.clone();
+            return LinkQueue(link.clone());
         }
         let (sender, jobs) = mpsc::channel(QUEUE);
         let link = Link {
@@ -124,7 +128,7 @@ impl Forwarder {
         // Callers of commands on their way when the node stops do not learn the outcome.
         self.tasks.spawn(until(self.stopping.clone(), link.run(jobs)));
         links.insert(leader, sender.clone());
-        sender
+        LinkQueue(sender)
     }
 }
 

@@ -11,7 +11,7 @@
 //! travel and are applied (`transport`, `network`, `ledger`, `service`, `state_machine`,
 //! `snapshot`, `transfers`, `log_retention`, `disk_space`); how a dead leader is noticed
 //! (`leader_loss`), who should lead (`priority`), what only the leader does (`duty`) and who may be
-//! restarted (`lease`); what an append and a read go through (`routing`, `proposer`, `wall_clock`,
+//! restarted (`lease`); what an append and a read go through (`routing`, `pipeline`, `proposer`, `wall_clock`,
 //! `forward`, `read_index`); how a stopped node's directory is looked at ([`verify`]), gone on with
 //! when the others are lost ([`recover`]), and a new one made of a backup ([`restore`]).
 #![forbid(unsafe_code)]
@@ -58,6 +58,7 @@ mod observer;
 mod open;
 mod patience;
 mod peer_memory;
+mod pipeline;
 mod priority;
 mod promotion;
 mod proposer;
@@ -92,6 +93,7 @@ pub use network::MESSAGE_BYTES_MAX;
 pub use node::Node;
 pub use observer::Observer;
 pub use patience::Patience;
+pub use pipeline::{Pipeline, Ticket};
 pub use proposer::WAITING_MAX as APPENDS_WAITING_MAX;
 pub use routing::Route;
 pub use seeds::{Resolved, Seeds};

@@ -36,6 +36,7 @@ use crate::disk_space::DiskSpace;
 use crate::error::AppendError;
 use crate::observer::Observer;
 use crate::patience::unless;
+use crate::pipeline::Turn;
 use crate::state_machine::{Raft, StateMachine};
 use crate::types::{Proposal, TypeConfig};
 use crate::wall_clock::WallClock;
@@ -150,7 +151,7 @@ impl Proposer {
         kind: CommandKind,
         deadline: Instant,
     ) -> Result<Outcome, AppendError> {
-        self.append_until(command, kind, deadline, tokio::time::sleep_until(deadline.into())).await
+        self.append_until(command, kind, Turn::ANY_TIME, deadline, tokio::time::sleep_until(deadline.into())).await
     }
 
     /// Proposes a command and waits for its outcome until `given_up` returns. The caller sees
@@ -159,6 +160,7 @@ impl Proposer {
         &self,
         command: Bytes,
         kind: CommandKind,
+        turn: Turn<'_>,
         #[cfg_attr(not(feature = "seeded-bugs"), expect(unused_variables))] deadline: Instant,
         given_up: impl Future<Output = ()>,
     ) -> Result<Outcome, AppendError> {
@@ -166,7 +168,7 @@ impl Proposer {
         if let Some(result) = self.mistakes.append(self, &command, kind, deadline).await {
             return result;
         }
-        self.propose_until(command, kind, given_up).await
+        self.propose_until(command, kind, turn, given_up).await
     }
 
     #[cfg(feature = "seeded-bugs")]
@@ -176,13 +178,14 @@ impl Proposer {
         kind: CommandKind,
         deadline: Instant,
     ) -> Result<Outcome, AppendError> {
-        self.propose_until(command, kind, tokio::time::sleep_until(deadline.into())).await
+        self.propose_until(command, kind, Turn::ANY_TIME, tokio::time::sleep_until(deadline.into())).await
     }
 
     async fn propose_until(
         &self,
         command: Bytes,
         kind: CommandKind,
+        turn: Turn<'_>,
         given_up: impl Future<Output = ()>,
     ) -> Result<Outcome, AppendError> {
         let price = command.len() + OVERHEAD;
@@ -219,6 +222,7 @@ impl Proposer {
                 None => return Err(AppendError::Overloaded),
             },
         }
+        turn.queued();
         match unless(&mut given_up, &mut outcome).await {
             Some(Ok(outcome)) => outcome,
             // The task is gone. A command that it had not claimed was never proposed.

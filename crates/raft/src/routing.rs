@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use annals_core::access::Denied;
 #[cfg(feature = "seeded-bugs")]
 use annals_core::seeded::{self, Bug};
 use annals_core::{Command, Outcome};
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 use crate::error::{AppendError, BarrierError};
 use crate::node::Node;
 use crate::patience::{Patience, is_confirmed_leader};
+use crate::pipeline::{Ticket, Turn};
 use crate::read_index::ReadIndex;
 use crate::status::{Phase, Role};
 use crate::types::NodeInfo;
@@ -46,17 +48,41 @@ impl Node {
         route: Route,
         patience: impl Into<Patience>,
     ) -> Result<Outcome, AppendError> {
-        append(self, command.encode(), route, patience.into()).await
+        self.append_in_order(command, route, patience.into(), None).await
     }
 
-    /// Carries out an encoded command that another node has forwarded.
+    /// As [`Node::append`]. With a ticket, the command is not applied after a later command of the
+    /// ticket's [`crate::Pipeline`], unless the result is [`AppendError::Unknown`].
+    ///
+    /// After [`Denied::Account`] the same ticket may be used again, for the command with the new
+    /// account. After any other result it must be dropped.
+    ///
+    /// # Errors
+    /// As [`Node::append`].
+    pub async fn append_in_order(
+        &self,
+        command: Command,
+        route: Route,
+        patience: Patience,
+        ticket: Option<&Ticket>,
+    ) -> Result<Outcome, AppendError> {
+        let account = if let Command::For { principal, .. } = &command { principal.account } else { None };
+        append(self, command.encode(), route, patience, Turn::new(ticket, account)).await
+    }
+
+    /// Proposes an encoded command that another node has forwarded. The ticket keeps the order in
+    /// which that node's commands arrived, also while some of them wait for memory.
     pub(crate) async fn append_as_leader(
         &self,
         command: Bytes,
         deadline: std::time::Instant,
+        ticket: Ticket,
     ) -> Result<Outcome, AppendError> {
+        let turn = Turn::new(Some(&ticket), None);
+        // All of these commands take the same path: this node's own queue.
+        turn.wait(|| None::<(u64, ())>, deadline.into()).await?;
         let Some(running) = self.running() else { return Err(AppendError::NotLeader { leader: None }) };
-        running.append(command, deadline, tokio::time::sleep_until(deadline.into())).await
+        running.append(command, turn, deadline, tokio::time::sleep_until(deadline.into())).await
     }
 
     /// On return, [`Node::store`] shows everything that was acknowledged by
@@ -90,20 +116,23 @@ pub(crate) trait Router: Sync {
     /// `leader_by` on, as soon as it does not seem to lead.
     fn given_up(&self, leader: u64, leader_by: Instant, deadline: Instant) -> impl Future<Output = ()> + Send;
 
-    /// Has this node carry out a command, as the leader.
+    /// Has this node carry out a command, as the leader. Calls [`Turn::queued`] once no later
+    /// command can overtake it.
     fn propose(
         &self,
         command: Bytes,
+        turn: Turn<'_>,
         deadline: Instant,
         given_up: impl Future<Output = ()> + Send,
     ) -> impl Future<Output = Result<Outcome, AppendError>> + Send;
 
-    /// Has another node carry out a command, as the leader.
+    /// Has another node carry out a command, as the leader. Calls [`Turn::queued`] likewise.
     fn forward(
         &self,
         leader: u64,
         node: &NodeInfo,
         command: Bytes,
+        turn: Turn<'_>,
         deadline: Instant,
         given_up: impl Future<Output = ()> + Send,
     ) -> impl Future<Output = Result<Outcome, AppendError>> + Send;
@@ -122,6 +151,7 @@ pub(crate) async fn append<R: Router>(
     command: Bytes,
     route: Route,
     patience: Patience,
+    turn: Turn<'_>,
 ) -> Result<Outcome, AppendError> {
     let Patience { outcome: deadline, leader: leaderless_max } = patience;
     let deadline = Instant::from_std(deadline);
@@ -136,16 +166,18 @@ pub(crate) async fn append<R: Router>(
         if router.is_stopping() {
             return Err(AppendError::ShuttingDown);
         }
-        let error = match (router.own_id(), router.leader()) {
+        let leader = turn.wait(|| router.leader(), deadline).await?;
+        let began_in_time = turn.is_unordered() || Instant::now() < leader_by;
+        let error = match (router.own_id(), leader) {
             (None, _) => AppendError::NotReady("it takes no part in a cluster".into()),
             // It would be refused again. If that refusal came after the deadline, the outcome would be unknown.
             (Some(_), Some(_)) if tried_before && router.lacks_quorum() => AppendError::NotLeader { leader: None },
             (Some(own), Some((id, node))) if id == own || route == Route::Forward => {
                 let given_up = router.given_up(id, leader_by, deadline);
                 let result = if id == own {
-                    router.propose(command.clone(), deadline, given_up).await
+                    router.propose(command.clone(), turn, deadline, given_up).await
                 } else {
-                    router.forward(id, &node, command.clone(), deadline, given_up).await
+                    router.forward(id, &node, command.clone(), turn, deadline, given_up).await
                 };
                 match result {
                     // Its successor has not won yet. A client that is sent there now would be sent back.
@@ -161,20 +193,27 @@ pub(crate) async fn append<R: Router>(
                     }
                     // The queue was not too long: the search for a leader was.
                     Err(AppendError::Overloaded) if tried_before => AppendError::NotLeader { leader: None },
-                    result => return result,
+                    result => {
+                        if was_rejected(&result) {
+                            turn.rejected();
+                        }
+                        return result;
+                    }
                 }
             }
             (Some(_), None) if route == Route::Forward => AppendError::NotReady("no leader is known".into()),
             (Some(_), leader) => AppendError::NotLeader { leader: leader.map(|(id, node)| (id, node.address)) },
         };
+        turn.rejected();
         let awaits_successor = hands_over && matches!(error, AppendError::NotLeader { leader: None });
         if route == Route::LeaderOnly && !awaits_successor {
             return Err(error);
         }
         // Certainly not applied, so it may be tried again.
         let now = Instant::now();
-        if !tried_before && now >= leader_by {
-            // The leader was lost after a long wait: the search begins only now.
+        if !tried_before && began_in_time && now >= leader_by {
+            // The leader was lost after a long wait: the search begins only now. That does not hold
+            // for a command that has waited for its turn, or each of a pipeline would search again.
             leader_by = now + leaderless_max;
         }
         if now + RETRY >= deadline.min(leader_by) {
@@ -188,6 +227,15 @@ pub(crate) async fn append<R: Router>(
             () = tokio::time::sleep(RETRY) => {}
             () = router.stopped() => {}
         }
+    }
+}
+
+/// Returns true if the command was certainly not decided, so that a retry would be its first attempt
+/// as far as the log is concerned.
+fn was_rejected(result: &Result<Outcome, AppendError>) -> bool {
+    match result {
+        Ok(outcome) => matches!(outcome, Outcome::Denied(Denied::Account { .. })),
+        Err(error) => !matches!(error, AppendError::Unknown(_)),
     }
 }
 
@@ -252,11 +300,12 @@ impl Router for Node {
     async fn propose(
         &self,
         command: Bytes,
+        turn: Turn<'_>,
         deadline: Instant,
         given_up: impl Future<Output = ()> + Send,
     ) -> Result<Outcome, AppendError> {
         let Some(running) = self.running() else { return Err(AppendError::NotLeader { leader: None }) };
-        running.append(command, deadline.into_std(), given_up).await
+        running.append(command, turn, deadline.into_std(), given_up).await
     }
 
     async fn forward(
@@ -264,11 +313,13 @@ impl Router for Node {
         leader: u64,
         node: &NodeInfo,
         command: Bytes,
+        turn: Turn<'_>,
         deadline: Instant,
         given_up: impl Future<Output = ()> + Send,
     ) -> Result<Outcome, AppendError> {
         let Some(running) = self.running() else { return Err(AppendError::NotLeader { leader: None }) };
-        self.inner.forwarder.forward(running.identity, leader, node, command, deadline.into_std(), given_up).await
+        let link = self.inner.forwarder.link(running.identity, leader, node);
+        self.inner.forwarder.forward(link, command, turn, deadline.into_std(), given_up).await
     }
 
     fn reads(&self) -> Option<&ReadIndex> {
@@ -323,6 +374,7 @@ mod tests {
         async fn propose(
             &self,
             _: Bytes,
+            _: Turn<'_>,
             _: Instant,
             given_up: impl Future<Output = ()> + Send,
         ) -> Result<Outcome, AppendError> {
@@ -337,6 +389,7 @@ mod tests {
             _: u64,
             _: &NodeInfo,
             _: Bytes,
+            _: Turn<'_>,
             _: Instant,
             _: impl Future<Output = ()> + Send,
         ) -> Result<Outcome, AppendError> {
@@ -358,7 +411,7 @@ mod tests {
         for millis in 100..200 {
             let patience = Duration::from_millis(millis);
             let patience = Patience { outcome: (Instant::now() + patience).into_std(), leader: patience };
-            let result = append(&leader, Bytes::new(), Route::Forward, patience).await;
+            let result = append(&leader, Bytes::new(), Route::Forward, patience, Turn::ANY_TIME).await;
             assert!(matches!(result, Err(AppendError::NotReady(_))), "after {millis} ms: {result:?}");
         }
     }

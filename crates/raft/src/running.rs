@@ -24,6 +24,7 @@ use crate::event_store::{EventStore, SnapshotShelf};
 use crate::identity::Identity;
 use crate::log_store::LogStore;
 use crate::patience::until;
+use crate::pipeline::Turn;
 use crate::proposer::{CommandKind, Deps, Proposer};
 use crate::read_index::{ReadIndex, Round, ask_leader};
 use crate::snapshot::CatchUps;
@@ -144,6 +145,7 @@ impl Running {
     pub(crate) async fn append(
         &self,
         command: Bytes,
+        turn: Turn<'_>,
         deadline: Instant,
         given_up: impl Future<Output = ()>,
     ) -> Result<Outcome, AppendError> {
@@ -152,7 +154,7 @@ impl Running {
             let _ = tokio::time::timeout_at(deadline.into(), self.begun.get_or_try_init(|| self.begin(deadline))).await;
         }
         let kind = CommandKind::of(&command);
-        self.proposer.append_until(command, kind, deadline, given_up).await
+        self.proposer.append_until(command, kind, turn, deadline, given_up).await
     }
 
     async fn begin(&self, deadline: Instant) -> Result<(), BarrierError> {

@@ -34,6 +34,7 @@ use crate::leader_loss;
 use crate::network::{MESSAGE_BYTES_MAX, outdated_copy};
 use crate::node::Node;
 use crate::patience::until;
+use crate::pipeline::Pipeline;
 use crate::recover;
 use crate::running::Running;
 use crate::snapshot::{Leader, Receiver, send_records};
@@ -291,6 +292,7 @@ impl Coordination for NodeServices {
         let (replies, answers) = mpsc::channel(256);
         self.node.tasks().spawn(until(self.node.stopping().clone(), async move {
             let mut under_way = FuturesUnordered::new();
+            let arrival_order = Pipeline::default();
             loop {
                 tokio::select! {
                     Some(reply) = under_way.next() => {
@@ -302,9 +304,11 @@ impl Coordination for NodeServices {
                     command = commands.message(), if under_way.len() < FORWARDED => match command {
                         Ok(Some(command)) => {
                             let node = node.clone();
+                            let ticket = arrival_order.next_ticket();
                             under_way.push(async move {
                                 let deadline = Instant::now() + Duration::from_millis(u64::from(command.timeout_ms));
-                                write_answer(command.id, node.append_as_leader(command.command, deadline).await)
+                                let result = node.append_as_leader(command.command, deadline, ticket).await;
+                                write_answer(command.id, result)
                             });
                         }
                         // The other node is gone, and nobody waits any more.

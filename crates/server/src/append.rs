@@ -6,7 +6,7 @@
 
 use annals_core::access::{self, Defaults, Denied, SETTINGS};
 use annals_core::{Append, Command, Outcome, Principal, Revision, Right, Role, StreamName, Target, snapshot};
-use annals_raft::{AppendError, Patience, Route};
+use annals_raft::{AppendError, Patience, Route, Ticket};
 
 use crate::access::Caller;
 use crate::access::audit::Decision;
@@ -28,10 +28,23 @@ impl Context {
         route: Route,
         patience: Patience,
     ) -> Result<Outcome, Failure> {
+        self.append_in_order(caller, command, route, patience, None).await
+    }
+
+    /// As [`Context::append`]. With a ticket, the command keeps its place among those of the
+    /// ticket's pipeline through authorization, forwarding and retries.
+    pub(crate) async fn append_in_order(
+        &self,
+        caller: &Caller,
+        command: Command,
+        route: Route,
+        patience: Patience,
+        ticket: Option<&Ticket>,
+    ) -> Result<Outcome, Failure> {
         self.check_snapshots(caller, &command, patience).await?;
         if let Caller::Trusted = caller {
             check_settings(&command)?;
-            return Ok(self.propose(command, route, patience).await?);
+            return Ok(self.propose(command, route, patience, ticket).await?);
         }
         if caller.is_local() {
             // It has no account by which `apply` could authorize the append.
@@ -52,7 +65,7 @@ impl Context {
             self.permit_checks(caller, &command)?;
             check_settings(&command)?;
             let wanted = Command::For { principal, command: Box::new(command.clone()) };
-            match self.propose(wanted, route, patience).await? {
+            match self.propose(wanted, route, patience, ticket).await? {
                 // The account has changed, and this node may not know that yet. Nothing was carried
                 // out, so it can be tried again.
                 Outcome::Denied(Denied::Account { as_of }) => {
@@ -119,11 +132,19 @@ impl Context {
     }
 
     /// Calls [`annals_raft::Node::append`], as a step in the trace of the current call.
-    async fn propose(&self, command: Command, route: Route, patience: Patience) -> Result<Outcome, AppendError> {
+    async fn propose(
+        &self,
+        command: Command,
+        route: Route,
+        patience: Patience,
+        ticket: Option<&Ticket>,
+    ) -> Result<Outcome, AppendError> {
         let command = self.node.readable_by_all(command);
-        let Some(tracing) = &self.tracing else { return self.node.append(command, route, patience).await };
+        let Some(tracing) = &self.tracing else {
+            return self.node.append_in_order(command, route, patience, ticket).await;
+        };
         let step = tracing.inner("raft.propose");
-        let outcome = self.node.append(command, route, patience).await;
+        let outcome = self.node.append_in_order(command, route, patience, ticket).await;
         if let Some(step) = step {
             step.proposed(&outcome);
         }

@@ -44,6 +44,7 @@ use crate::identity::Identity;
 use crate::ledger::Ledger;
 use crate::log_retention::{self, Limits, Unflushed};
 use crate::patience::{Patience, unless};
+use crate::pipeline::Turn;
 use crate::proposer::{CommandKind, Deps};
 use crate::read_index::{ReadIndex, ask_quorum, leader_of};
 use crate::routing::{self, Route, Router};
@@ -225,7 +226,7 @@ impl SimulatedNode {
     pub(crate) async fn append(&self, command: Bytes, deadline: Instant) -> Result<Outcome, AppendError> {
         let leader = deadline.saturating_duration_since(Instant::now());
         let patience = Patience { outcome: deadline.into_std(), leader };
-        routing::append(self, command, Route::Forward, patience).await
+        routing::append(self, command, Route::Forward, patience, Turn::ANY_TIME).await
     }
 
     pub(super) async fn append_here(
@@ -299,6 +300,7 @@ impl Router for SimulatedNode {
     async fn propose(
         &self,
         command: Bytes,
+        _turn: Turn<'_>,
         deadline: Instant,
         _given_up: impl Future<Output = ()> + Send,
     ) -> Result<Outcome, AppendError> {
@@ -312,6 +314,7 @@ impl Router for SimulatedNode {
         leader: u64,
         node: &NodeInfo,
         command: Bytes,
+        _turn: Turn<'_>,
         deadline: Instant,
         given_up: impl Future<Output = ()> + Send,
     ) -> Result<Outcome, AppendError> {

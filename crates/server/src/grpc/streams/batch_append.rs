@@ -1,16 +1,14 @@
 //! `BatchAppend`: many appends over one call.
 //!
 //! Pieces with the same correlation id are gathered until one is final. Then the append is handed
-//! to the node. Many appends are in flight at a time, in the order in which they became final. Each
-//! id is answered exactly once. A failure that makes clients look for another node ends the call.
+//! to the node. Many appends are in flight at a time, and a [`Pipeline`] makes sure that they are
+//! applied in the order in which they became final. Each id is answered exactly once. A failure that makes clients look for another node ends the call.
 //!
 //! The stream of answers drives everything: no requests are read from a client that does not take
 //! its answers.
 
 use std::collections::HashMap;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use annals_core::{Append, Appended, Command, Expected, StreamName};
@@ -20,7 +18,7 @@ use annals_proto::event_store::client::streams::batch_append_resp::success::{Cur
 use annals_proto::event_store::client::streams::batch_append_resp::{Result as Answered, Success};
 use annals_proto::event_store::client::streams::{BatchAppendReq, BatchAppendResp};
 use annals_proto::event_store::client::{AllStreamPosition, StreamIdentifier, Uuid as WireUuid};
-use annals_raft::Route;
+use annals_raft::{Pipeline, Route};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt as _};
 use tokio_util::sync::CancellationToken;
@@ -63,6 +61,7 @@ pub(super) async fn open(
         leaving: context.leaving.token(),
         gathering: HashMap::new(),
         in_flight: FuturesUnordered::new(),
+        pipeline: Pipeline::default(),
         ready: Vec::new(),
     };
     let answers = stream::unfold(Some(call), |call| async move {
@@ -92,6 +91,8 @@ struct Call {
     requests: Option<Streaming<BatchAppendReq>>,
     gathering: HashMap<Uuid, Batch>,
     in_flight: FuturesUnordered<Answering>,
+    /// The order of the appends in flight.
+    pipeline: Pipeline,
     /// Answers that can be sent at once.
     ready: Vec<BatchAppendResp>,
     /// Cancelled when the client shall move to another node.
@@ -173,12 +174,12 @@ impl Call {
             }
         }
         if piece.is_final {
-            self.submit(batch)
+            self.submit(batch);
         } else {
             batch.expires = batch.deadline.sooner(expiry(&self.context.config, batch.begun));
             self.gathering.insert(id, batch);
-            Ok(())
         }
+        Ok(())
     }
 
     /// Keeps an event of a batch. The outer error ends the call.
@@ -220,16 +221,18 @@ impl Call {
     }
 
     /// Hands a batch to the node.
-    fn submit(&mut self, batch: Batch) -> Result<(), Failure> {
+    fn submit(&mut self, batch: Batch) {
         let context = self.context.clone();
         let (caller, route, awaited) = (self.caller.clone(), self.route, self.awaited.clone());
         let mut writing = Writing::new("batch_append", context.metrics.clone());
         writing.count(&batch.events.events);
         let Batch { whom, stream, expected, deadline, events: EventBuffer { events, held, .. }, .. } = batch;
         let patience = deadline.patience(&context.config);
-        let mut answering: Answering = Box::pin(async move {
+        let ticket = self.pipeline.next_ticket();
+        let answering: Answering = Box::pin(async move {
             let command = Command::Append(Append::single(stream, expected, events));
-            let outcome = context.append(&caller, command, route, patience).await;
+            let outcome = context.append_in_order(&caller, command, route, patience, Some(&ticket)).await;
+            drop(ticket);
             drop(held);
             let result = match outcome.and_then(|outcome| Ok(outcome.into_append()?)) {
                 Ok(Ok(appended)) => Ok(appended),
@@ -247,14 +250,7 @@ impl Call {
                 Err(failure) => whom.refuse(&failure).ok_or(failure),
             }
         });
-        // Polled once here, so that the node gets appends in the order in which they became final.
-        // The order of later polls is undefined.
-        let mut once = std::task::Context::from_waker(std::task::Waker::noop());
-        match Pin::new(&mut answering).poll(&mut once) {
-            Poll::Ready(answer) => self.ready.push(answer?),
-            Poll::Pending => self.in_flight.push(answering),
-        }
-        Ok(())
+        self.in_flight.push(answering);
     }
 
     fn refuse(&mut self, whom: Whom, failure: &Failure) -> Result<(), Failure> {
