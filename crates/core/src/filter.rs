@@ -5,7 +5,9 @@
 //! Negative look-ahead is in everyday use, so expressions that the linear-time
 //! engine cannot run go to one with backtracking under a step limit; the
 //! shape that Python's client sends by default is recognised and needs
-//! neither.
+//! neither. [`dotnet`] translates the syntax first.
+
+mod dotnet;
 
 use std::sync::Arc;
 
@@ -102,6 +104,7 @@ impl Filter {
         if expression.len() > FILTER_REGEX_BYTES_MAX {
             return Err(Invalid::TooLong { bytes: expression.len() });
         }
+        let expression = &dotnet::translate(expression);
         let matcher = match compile(expression) {
             Ok(linear) => Matcher::Linear(linear.into()),
             Err(reason) => match negated(expression).map(|inner| compile(&inner)) {
