@@ -241,6 +241,29 @@ def test_a_parked_message_is_replayed_and_leaves_the_parked_ones_when_it_is_done
         until(lambda: info(client, group, stream).parked_message_count == 0, "none parked")
 
 
+def test_a_second_replay_adds_to_one_that_is_under_way(client):
+    stream, group = make_live(client, 2), fresh_word()
+    client.create_subscription_to_stream(group, stream, **FAST)
+    with consuming(client, group, stream, judge=lambda _: "park"):
+        until(lambda: info(client, group, stream).parked_message_count == 2, "two parked messages")
+    until(lambda: not info(client, group, stream).connections, "the consumer to leave")
+
+    # Without a consumer, the first replay never ends.
+    client.replay_parked_events(group, stream)
+    client.replay_parked_events(group, stream)
+
+    # One message stays unanswered, and the other is parked again.
+    with consuming(client, group, stream, judge=lambda e: "park" if e.stream_position else None) as consumer:
+        until(lambda: info(client, group, stream).parked_message_count == 1, "one message parked again")
+        consumer.judge = lambda _: "ack"
+        client.replay_parked_events(group, stream)
+        until(lambda: len(consumer.seen) == 3, "the second replay")
+        assert [e.stream_position for e in consumer.seen] == [0, 1, 1]
+        consumer.subscription.ack(consumer.seen[0])
+        until(lambda: "Replaying" not in info(client, group, stream).status, "the end of both replays")
+    assert info(client, group, stream).parked_message_count == 0
+
+
 @pytest.mark.parametrize("resolve_links", [True, False])
 @pytest.mark.parametrize("index", ["$ce-{category}", "$et-{category}"])
 def test_a_parked_message_leads_to_the_event_also_where_an_index_did(client, index, resolve_links):

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::definition::{CONFIGURATION, CONFIGURATION_TYPE, Definition, Definitions, Written};
 use super::source::{self, Reason, Told};
 use super::stats::age;
+use crate::blocking::blocking;
 use crate::context::Context;
 use crate::deadline::Deadline;
 use crate::grpc::streams::refused;
@@ -238,9 +239,34 @@ pub(crate) fn oldest_parked(store: &Store, definition: &Definition) -> Result<(u
     Ok((end - first, record.map_or(Duration::ZERO, |record| age(record.created()))))
 }
 
-/// Drops the parked messages before this revision.
+/// Drops the parked messages before this revision. It never brings dropped messages back, also if
+/// a replay and a truncation call it at the same time.
 pub(crate) async fn drop_parked(context: &Context, definition: &Definition, before: u64) -> Result<(), Failure> {
-    set_metadata(context, &written_by(definition)?.parked, serde_json::json!({ "$tb": before })).await
+    let metastream = StreamName::new(format!("$${}", written_by(definition)?.parked))?;
+    let metadata = serde_json::json!({ "$tb": before }).to_string();
+    loop {
+        // The revision is read first, so that any later change of `$tb` makes the append conflict.
+        let store = context.node.store().clone();
+        let (expected, first_parked) = {
+            let metastream = metastream.clone();
+            let definition = definition.clone();
+            blocking(move || {
+                let last = store.head(&metastream)?.last;
+                let (first_parked, _) = parked(&store, &definition)?;
+                Ok::<_, Failure>((last.map_or(Expected::NoStream, Expected::Exactly), first_parked))
+            })
+            .await?
+        };
+        if first_parked >= before {
+            return Ok(());
+        }
+
+        let event = json(new_id(), METADATA_TYPE, &serde_json::Value::Null, metadata.clone().into_bytes())?;
+        match append(context, metastream.clone(), expected, event).await {
+            Err(Failure::Decided { failure, .. }) if matches!(*failure, Failure::Conflict(_)) => {}
+            result => return result.map(|_| ()),
+        }
+    }
 }
 
 /// Deletes the streams that a group has written.

@@ -4,6 +4,10 @@
 //! order, before the events of the source. When the last of them is done, all are removed from the
 //! parked messages at once. If the leader is lost before, all of them are still parked, and the new
 //! leader does not continue the replay. A message that fails again is parked again, after them.
+//!
+//! Requests never wait for a replay, which may take forever without a consumer. A further replay
+//! extends it by the messages that were parked since, and a truncation removes messages from it
+//! that were not read yet.
 
 use annals_core::Revision;
 use annals_store::Store;
@@ -15,8 +19,14 @@ use crate::status::{Failure, broken};
 /// A replay that is under way.
 #[derive(Debug)]
 pub(super) struct Replay {
+    /// The first message that is still stored as parked.
     first: u64,
+    /// The messages before this revision are removed together when all of them are done. Those of
+    /// later requests follow in the next round, so that repeated requests do not delay removal.
+    round_end: u64,
+    /// The first message that was not read yet.
     next: u64,
+    /// The revision after the last message.
     end: u64,
     /// True while a step is under way. The next one waits for it.
     busy: bool,
@@ -39,7 +49,28 @@ pub(super) enum ReplayStep {
 impl Replay {
     /// Begins a replay of the messages of `[first, end)`. None if there are none.
     pub(super) fn begin(first: u64, end: u64) -> Option<Replay> {
-        (first < end).then_some(Replay { first, next: first, end, busy: false })
+        (first < end).then_some(Replay { first, round_end: end, next: first, end, busy: false })
+    }
+
+    /// Adds the messages before this revision to the replay.
+    pub(super) fn extend_to(&mut self, end: u64) {
+        self.end = self.end.max(end);
+    }
+
+    /// Notes that the messages before this revision were removed from the parked ones. Those that
+    /// were not read yet are not delivered.
+    pub(super) fn removed_before(&mut self, revision: u64) {
+        self.first = self.first.max(revision);
+        self.next = self.next.max(revision);
+        self.end = self.end.max(revision);
+        if self.round_end <= self.first {
+            self.round_end = self.end;
+        }
+    }
+
+    /// Returns true if no message is left, and no step is under way.
+    pub(super) fn is_finished(&self) -> bool {
+        self.first == self.end && !self.busy
     }
 
     /// Returns the number of messages in the replay. They are stored with the parked ones until all
@@ -54,11 +85,13 @@ impl Replay {
         if self.busy {
             return None;
         }
-        let step = if self.next < self.end {
-            let most = room.min(batch) as u64;
-            (most > 0).then(|| ReplayStep::Read { from: self.next, end: self.end.min(self.next + most) })
+        let read_end = self.end.min(self.next + room.min(batch) as u64);
+        let step = if self.next >= self.round_end && is_done(self.round_end) {
+            Some(ReplayStep::Drop(self.round_end))
+        } else if self.next < read_end {
+            Some(ReplayStep::Read { from: self.next, end: read_end })
         } else {
-            is_done(self.end).then_some(ReplayStep::Drop(self.end))
+            None
         };
         self.busy = step.is_some();
         step
@@ -66,12 +99,12 @@ impl Replay {
 
     /// Notes that all messages before this revision were read.
     pub(super) fn read_to(&mut self, next: u64) {
-        self.next = next;
+        self.next = self.next.max(next);
         self.busy = false;
     }
 
-    /// Notes that the last step failed. It is tried again.
-    pub(super) fn not_done(&mut self) {
+    /// Notes that the last step has ended. If it has changed nothing, it is tried again.
+    pub(super) fn end_step(&mut self) {
         self.busy = false;
     }
 }
@@ -112,12 +145,47 @@ mod tests {
         assert_eq!(replay.step(0, 20, |_| true), None, "no room");
         let last = Some(ReplayStep::Read { from: 7, end: 9 });
         assert_eq!(replay.step(9, 20, |_| true), last);
-        replay.not_done();
+        replay.end_step();
         assert_eq!(replay.step(9, 20, |_| true), last, "again");
         replay.read_to(9);
         assert_eq!(replay.step(9, 20, |_| false), None, "some are with consumers");
         assert_eq!(replay.step(9, 20, |before| before == 9), Some(ReplayStep::Drop(9)));
-        replay.not_done();
+        replay.end_step();
         assert_eq!(replay.step(9, 20, |_| true), Some(ReplayStep::Drop(9)), "again");
+    }
+
+    #[test]
+    fn a_second_request_adds_what_was_parked_since_and_does_not_delay_the_first() {
+        let mut replay = Replay::begin(0, 2).expect("two messages");
+        assert_eq!(replay.step(9, 20, |_| false), Some(ReplayStep::Read { from: 0, end: 2 }));
+        replay.read_to(2);
+        replay.extend_to(1);
+        replay.extend_to(5);
+        assert_eq!(replay.len(), 5);
+        assert_eq!(replay.step(9, 20, |_| false), Some(ReplayStep::Read { from: 2, end: 5 }));
+        replay.read_to(5);
+
+        assert_eq!(replay.step(9, 20, |before| before == 2), Some(ReplayStep::Drop(2)));
+        replay.removed_before(2);
+        replay.end_step();
+        assert!(!replay.is_finished());
+        assert_eq!(replay.step(9, 20, |before| before == 5), Some(ReplayStep::Drop(5)));
+        replay.removed_before(5);
+        replay.end_step();
+        assert!(replay.is_finished());
+    }
+
+    #[test]
+    fn messages_that_were_truncated_are_not_read() {
+        let mut replay = Replay::begin(0, 9).expect("nine messages");
+        assert_eq!(replay.step(2, 20, |_| false), Some(ReplayStep::Read { from: 0, end: 2 }));
+        replay.removed_before(6);
+        replay.read_to(2);
+        assert_eq!(replay.len(), 3);
+        assert_eq!(replay.step(9, 20, |_| false), Some(ReplayStep::Read { from: 6, end: 9 }));
+        replay.removed_before(12);
+        assert!(!replay.is_finished(), "the read is under way");
+        replay.read_to(9);
+        assert!(replay.is_finished());
     }
 }

@@ -57,8 +57,8 @@ enum Done {
     Park(Park, Result<(), Failure>),
     /// Parked messages before this revision were read for a replay.
     Parked(u64, Result<Vec<(u64, Option<Loaded>)>, Failure>),
-    /// Replayed messages were removed from the parked ones.
-    Replayed(Result<(), Failure>),
+    /// The replayed messages before this revision were removed from the parked ones.
+    Replayed(u64, Result<(), Failure>),
     Backlog(Result<Backlog, Failure>),
 }
 
@@ -272,7 +272,7 @@ impl Runner {
             Done::Checkpoint(..) => self.writing_checkpoint = false,
             Done::Park(park, written) => self.finish_parking(park, written),
             Done::Parked(end, read) => self.deliver_again(end, read),
-            Done::Replayed(dropped) => self.finish_replay(dropped.is_ok()),
+            Done::Replayed(end, removed) => self.finish_round(end, &removed),
             Done::Backlog(read) => {
                 self.reading_backlog = false;
                 self.backlog = read.unwrap_or(self.backlog);

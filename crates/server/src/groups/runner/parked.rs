@@ -61,6 +61,7 @@ impl Runner {
 
     /// Starts the next step of a replay.
     pub(super) fn replay_on(&mut self) {
+        self.replay.take_if(|replay| replay.is_finished());
         let Some(replay) = &mut self.replay else { return };
         let (room, batch) = (self.group.room(), self.definition.settings.read_batch);
         let Some(step) = replay.step(room, batch, |before| self.group.has_replayed(before)) else { return };
@@ -72,7 +73,7 @@ impl Runner {
                 Done::Parked(end, unhurried(read).await)
             }),
             ReplayStep::Drop(end) => Box::pin(async move {
-                Done::Replayed(unhurried(journal::drop_parked(&context, &definition, end).await).await)
+                Done::Replayed(end, unhurried(journal::drop_parked(&context, &definition, end).await).await)
             }),
         });
     }
@@ -94,34 +95,44 @@ impl Runner {
             Err(failure) => {
                 tracing::warn!(group = %self.definition.name, failure = failure.message(), "parked messages cannot be read yet");
                 if let Some(replay) = &mut self.replay {
-                    replay.not_done();
+                    replay.end_step();
                 }
             }
         }
     }
 
-    /// Ends a replay, if its messages were dropped from the parked ones.
-    pub(super) fn finish_replay(&mut self, dropped: bool) {
-        if dropped {
-            self.replay = None;
-        } else if let Some(replay) = &mut self.replay {
-            replay.not_done();
+    /// Takes the result of removing the replayed messages before `end` from the parked ones.
+    pub(super) fn finish_round(&mut self, end: u64, removed: &Result<(), Failure>) {
+        let Some(replay) = &mut self.replay else { return };
+        if removed.is_ok() {
+            replay.removed_before(end);
         }
+        replay.end_step();
     }
 
+    /// Replays the parked messages before a revision, or all. Messages of a replay that is under
+    /// way are not delivered twice.
     pub(super) async fn begin_replay(&mut self, before: Option<u64>) -> Result<(), Failure> {
-        self.is_free()?;
         let (first, end) = self.parked().await?;
-        self.replay = Replay::begin(first, before.map_or(end, |before| before.min(end)));
+        let end = before.map_or(end, |before| before.min(end));
+        match &mut self.replay {
+            Some(replay) => replay.extend_to(end),
+            None => self.replay = Replay::begin(first, end),
+        }
         Ok(())
     }
 
+    /// Drops the parked messages before a revision, or all. Those that a replay has already handed
+    /// to the group are still delivered.
     pub(super) async fn truncate(&mut self, before: Option<u64>) -> Result<(), Failure> {
-        self.is_free()?;
-        let (next, end) = self.parked().await?;
+        let (first, end) = self.parked().await?;
         let end = before.map_or(end, |before| before.min(end));
-        if next < end {
-            journal::drop_parked(&self.context, &self.definition, end).await?;
+        if first >= end {
+            return Ok(());
+        }
+        journal::drop_parked(&self.context, &self.definition, end).await?;
+        if let Some(replay) = &mut self.replay {
+            replay.removed_before(end);
         }
         Ok(())
     }
@@ -129,16 +140,6 @@ impl Runner {
     async fn parked(&mut self) -> Result<(u64, u64), Failure> {
         let (store, definition) = (self.context.node.store().clone(), self.definition.clone());
         blocking(move || journal::parked(&store, &definition)).await
-    }
-
-    fn is_free(&self) -> Result<(), Failure> {
-        match self.replay {
-            None => Ok(()),
-            Some(_) => Err(Failure::GroupFailed {
-                name: self.definition.name.clone(),
-                why: "parked messages are being replayed".into(),
-            }),
-        }
     }
 
     /// Returns the number of parked messages out of those stored: messages in a replay do not
