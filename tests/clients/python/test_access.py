@@ -167,6 +167,26 @@ def test_operators_manage_groups_and_have_no_rights_on_streams(url, client):
         operator.delete_subscription(group, stream)
 
 
+def test_the_statistics_of_a_group_are_for_those_who_may_consume_it(client, ann, bob):
+    stream, group = fresh(), uuid.uuid4().hex
+    client.set_stream_metadata(stream, metadata={"$acl": {"$r": "sales"}}, current_version=StreamState.ANY)
+    client.create_subscription_to_stream(group, stream)
+
+    with client.read_subscription_to_stream(group, stream):
+        statistics = ann.get_subscription_info(group, stream)
+    assert [connection.username for connection in statistics.connections] == ["<hidden>"]
+    assert [listed.group_name for listed in ann.list_subscriptions_to_stream(stream)] == [group]
+    assert group in [listed.group_name for listed in ann.list_subscriptions()]
+
+    # The error does not depend on whether the group exists.
+    for name in (group, "missing"):
+        with pytest.raises(AccessDeniedError):
+            bob.get_subscription_info(name, stream)
+    with pytest.raises(AccessDeniedError):
+        bob.list_subscriptions_to_stream(stream)
+    assert group not in [listed.group_name for listed in bob.list_subscriptions()]
+
+
 def test_a_consumer_group_delivers_to_who_may_read(client, ann, bob):
     stream, group = fresh(), uuid.uuid4().hex
     ann.append_to_stream(stream, current_version=StreamState.NO_STREAM, events=events(1))

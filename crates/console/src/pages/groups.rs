@@ -51,7 +51,9 @@ pub(super) async fn page(visit: &Visit, source: &str, name: &str) -> Result<WebP
         let revision = revision.to_string();
         let through = [named[0], named[1], ("through", &revision)];
         html! {
-            (act(visit, "Replay up to here", "replay", &through)) (act(visit, "Drop up to here", "drop", &through))
+            @if visit.is_operator() {
+                (act(visit, "Replay up to here", "replay", &through)) (act(visit, "Drop up to here", "drop", &through))
+            }
         }
     };
     let parked = match info.parked_message_count {

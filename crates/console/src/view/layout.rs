@@ -96,7 +96,7 @@ fn header(visit: &Visit) -> Markup {
         ("", "Overview", true),
         ("streams", "Streams", true),
         ("all", "Log", true),
-        ("groups", "Groups", visit.is_operator()),
+        ("groups", "Groups", true),
         ("projections", "Projections", true),
         ("connectors", "Connectors", visit.is_admin()),
         ("operations", "Operations", visit.is_operator()),

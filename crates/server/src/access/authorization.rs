@@ -57,6 +57,17 @@ impl Context {
         Err(self.denied(caller, &stream, right, "no right on the stream"))
     }
 
+    /// Returns true if [`Context::permit`] would succeed. A missing permission is not audited.
+    pub(crate) fn has_permission(&self, caller: &Caller, right: Right, stream: &StreamName) -> Result<bool, Failure> {
+        let Some(principal) = self.principal(caller)? else { return Ok(true) };
+        Ok(permits(self.node.store(), &principal, right, stream)?)
+    }
+
+    /// Returns true if [`Context::permit_operator`] would succeed. A missing permission is not audited.
+    pub(crate) fn is_operator(&self, caller: &Caller) -> Result<bool, Failure> {
+        Ok(self.principal(caller)?.is_none_or(|principal| principal.is_in(ADMINS) || principal.is_in(OPS)))
+    }
+
     /// Checks that a caller is an administrator.
     ///
     /// # Errors

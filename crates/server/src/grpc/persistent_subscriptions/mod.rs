@@ -23,7 +23,8 @@ use annals_proto::event_store::client::persistent_subscriptions::persistent_subs
 use annals_proto::event_store::client::persistent_subscriptions::read_req::nack::Action;
 use annals_proto::event_store::client::persistent_subscriptions::{
     CreateReq, CreateResp, DeleteReq, DeleteResp, GetInfoReq, GetInfoResp, ListReq, ListResp, ReadReq, ReadResp,
-    ReplayParkedReq, ReplayParkedResp, TruncateParkedReq, TruncateParkedResp, UpdateReq, UpdateResp, read_req,
+    ReplayParkedReq, ReplayParkedResp, SubscriptionInfo, TruncateParkedReq, TruncateParkedResp, UpdateReq, UpdateResp,
+    read_req,
 };
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
@@ -41,6 +42,9 @@ use crate::grpc::streams::ANSWER_BYTES_MAX;
 use crate::limits::{RemotePeer, Seat};
 use crate::status::Failure;
 use crate::tls::ClientIdentity;
+
+/// The permission on its source that a caller needs to consume a group, and to see its statistics.
+const CONSUME: Right = Right::Read;
 
 /// The service.
 pub(crate) fn service(context: Arc<Context>) -> PersistentSubscriptionsServer<Service> {
@@ -70,6 +74,35 @@ impl Service {
 
     fn refuse(&self, failure: &Failure) -> Status {
         refuse_v1(&self.context, failure)
+    }
+
+    /// Checks that a caller may see the groups on a source: as an operator, or as a consumer.
+    fn permit_statistics(&self, caller: &Caller, source: &str) -> Result<(), Failure> {
+        if self.context.is_operator(caller)? {
+            return Ok(());
+        }
+        self.context.permit(caller, CONSUME, &StreamName::new(source.to_owned())?)
+    }
+
+    /// As [`Service::permit_statistics`], for leaving groups out of a list. Nothing is audited.
+    fn may_see_statistics(&self, caller: &Caller, source: &str) -> Result<bool, Failure> {
+        if self.context.is_operator(caller)? {
+            return Ok(true);
+        }
+        self.context.has_permission(caller, CONSUME, &StreamName::new(source.to_owned())?)
+    }
+
+    /// Returns the statistics of a group. Only operators see the login names of other accounts.
+    async fn statistics(&self, caller: &Caller, group: &Handle) -> Result<SubscriptionInfo, Failure> {
+        let mut statistics = info::to_proto(&group.info().await?);
+        if !self.context.is_operator(caller)? {
+            for connection in &mut statistics.connections {
+                if connection.username != caller.name() {
+                    connection.username = "<hidden>".to_owned();
+                }
+            }
+        }
+        Ok(statistics)
     }
 
     /// Returns a consumer's subscription permit. It counts for the user, or for the address if
@@ -106,7 +139,7 @@ impl Service {
         };
         let (name, slots, ids) = parse::read(options)?;
         let source = StreamName::new(name.source.clone())?;
-        self.context.permit(&caller, Right::Read, &source)?;
+        self.context.permit(&caller, CONSUME, &source)?;
         let group = leading.group(&name)?;
         let (consumer, deliveries) = group.join(slots, who(&caller, headers)).await?;
         let answering = answer(group.clone(), consumer, requests);
@@ -173,9 +206,9 @@ pub(crate) fn fuzzed(bytes: &[u8]) -> String {
     told.unwrap_or_else(|| "no message".to_owned())
 }
 
-/// Carries out a call here, or forwards it to the leader.
-macro_rules! carry_out {
-    ($service:ident, $request:ident, $method:ident, $act:literal, $leading:ident, $caller:ident => $here:expr) => {{
+/// Handles a call here, or forwards it to the leader. The handler must check the caller's permissions.
+macro_rules! on_leader {
+    ($service:ident, $request:ident, $method:ident, $leading:ident, $caller:ident => $here:expr) => {{
         match $service.place($request.metadata()).map_err(|failure| $service.refuse(&failure))? {
             Owner::There(mut there) => {
                 there.client.$method(relay::request($request)).await.map_err(relay::to_client_status)
@@ -183,7 +216,6 @@ macro_rules! carry_out {
             Owner::Here($leading) => {
                 let result: Result<_, Failure> = async {
                     let $caller = $service.context.caller(&$request).await?;
-                    $service.context.permit_operator(&$caller, $act)?;
                     $here
                 }
                 .await;
@@ -191,6 +223,16 @@ macro_rules! carry_out {
             }
         }
     }};
+}
+
+/// As `on_leader`, for a call that only operators may make.
+macro_rules! carry_out {
+    ($service:ident, $request:ident, $method:ident, $act:literal, $leading:ident, $caller:ident => $here:expr) => {
+        on_leader!($service, $request, $method, $leading, $caller => {
+            $service.context.permit_operator(&$caller, $act)?;
+            $here
+        })
+    };
 }
 
 #[tonic::async_trait]
@@ -272,10 +314,11 @@ impl PersistentSubscriptions for Service {
     }
 
     async fn get_info(&self, request: Request<GetInfoReq>) -> Result<Response<GetInfoResp>, Status> {
-        carry_out!(self, request, get_info, "subscriptions:statistics", leading, _caller => {
+        on_leader!(self, request, get_info, leading, caller => {
             let name = parse::get_info(request.into_inner())?;
-            let told = leading.group(&name)?.info().await?;
-            Ok(GetInfoResp { subscription_info: Some(info::to_proto(&told)) })
+            self.permit_statistics(&caller, &name.source)?;
+            let statistics = self.statistics(&caller, &leading.group(&name)?).await?;
+            Ok(GetInfoResp { subscription_info: Some(statistics) })
         })
     }
 
@@ -301,12 +344,17 @@ impl PersistentSubscriptions for Service {
     }
 
     async fn list(&self, request: Request<ListReq>) -> Result<Response<ListResp>, Status> {
-        carry_out!(self, request, list, "subscriptions:statistics", leading, _caller => {
+        on_leader!(self, request, list, leading, caller => {
             let source = parse::list(request.into_inner())?;
+            match &source {
+                Some(source) => self.permit_statistics(&caller, source)?,
+                None => self.context.permit_known(&caller, "subscriptions:statistics")?,
+            }
             let mut subscriptions = Vec::new();
             for (name, group) in leading.all() {
-                if source.as_ref().is_none_or(|source| *source == name.source) {
-                    subscriptions.push(info::to_proto(&group.info().await?));
+                let is_requested = source.as_ref().is_none_or(|source| *source == name.source);
+                if is_requested && self.may_see_statistics(&caller, &name.source)? {
+                    subscriptions.push(self.statistics(&caller, &group).await?);
                 }
             }
             if let Some(source) = source.filter(|_| subscriptions.is_empty()) {
