@@ -93,6 +93,40 @@ class Postgres:
         subprocess.run(["pkill", f"-{int(number)}", "-P", pid], check=True)
 
 
+class Pgbouncer(Server):
+    """PgBouncer in transaction mode. It uses its server connections in turn, so that no client keeps one."""
+
+    def prepare(self):
+        self.url = f"postgres://app@127.0.0.1:{self.port}/postgres?sslmode=disable"
+        self.directory.chmod(0o755)
+        settings = self.directory / "pgbouncer.ini"
+        settings.write_text(
+            f"[databases]\npostgres = host={os.environ['DATABASE_URL'].split('host=')[1]} user=app\n"
+            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {self.port}\nunix_socket_dir =\nauth_type = any\n"
+            "pool_mode = transaction\ndefault_pool_size = 2\nserver_round_robin = 1\n"
+        )
+        # It does not run as root.
+        return ["/usr/sbin/pgbouncer", *(["-u", "postgres"] if os.geteuid() == 0 else []), settings]
+
+    def on_each_connection(self, query):
+        """Returns the result of a query on each of the two server connections."""
+        command = ["psql", "-XqAt", self.url]
+        clients = [subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) for _ in range(2)]
+        results = []
+        for client in clients:
+            print(f"begin; {query};", file=client.stdin, flush=True)
+            results.append(client.stdout.readline().strip())
+        for client in clients:
+            client.communicate("commit;")
+        return results
+
+    def target(self, name):
+        return Postgres().target(name).replace(os.environ["DATABASE_URL"], self.url)
+
+    def read(self, name):
+        return Postgres().read(name)
+
+
 class Parquet:
     exactly_once, format, reader = True, "parquet", "read_parquet"
 

@@ -269,8 +269,8 @@ pub(crate) struct StreamsTarget {
 }
 
 /// The columns that every file has.
-pub(crate) const FILE_COLUMNS: [&str; 10] =
-    ["position", "stream", "revision", "type", "id", "created", "data", "metadata", "binary", "date"];
+pub(crate) const FILE_COLUMNS: [&str; 11] =
+    ["position", "stream", "revision", "type", "id", "created", "data", "metadata", "binary", "column_errors", "date"];
 
 impl FromStr for ConnectorDefinition {
     type Err = InvalidConnector;

@@ -1,6 +1,8 @@
 //! Expressions: the part of jq that ends for every input, and looks at nothing but that input.
 
+mod input;
 mod matches;
+mod paths;
 
 use std::collections::BTreeMap;
 
@@ -8,9 +10,13 @@ use jaq_core::data::JustLut;
 use jaq_core::load::lex::{StrPart, Tok, Token};
 use jaq_core::load::{Arena, File, Lexer, Loader, span};
 use jaq_core::{Compiler, Ctx, Filter, Vars};
-use jaq_json::Val;
+use jaq_json::{Num, Val};
 use serde::Deserialize;
 use serde_json::value::RawValue;
+
+pub(crate) use self::input::JqInput;
+use self::paths::FieldPath;
+use crate::json;
 
 const LEFT_OUT: &[&str] = &[
     "*=",
@@ -38,14 +44,15 @@ const LEFT_OUT: &[&str] = &[
     "while",
 ];
 /// The library's own parses any JSON, and a text full of brackets would overflow the stack. The time
-/// for a number grows with the square of its length: see [`DIGITS_MAX`].
+/// for a number grows with the square of its length: see [`input::NUMBER_BYTES_MAX`].
 const PRELUDE: &str = r#"def tonumber:
     if isnumber then . elif length <= 1000 and test("^-?[0-9][0-9.eE+-]*$") then fromjson
     else error("this is no number") end;"#;
 const EXPRESSION_BYTES_MAX: usize = 2_000;
-/// Opening brackets of an expression, and levels of a document.
+/// Opening brackets of an expression.
 const BRACKETS_MAX: usize = 64;
-const DIGITS_MAX: usize = 1_000;
+/// From 2^53 on, floating-point arithmetic skips integers.
+const EXACT_FLOAT_END: f64 = (1u64 << 53) as f64;
 /// Stands in for `*`. It is the same for numbers, and an error for texts, which jq would repeat until the
 /// memory is full.
 const TIMES: &str = "* -1 * - ";
@@ -56,12 +63,8 @@ const TIMES: &str = "* -1 * - ";
 pub(crate) struct JqExpression {
     pub(crate) text: String,
     filter: Filter<JustLut<Val>>,
-}
-
-/// The document that expressions get.
-pub(crate) struct JqInput {
-    document: Val,
-    pub(crate) is_json: bool,
+    /// The parts of the input that it can read.
+    reads: Vec<FieldPath>,
 }
 
 impl TryFrom<String> for JqExpression {
@@ -86,16 +89,17 @@ impl TryFrom<String> for JqExpression {
         let library = jaq_core::funs().chain(jaq_std::funs()).chain(jaq_json::funs());
         let functions = library.filter(|(name, ..)| !replaced.contains(name)).chain(ours);
         let filter = Compiler::default().with_funs(functions).compile(modules).map_err(|_| invalid())?;
-        Ok(JqExpression { text, filter })
+        let reads = paths::read_by(&text).ok_or_else(invalid)?;
+        Ok(JqExpression { text, filter, reads })
     }
 }
 
 impl JqExpression {
-    /// Returns its one value; null if it has none.
+    /// Returns its one value, which is valid JSON; null if it has none.
     pub(crate) fn value(&self, input: &JqInput) -> Result<Val, String> {
-        if !input.is_json && self.text.contains(".data") {
-            return Err(format!("`{}`: the data are not JSON, or too deep", self.text));
-        }
+        let failed = |why: String| format!("`{}`: {why}", self.text);
+        input.check_readable(&self.reads).map_err(failed)?;
+
         let context = Ctx::<JustLut<Val>>::new(&self.filter.lut, Vars::new([]));
         let mut values = self.filter.id.run((context, input.document.clone()));
         let value = values.next().transpose().map_err(|failure| {
@@ -105,10 +109,12 @@ impl JqExpression {
                 failure.get_err().map_or_else(|_| "it has halted".to_owned(), |error| error.to_string())
             )
         })?;
-        match values.next() {
-            None => Ok(value.unwrap_or_default()),
-            Some(_) => Err(format!("`{}` has several values", self.text)),
+        if values.next().is_some() {
+            return Err(format!("`{}` has several values", self.text));
         }
+        let value = value.unwrap_or_default();
+        check_is_json(&value).map_err(failed)?;
+        Ok(value)
     }
 
     /// Returns its value, which must be a text or a number.
@@ -127,47 +133,45 @@ impl JqExpression {
     }
 }
 
-impl JqInput {
-    /// Returns a document with these fields, and `data`.
-    pub(crate) fn new<'a>(fields: impl IntoIterator<Item = (&'a str, Val)>, data: Option<Val>) -> Self {
-        let is_json = data.is_some();
-        JqInput { document: object(fields.into_iter().chain([("data", data.unwrap_or_default())])), is_json }
+/// Rejects the values that jq has beyond those of JSON. They would be printed as invalid JSON, or be changed.
+fn check_is_json(value: &Val) -> Result<(), String> {
+    let mut unchecked = vec![value];
+    while let Some(value) = unchecked.pop() {
+        match value {
+            Val::Num(Num::Float(float)) if !float.is_finite() => return Err(format!("{value} is not a JSON number")),
+            Val::TStr(bytes) if std::str::from_utf8(bytes).is_err() => return Err("a string is not UTF-8".to_owned()),
+            Val::BStr(_) => return Err("JSON has no byte strings".to_owned()),
+            Val::Arr(elements) => unchecked.extend(elements.iter()),
+            Val::Obj(members) => {
+                for (key, member) in members.iter() {
+                    if !matches!(key, Val::TStr(_)) {
+                        return Err(format!("the key {key} is not a string"));
+                    }
+                    unchecked.extend([key, member]);
+                }
+            }
+            Val::Null | Val::Bool(_) | Val::Num(_) | Val::TStr(_) => {}
+        }
     }
+    Ok(())
 }
 
 pub(crate) fn object<'a>(fields: impl IntoIterator<Item = (&'a str, Val)>) -> Val {
     Val::obj(fields.into_iter().map(|(name, value)| (name.to_owned().into(), value)).collect())
 }
 
-/// Parses JSON. Numbers keep all their digits.
-pub(crate) fn parse(json: &[u8]) -> Option<Val> {
-    // The parser of jq takes more than JSON, and has no limits.
-    let json = as_json(json)?.as_bytes();
-    let (mut depth, mut digits, mut is_text, mut bytes) = (0, 0, false, json.iter());
-    while let Some(byte) = bytes.next() {
-        match (byte, is_text) {
-            (b'"', _) => is_text = !is_text,
-            (b'\\', _) => _ = bytes.next(),
-            (b'[' | b'{', false) => depth += 1,
-            (b']' | b'}', false) => depth -= 1,
-            _ => {}
-        }
-        digits = if byte.is_ascii_digit() && !is_text { digits + 1 } else { 0 };
-        if depth > BRACKETS_MAX || digits > DIGITS_MAX {
-            return None;
-        }
+/// Returns a value as plain digits if it is exactly an integer, in any spelling.
+pub(crate) fn integer_text(value: &Val) -> Option<String> {
+    // Only arithmetic makes floats, and it may have rounded such a large one.
+    if matches!(value, Val::Num(Num::Float(float)) if float.abs() >= EXACT_FLOAT_END) {
+        return None;
     }
-    jaq_json::read::parse_single(json).ok()
+    json::plain_integer(&text(value))
 }
 
 /// Returns a field of a JSON object, if it is a text.
 pub(crate) fn field(json: &[u8], name: &str) -> Option<String> {
     serde_json::from_str(serde_json::from_slice::<BTreeMap<String, &RawValue>>(json).ok()?.get(name)?.get()).ok()
-}
-
-/// Returns bytes as text if they are JSON.
-pub(crate) fn as_json(bytes: &[u8]) -> Option<&str> {
-    serde_json::from_slice::<&RawValue>(bytes).ok().map(|json| json.get())
 }
 
 /// Returns a text without its quotes, and other values as JSON.
@@ -198,7 +202,7 @@ mod tests {
     use super::*;
 
     pub(super) fn value(expression: &str, data: &str) -> Result<String, String> {
-        let input = JqInput::new([], parse(data.as_bytes()));
+        let input = JqInput::new([], data.as_bytes(), None);
         JqExpression::try_from(expression.to_owned())?.value(&input).map(|value| value.to_string())
     }
 
@@ -220,11 +224,25 @@ mod tests {
     }
 
     #[test]
+    fn a_result_is_always_json() {
+        for (expression, data) in [
+            ("{a: [.data + 1]}", "1e999"),
+            (".data / 0", "0"),
+            ("{(.data): 1}", "1"),
+            (".data | tobytes", r#""a""#),
+            (".data | @base64d", r#""/w==""#),
+        ] {
+            assert!(value(expression, data).is_err(), "{expression}");
+        }
+        assert_eq!(value(".data", r#"[1e999, "\u0000"]"#).as_deref(), Ok(r#"[1e999,"\u0000"]"#));
+    }
+
+    #[test]
     fn no_event_overflows_the_stack() {
         let deep = "[".repeat(100_000) + &"]".repeat(100_000);
         assert!(value(".data", &deep).is_err());
         assert!(value(".data | tonumber", &format!("\"{deep}\"")).is_err());
-        assert!(value(".data | tonumber", &format!("\"{}\"", "9".repeat(DIGITS_MAX + 1))).is_err());
+        assert!(value(".data | tonumber", &format!("\"{}\"", "9".repeat(input::NUMBER_BYTES_MAX + 1))).is_err());
         assert_eq!(value(".data | tonumber + 1", "\"41\"").as_deref(), Ok("42"));
     }
 }

@@ -24,6 +24,20 @@ pub enum ConnectorFault {
     Stop(String),
 }
 
+impl ConnectorFault {
+    /// Names the event at which the connector is blocked, so that an operator can skip it. A rejection stays as
+    /// it is: the parked event has the name.
+    pub(crate) fn about(self, origin: &str) -> Self {
+        match self {
+            ConnectorFault::Unreachable(why) => ConnectorFault::Unreachable(format!("{origin}: {why}")),
+            ConnectorFault::Later(why, pause) => ConnectorFault::Later(format!("{origin}: {why}"), pause),
+            ConnectorFault::Misconfigured(why) => ConnectorFault::Misconfigured(format!("{origin}: {why}")),
+            ConnectorFault::Stop(why) => ConnectorFault::Stop(format!("{origin}: {why}")),
+            ConnectorFault::Refused(_) => self,
+        }
+    }
+}
+
 impl From<annals_client::Error> for ConnectorFault {
     fn from(error: annals_client::Error) -> Self {
         let text = format!("Annals: {error}");

@@ -12,10 +12,12 @@
 #![forbid(unsafe_code)]
 
 mod checkpoint;
+mod columns;
 mod definition;
 mod expression;
 mod fault;
 mod feed;
+mod json;
 mod kafka;
 mod listener;
 mod mapping;

@@ -13,7 +13,8 @@ use jaq_json::Val;
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::definition::{BodyFormat, LogSource, TargetSettings};
-use crate::expression::{self, JqInput};
+use crate::expression::JqInput;
+use crate::json::as_json;
 
 /// Bytes that an event takes in memory besides its content.
 const OVERHEAD_BYTES: usize = 400;
@@ -31,6 +32,8 @@ pub(crate) struct Outbound {
     pub(crate) content_type: &'static str,
     /// The arguments of each SQL rule that applies, with its index. For files: the columns.
     pub(crate) values: Vec<(usize, Vec<Val>)>,
+    /// For files: the columns that are null because their values could not be computed or converted, and why.
+    pub(crate) column_errors: Option<String>,
 }
 
 /// A source and a target, in a cluster.
@@ -71,15 +74,24 @@ impl EventMapping<'_> {
         // Copied, or it would keep the events around it in memory.
         (event.data, event.metadata) = (event.data.to_vec().into(), event.metadata.to_vec().into());
         let content_type = if event.is_json() { "application/json" } else { "application/octet-stream" };
-        let (key, body) = (String::new(), Bytes::new());
-        let mut outbound = Outbound { event, mark, failure: None, key, body, content_type, values: Vec::new() };
+        let mut outbound = Outbound {
+            event,
+            mark,
+            failure: None,
+            key: String::new(),
+            body: Bytes::new(),
+            content_type,
+            values: Vec::new(),
+            column_errors: None,
+        };
         match self.evaluate(&mut outbound) {
             Ok(is_wanted) => is_wanted.then_some(outbound),
             Err(why) => Some(Outbound { failure: Some(why), ..outbound }),
         }
     }
 
-    fn evaluate(&self, Outbound { event, key, body, content_type, values, .. }: &mut Outbound) -> Result<bool, String> {
+    fn evaluate(&self, outbound: &mut Outbound) -> Result<bool, String> {
+        let Outbound { event, key, body, content_type, values, column_errors, .. } = outbound;
         let input = LazyCell::new(|| input(event));
         if let Some(condition) = &self.source.r#where
             && !condition.holds(&input)?
@@ -95,10 +107,20 @@ impl EventMapping<'_> {
                 }
                 return Ok(postgres.on.is_empty() || !values.is_empty());
             }
-            // The file has the whole event, so nothing is lost by a null.
             TargetSettings::Files(files) => {
-                values
-                    .push((0, files.columns.values().map(|own| own.value.value(&input).unwrap_or_default()).collect()));
+                let mut row = Vec::with_capacity(files.columns.len());
+                let mut errors = Vec::new();
+                for (name, column) in &files.columns {
+                    let converted = column.value.value(&input).and_then(|value| column.r#type.convert(&value));
+                    if let Err(why) = &converted {
+                        errors.push(format!("{name}: {why:.200}"));
+                    }
+                    row.push(converted.unwrap_or_default());
+                }
+                values.push((0, row));
+                if !errors.is_empty() {
+                    *column_errors = Some(errors.join("; "));
+                }
             }
             TargetSettings::Http(_, shape)
             | TargetSettings::Kafka(_, shape)
@@ -119,6 +141,11 @@ impl EventMapping<'_> {
 }
 
 impl Outbound {
+    /// Returns the name by which operators know the event: `revision@stream`.
+    pub(crate) fn origin(&self) -> String {
+        format!("{}@{}", self.event.revision, self.event.stream)
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         OVERHEAD_BYTES + self.event.data.len().max(self.body.len()) + self.event.metadata.len()
     }
@@ -150,9 +177,8 @@ pub(crate) fn input(event: &Recorded) -> JqInput {
         ("position", Val::from(event.position as usize)),
         ("type", event.event_type.clone().into()),
         ("created", created(event).into()),
-        ("metadata", expression::parse(&event.metadata).unwrap_or_default()),
     ];
-    JqInput::new(fields, expression::parse(&event.data))
+    JqInput::new(fields, &event.data, Some(&event.metadata))
 }
 
 pub(crate) fn created(event: &Recorded) -> String {
@@ -161,12 +187,12 @@ pub(crate) fn created(event: &Recorded) -> String {
 
 /// Returns the data if they are JSON, and labelled so.
 pub(crate) fn json_data(event: &Recorded) -> Option<&str> {
-    expression::as_json(&event.data).filter(|_| event.is_json())
+    as_json(&event.data).filter(|_| event.is_json())
 }
 
 /// Returns the metadata as JSON; none if there are none.
 pub(crate) fn json_metadata(event: &Recorded) -> Option<String> {
-    let json = || expression::as_json(&event.metadata).map_or_else(|| base64_object(&event.metadata), str::to_owned);
+    let json = || as_json(&event.metadata).map_or_else(|| base64_object(&event.metadata), str::to_owned);
     (!event.metadata.is_empty()).then(json)
 }
 

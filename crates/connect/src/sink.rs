@@ -201,12 +201,21 @@ impl<'a> ConnectorSink<'a> {
         checkpoint::resume(&mut progress.report.lock(), Some(mark));
         progress.enter(ConnectorState::Running, None);
         METRICS.written.with_label_values(&[&progress.name]).inc_by(events.len() as u64);
+        self.report_column_errors(events);
         self.unstored += events.len();
         if self.unstored >= UNSTORED_MAX && !target.holds_checkpoint() {
             progress.store().await?;
             self.unstored = 0;
         }
         Ok(None)
+    }
+
+    /// Makes null columns visible in the log and in the status. The rows themselves have all the reasons.
+    fn report_column_errors(&self, events: &[Outbound]) {
+        let mut affected = events.iter().filter_map(|outbound| Some((outbound, outbound.column_errors.as_ref()?)));
+        let Some((first, why)) = affected.next() else { return };
+        let error = format!("see column_errors of {} rows, such as {}: {why}", 1 + affected.count(), first.origin());
+        self.progress.enter(ConnectorState::Running, Some(self.definition.redact(&error)));
     }
 
     async fn park(&mut self, outbound: &Outbound, why: &str, is_replay: bool) -> Result<()> {

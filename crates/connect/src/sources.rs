@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use crate::definition::StreamsTarget;
 use crate::expression::JqInput;
+use crate::json::as_json;
 
 /// Returns the stream and the event for a message of another system.
 fn inbound(
@@ -23,7 +24,8 @@ fn inbound(
     if stream.starts_with('$') || event_type.starts_with('$') {
         return Err("streams and types that begin with $ belong to the system".to_owned());
     }
-    Ok((stream, NewEvent { id, event_type, json: input.is_json, data, metadata: metadata.to_string().into() }))
+    let json = as_json(&data).is_some();
+    Ok((stream, NewEvent { id, event_type, json, data, metadata: metadata.to_string().into() }))
 }
 
 /// True if the cluster will never take one of the events of an append.

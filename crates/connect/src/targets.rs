@@ -20,6 +20,12 @@ use crate::progress::ConnectorProgress;
 /// A connection to a target. `origin` is always the checkpoint with which the generation begins.
 #[async_trait]
 pub(crate) trait SinkTarget: Send + Sync {
+    /// Looks for problems that would only show when the connector writes, and changes nothing. Returns warnings
+    /// about the sample, which are recent events of the source.
+    async fn check(&self, _sample: &[Outbound]) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
     /// Returns the mark of the last event that the target has, if it knows. From now on a write fails if
     /// another worker has written since.
     async fn take_over(&mut self, _origin: &TargetCheckpoint, _truncate: bool) -> Result<Option<ConnectorMark>> {

@@ -21,7 +21,8 @@ const SAMPLE: usize = 100;
 pub struct TriedEvent {
     /// The event.
     pub event: Recorded,
-    /// Lines that describe what would be sent; none if the event is left out. Or the reason to park it.
+    /// Lines that describe what would be sent; none if the event is left out. Or the reason for which
+    /// it would be parked, or would have null in a column of a file.
     pub sent: Result<Vec<String>, String>,
 }
 
@@ -65,24 +66,36 @@ impl ConnectorDefinition {
         })
     }
 
-    /// Reads the secrets, and connects to the other system from this machine. Nothing is written.
+    /// Reads the secrets, and connects to the other system from this machine. Nothing is changed there. Returns
+    /// warnings about recent events that the other system would reject.
     ///
     /// # Errors
     /// A worker on this machine would fail.
-    pub fn check(&self) -> BoxFuture<'_, Result<(), ConnectorFault>> {
-        Box::pin(self.checking())
+    pub fn check<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Result<Vec<String>, ConnectorFault>> {
+        Box::pin(self.checking(client))
     }
 
-    async fn checking(&self) -> Result<(), ConnectorFault> {
+    async fn checking(&self, client: &Client) -> Result<Vec<String>, ConnectorFault> {
+        let mut sample = Vec::new();
+        if let ConnectorRoute::Out(source, target) = &self.route {
+            let mapping = EventMapping { source, target, cluster: &client.cluster().status().await?.cluster };
+            let events = newest(client, source, SAMPLE).await?;
+            sample.extend(events.into_iter().filter_map(|event| mapping.map(event, ConnectorMark::default())));
+            // `warnings` reports these.
+            sample.retain(|outbound| outbound.failure.is_none());
+        }
+
         let checked = tokio::time::timeout(CHECK_WITHIN, async {
             match &self.route {
-                ConnectorRoute::Out(_, target) => targets::connect(target).await.map(drop),
-                ConnectorRoute::FromKafka(source, _) => kafka::connect(&source.kafka).await.map(drop),
-                ConnectorRoute::FromWebhook(webhook, _) => webhook.signature.keys(&webhook.secrets.0).map(drop),
+                ConnectorRoute::Out(_, target) => return targets::connect(target).await?.check(&sample).await,
+                ConnectorRoute::FromKafka(source, _) => drop(kafka::connect(&source.kafka).await?),
+                ConnectorRoute::FromWebhook(webhook, _) => drop(webhook.signature.keys(&webhook.secrets.0)?),
             }
+            Ok(Vec::new())
         });
         let checked = checked.await.map_err(|_| ConnectorFault::Unreachable("no answer in time".to_owned()))?;
-        checked.map_err(|fault| ConnectorFault::Misconfigured(self.redact(&fault.to_string())))
+        let warnings = checked.map_err(|fault| ConnectorFault::Misconfigured(self.redact(&fault.to_string())))?;
+        Ok(warnings.iter().map(|warning| self.redact(warning)).collect())
     }
 
     /// Returns the fates of the newest events of its source, the oldest first. None if that is another system.
@@ -95,6 +108,7 @@ impl ConnectorDefinition {
         let tried = |event: Recorded| {
             let sent = match mapping.map(event.clone(), ConnectorMark::default()) {
                 Some(Outbound { failure: Some(why), .. }) => Err(why),
+                Some(Outbound { column_errors: Some(why), .. }) => Err(format!("null is written for {why}")),
                 outbound => Ok(outbound.map(|outbound| describe(mapping, &outbound)).unwrap_or_default()),
             };
             TriedEvent { event, sent }

@@ -275,10 +275,15 @@ async fn apply(
         for warning in definition.warnings(client).await? {
             eprintln!("warning: {name}: {warning}");
         }
-        if !no_check && let Err(fault) = definition.check().await {
-            let hint =
-                "Nothing was stored. Mend that first. If it is so only here, and not for the worker, use --no-check.";
-            return Err(Failure::new(Code::Failed, anyhow::anyhow!("{name}: {fault}\n{hint}")));
+        if no_check {
+            continue;
+        }
+        let target_warnings = definition.check(client).await.map_err(|fault| {
+            let hint = "Nothing was stored. Fix that first. If only this machine has the problem, use --no-check.";
+            Failure::new(Code::Failed, anyhow::anyhow!("{name}: {fault}\n{hint}"))
+        })?;
+        for warning in target_warnings {
+            eprintln!("warning: {name}: {warning}");
         }
     }
     for definition in definitions {

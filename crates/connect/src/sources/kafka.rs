@@ -179,13 +179,7 @@ impl KafkaSource<'_> {
         ];
         let (data, origin) = (record.value.clone().unwrap_or_else(|| "null".into()), origin(record));
         let metadata = json!({ "connector": self.progress.name, "origin": origin, "key": record.key_str() });
-        super::inbound(
-            self.target,
-            &JqInput::new(fields, expression::parse(&data)),
-            self.parking.id(&origin),
-            data,
-            &metadata,
-        )
+        super::inbound(self.target, &JqInput::new(fields, &data, None), self.parking.id(&origin), data, &metadata)
     }
 }
 

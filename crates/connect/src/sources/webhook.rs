@@ -95,7 +95,7 @@ impl Webhooks {
         let headers = expression::object(
             headers.iter().map(|(name, value)| (name.as_str(), Val::utf8_str(value.as_bytes().to_vec()))),
         );
-        let input = JqInput::new([("headers", headers)], expression::parse(&body));
+        let input = JqInput::new([("headers", headers)], &body, None);
         let (stream, event) = super::inbound(target, &input, id, body, &json!({ "connector": name, "origin": origin }))
             .map_err(invalid)?;
         match self.client.append(&stream, Expected::Any, vec![event]).await {

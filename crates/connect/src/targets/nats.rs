@@ -55,6 +55,11 @@ pub(super) async fn connect(settings: &NatsSettings) -> Result<NatsTarget<'_>> {
 
 #[async_trait]
 impl SinkTarget for NatsTarget<'_> {
+    async fn check(&self, sample: &[Outbound]) -> Result<Vec<String>> {
+        let rejection = sample.iter().find_map(|outbound| self.check_message(outbound).err());
+        Ok(Vec::from_iter(rejection.map(|why| format!("NATS would reject an event: {why}"))))
+    }
+
     async fn take_over(&mut self, origin: &TargetCheckpoint, _: bool) -> Result<Option<ConnectorMark>> {
         let stream = self.context.get_stream(self.stream).await.map_err(unreachable)?;
         self.sequence = stream.cached_info().state.last_sequence;
@@ -72,7 +77,7 @@ impl SinkTarget for NatsTarget<'_> {
     }
 
     async fn write(&mut self, events: &[Outbound], origin: &TargetCheckpoint, _: &ConnectorProgress) -> Result<()> {
-        events.iter().try_for_each(|outbound| self.check(outbound))?;
+        events.iter().try_for_each(|outbound| self.check_message(outbound))?;
         let (batch, mut acknowledgements) = (Uuid::new_v4(), Vec::new());
         let id = |index: usize| format!("{}-{index}", batch.simple());
         for (index, outbound) in events.iter().enumerate() {
@@ -97,7 +102,7 @@ impl SinkTarget for NatsTarget<'_> {
 }
 
 impl NatsTarget<'_> {
-    fn check(&self, Outbound { key, body, event, .. }: &Outbound) -> Result<()> {
+    fn check_message(&self, Outbound { key, body, event, .. }: &Outbound) -> Result<()> {
         let is_token = |token: &str| !matches!(token, "" | "*" | ">") && !token.contains(|own: char| own <= ' ');
         if key.len() > SUBJECT_BYTES_MAX || !key.split('.').all(is_token) {
             return Err(ConnectorFault::Refused(format!("`{key}` cannot be a subject")));

@@ -3,25 +3,26 @@
 //! The checkpoint's row names its owner. Each transaction begins by updating that row, so whoever takes over
 //! waits for a commit that is under way, and the worker before can begin no other.
 
-use std::time::Duration;
+mod session;
+mod values;
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use annals_client::Recorded;
 use annals_client::connectors::ConnectorMark;
 use async_trait::async_trait;
-use bytes::BytesMut;
 use futures::future::join_all;
-use jaq_json::Val;
-use tokio_postgres::config::SslMode;
-use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
-use tokio_postgres::{Client, Config, Error, Statement, Transaction};
-use tokio_util::task::AbortOnDropHandle;
+use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
+use self::session::{PostgresSession, fault, is_plannable, type_with_oid};
+use self::values::{JsonbFit, ParameterType, SqlArgument};
 use super::SinkTarget;
 use crate::checkpoint::TargetCheckpoint;
-use crate::definition::PostgresSettings;
-use crate::expression;
-use crate::fault::{ConnectorFault, Result, misconfigured, with_causes};
-use crate::mapping::{Outbound, json_data, json_metadata};
+use crate::definition::{PostgresSettings, SqlRule};
+use crate::fault::{ConnectorFault, Result};
+use crate::mapping::{Outbound, base64_object, json_data, json_metadata};
 use crate::progress::ConnectorProgress;
 use crate::seeded::{self, ConnectorBug};
 
@@ -31,92 +32,55 @@ const EVENT_COLUMNS: &str = "position bigint, stream text not null, revision big
     id uuid, created timestamptz not null, data jsonb, bytes bytea, metadata jsonb, primary key (position, id)";
 
 pub(super) struct PostgresTarget<'a> {
-    client: Client,
-    _connection: AbortOnDropHandle<std::result::Result<(), Error>>,
+    session: PostgresSession,
     /// The table that gets every event, if there are no rules.
     table: Option<&'a str>,
-    /// One for each rule, or the one for that table.
-    statements: Vec<Statement>,
+    rules: &'a [SqlRule],
     owner: Uuid,
 }
 
-/// A value that is sent as text, which PostgreSQL parses as the type that the statement needs.
-#[derive(Debug)]
-struct SqlArgument<'a>(&'a Val);
+/// One execution of a rule's statement.
+struct SqlCall<'a> {
+    outbound: &'a Outbound,
+    sql: &'a str,
+    arguments: Vec<(SqlArgument, Type)>,
+}
 
 pub(super) async fn connect(settings: &PostgresSettings) -> Result<PostgresTarget<'_>> {
-    // The library has no word for it, and every certificate is verified.
-    let url = settings.url.0.as_str().replace("sslmode=verify-full", "sslmode=require");
-    let mut config: Config = url.parse().map_err(misconfigured)?;
-    config.connect_timeout(Duration::from_secs(10)).application_name("annals connector");
-    if let Some(password) = &settings.password {
-        config.password(password.read()?);
-    }
-    let mut roots = rustls::RootCertStore::empty();
-    if config.get_ssl_mode() != SslMode::Disable {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    }
-    let tls = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-    let (client, connection) =
-        config.connect(tokio_postgres_rustls::MakeRustlsConnect::new(tls)).await.map_err(fault)?;
-    let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
-    // A frozen worker must not keep the checkpoint locked, and a call that is given up must not wait on.
-    client
-        .batch_execute("set idle_in_transaction_session_timeout = '20s'; set lock_timeout = '30s'")
-        .await
-        .map_err(fault)?;
-    let mut statements = Vec::new();
-    for rule in &settings.on {
-        let statement = client.prepare(&rule.sql).await.map_err(fault)?;
-        if statement.params().len() != rule.args.len() {
-            return Err(ConnectorFault::Misconfigured(format!(
-                "`{}` takes {} `args`",
-                rule.sql,
-                statement.params().len()
-            )));
-        }
-        statements.push(statement);
-    }
+    let session = PostgresSession::connect(settings).await?;
     let table = settings.on.is_empty().then(|| settings.table.as_deref().unwrap_or("annals_events"));
-    Ok(PostgresTarget { client, _connection, table, statements, owner: Uuid::new_v4() })
+    let target = PostgresTarget { session, table, rules: &settings.on, owner: Uuid::new_v4() };
+    for rule in target.rules {
+        target.session.dry_run(target.parameters(rule)).await?;
+    }
+    Ok(target)
 }
 
 #[async_trait]
 impl SinkTarget for PostgresTarget<'_> {
-    async fn take_over(&mut self, origin: &TargetCheckpoint, truncate: bool) -> Result<Option<ConnectorMark>> {
-        self.create(CHECKPOINTS, CHECKPOINT_COLUMNS).await.map_err(fault)?;
-        if let Some(table) = self.table {
-            self.create(table, EVENT_COLUMNS).await.map_err(fault)?;
-            // After a reset, the table may have some of the events.
-            let insert = format!(
-                "insert into {table} (position, stream, revision, type, id, created, data, bytes, metadata) \
-                 select * from unnest($1::bigint[], $2::text[], $3::bigint[], $4::text[], $5::uuid[], \
-                 $6::timestamptz[], $7::text[]::jsonb[], $8::bytea[], $9::text[]::jsonb[]) \
-                 on conflict (position, id) do nothing"
-            );
-            self.statements = vec![self.client.prepare(&insert).await.map_err(fault)?];
-        }
-        let transaction = self.client.transaction().await.map_err(fault)?;
-        let take = format!(
-            "insert into {CHECKPOINTS} values ($1, $2, $3::text::jsonb, $4) \
-             on conflict (name) do update set owner = $2, events = $4 returning checkpoint::text"
-        );
-        let row =
-            transaction.query_one(&take, &[&origin.connector, &self.owner, &origin.at(origin.mark), &self.table]).await;
-        let stored =
-            TargetCheckpoint::decode(row.and_then(|row| row.try_get::<_, String>(0)).map_err(fault)?.as_bytes())?;
-        let mark = origin.continued(&stored)?;
-        if let Some(table) = self.table.filter(|_| truncate && stored.generation != origin.generation) {
-            let others = format!("select from {CHECKPOINTS} where events = $1 and name <> $2");
-            if transaction.execute(&others, &[&table, &origin.connector]).await.map_err(fault)? > 0 {
-                return Err(ConnectorFault::Stop(format!(
-                    "{table} has rows of another connector: reset without --truncate"
-                )));
+    async fn check(&self, sample: &[Outbound]) -> Result<Vec<String>> {
+        self.session.dry_run(self.check_own_tables()).await?;
+        for rule in self.rules.iter().filter(|rule| is_plannable(&rule.sql)) {
+            match self.session.dry_run(self.explain(rule)).await {
+                // The null arguments may violate a domain.
+                Ok(()) | Err(ConnectorFault::Refused(_)) => {}
+                Err(other) => return Err(other),
             }
-            transaction.batch_execute(&format!("truncate {table}")).await.map_err(fault)?;
         }
-        advance(&transaction, self.owner, origin, mark).await?;
-        transaction.commit().await.map_err(fault).map(|()| Some(mark))
+
+        let mut warnings = self.session.dry_run(self.rounding_columns()).await?;
+        match self.session.dry_run(self.check_arguments(sample)).await {
+            Ok(()) => {}
+            Err(ConnectorFault::Refused(why)) => warnings.push(format!("PostgreSQL would reject an event: {why}")),
+            Err(other) => return Err(other),
+        }
+        Ok(warnings)
+    }
+
+    async fn take_over(&mut self, origin: &TargetCheckpoint, truncate: bool) -> Result<Option<ConnectorMark>> {
+        self.session.transaction(self.create_tables()).await?;
+        let mark = self.session.transaction(self.claim_checkpoint(origin, truncate)).await?;
+        Ok(Some(mark))
     }
 
     async fn write(
@@ -125,107 +89,246 @@ impl SinkTarget for PostgresTarget<'_> {
         origin: &TargetCheckpoint,
         progress: &ConnectorProgress,
     ) -> Result<()> {
-        let (transaction, statements) = (self.client.transaction().await.map_err(fault)?, &self.statements);
-        advance(&transaction, self.owner, origin, events[events.len() - 1].mark).await?;
-        if self.table.is_some() {
-            insert(&transaction, &statements[0], events).await.map_err(fault)?;
-        } else {
-            let mut calls = Vec::new();
-            for (rule, values) in events.iter().flat_map(|outbound| &outbound.values) {
-                let call =
-                    transaction.execute_raw(&statements[*rule], values.iter().map(SqlArgument).collect::<Vec<_>>());
-                calls.push(async { call.await.map(|_| progress.touch()) });
+        let work = async {
+            self.advance(origin, events[events.len() - 1].mark).await?;
+            match self.table {
+                Some(table) => self.insert(table, events).await,
+                None => self.apply_rules(events, progress).await,
             }
-            // They are sent in the order of their first polls, without waiting for answers.
-            join_all(calls).await.into_iter().try_for_each(|done| done.map_err(fault))?;
-        }
-        transaction.commit().await.map_err(fault)
+        };
+        self.session.transaction(work).await
     }
 }
 
+// Each of these methods must be called in a transaction.
 impl PostgresTarget<'_> {
-    /// Looks first: `if not exists` alone needs the right to create tables.
-    async fn create(&self, table: &str, columns: &str) -> std::result::Result<(), Error> {
-        if self.client.query_one("select to_regclass($1) is null", &[&table]).await?.try_get(0)? {
-            let lock = "select pg_advisory_xact_lock(hashtext('annals connector'))";
-            self.client.batch_execute(&format!("{lock}; create table if not exists {table} ({columns})")).await?;
+    async fn create_tables(&self) -> Result<()> {
+        let client = &self.session.client;
+        let event_table = self.table.map(|table| (table, EVENT_COLUMNS));
+        for (table, columns) in [(CHECKPOINTS, CHECKPOINT_COLUMNS)].into_iter().chain(event_table) {
+            // `if not exists` alone would need the permission to create tables.
+            let lookup = client.query_typed_one("select to_regclass($1) is null", &[(&table, Type::TEXT)]).await;
+            let is_missing: bool = lookup.and_then(|row| row.try_get(0)).map_err(fault)?;
+            if is_missing {
+                let lock = "select pg_advisory_xact_lock(hashtext('annals connector'))";
+                let create = format!("{lock}; create table if not exists {table} ({columns})");
+                client.batch_execute(&create).await.map_err(fault)?;
+            }
         }
         Ok(())
     }
-}
 
-async fn advance(
-    transaction: &Transaction<'_>,
-    owner: Uuid,
-    origin: &TargetCheckpoint,
-    mark: ConnectorMark,
-) -> Result<()> {
-    let update = format!("update {CHECKPOINTS} set checkpoint = $3::jsonb where name = $1 and owner = $2 returning 1");
-    let rows = transaction
-        .query_typed(&update, &[(&origin.connector, Type::TEXT), (&owner, Type::UUID), (&origin.at(mark), Type::TEXT)])
-        .await;
-    if rows.map_err(fault)?.is_empty() && !seeded::is(ConnectorBug::NoFence) {
-        return Err(ConnectorFault::Unreachable("another worker has taken over".to_owned()));
-    }
-    Ok(())
-}
+    /// Makes this worker the owner of the checkpoint, and returns the mark at which it continues.
+    async fn claim_checkpoint(&self, origin: &TargetCheckpoint, truncate: bool) -> Result<ConnectorMark> {
+        let client = &self.session.client;
+        let stored = self.upsert_checkpoint(origin).await?;
+        let mark = origin.continued(&stored)?;
 
-async fn insert(
-    transaction: &Transaction<'_>,
-    statement: &Statement,
-    events: &[Outbound],
-) -> std::result::Result<u64, Error> {
-    let events = || events.iter().map(|outbound| &outbound.event);
-    let json = Vec::from_iter(events().map(json_data));
-    let columns: [&(dyn ToSql + Sync); 9] = [
-        &Vec::from_iter(events().map(|event| event.position.cast_signed())),
-        &Vec::from_iter(events().map(|event| &event.stream)),
-        &Vec::from_iter(events().map(|event| event.revision.cast_signed())),
-        &Vec::from_iter(events().map(|event| &event.event_type)),
-        &Vec::from_iter(events().map(|event| event.id)),
-        &Vec::from_iter(events().map(|event| event.created)),
-        &json,
-        &Vec::from_iter(events().zip(&json).map(|(event, json)| json.is_none().then_some(&event.data[..]))),
-        &Vec::from_iter(events().map(json_metadata)),
-    ];
-    transaction.execute(statement, &columns).await
-}
-
-/// Sorts an error by its class (PostgreSQL's manual, appendix A).
-fn fault(error: Error) -> ConnectorFault {
-    let text = error.as_db_error().map_or_else(|| with_causes(&error), |error| error.message().to_owned());
-    match error.code().and_then(|code| code.code().get(..2)) {
-        Some("21" | "22" | "23" | "44" | "54" | "P0") => ConnectorFault::Refused(text),
-        None if text.contains("TLS") => {
-            ConnectorFault::Misconfigured(format!("{text} (name the CA in SSL_CERT_FILE, or write sslmode=disable)"))
+        let is_new_generation = stored.generation != origin.generation;
+        if truncate
+            && is_new_generation
+            && let Some(table) = self.table
+        {
+            let others = format!("select from {CHECKPOINTS} where events = $1 and name <> $2");
+            let others = client.execute_typed(&others, &[(&table, Type::TEXT), (&origin.connector, Type::TEXT)]).await;
+            if others.map_err(fault)? > 0 {
+                let why = format!("{table} has rows of another connector: reset without --truncate");
+                return Err(ConnectorFault::Stop(why));
+            }
+            client.batch_execute(&format!("truncate {table}")).await.map_err(fault)?;
         }
-        None | Some("08" | "25" | "40" | "53" | "55" | "57" | "58") => ConnectorFault::Unreachable(text),
-        Some(_) => ConnectorFault::Misconfigured(text),
+        self.advance(origin, mark).await?;
+        Ok(mark)
+    }
+
+    /// Sets the owner of the checkpoint's row. Returns the stored checkpoint, which is `origin` for a new row.
+    async fn upsert_checkpoint(&self, origin: &TargetCheckpoint) -> Result<TargetCheckpoint> {
+        let upsert = format!(
+            "insert into {CHECKPOINTS} values ($1, $2, $3::jsonb, $4) \
+             on conflict (name) do update set owner = $2, events = $4 returning checkpoint::text"
+        );
+        let checkpoint = origin.at(origin.mark);
+        let arguments: [(&(dyn ToSql + Sync), Type); 4] = [
+            (&origin.connector, Type::TEXT),
+            (&self.owner, Type::UUID),
+            (&checkpoint, Type::TEXT),
+            (&self.table, Type::TEXT),
+        ];
+        let row = self.session.client.query_typed_one(&upsert, &arguments).await.map_err(fault)?;
+        let stored: String = row.try_get(0).map_err(fault)?;
+        TargetCheckpoint::decode(stored.as_bytes())
+    }
+
+    /// Moves the checkpoint, unless another worker owns it.
+    async fn advance(&self, origin: &TargetCheckpoint, mark: ConnectorMark) -> Result<()> {
+        let update = format!("update {CHECKPOINTS} set checkpoint = $3::jsonb where name = $1 and owner = $2");
+        let checkpoint = origin.at(mark);
+        let arguments: [(&(dyn ToSql + Sync), Type); 3] =
+            [(&origin.connector, Type::TEXT), (&self.owner, Type::UUID), (&checkpoint, Type::TEXT)];
+        let updated = self.session.client.execute_typed(&update, &arguments).await.map_err(fault)?;
+        if updated == 0 && !seeded::is(ConnectorBug::NoFence) {
+            return Err(ConnectorFault::Unreachable("another worker has taken over".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Inserts a row for each event. After a reset, the table may have some of them already.
+    async fn insert(&self, table: &str, batch: &[Outbound]) -> Result<()> {
+        let insert = format!(
+            "insert into {table} (position, stream, revision, type, id, created, data, bytes, metadata) \
+             select * from unnest($1, $2, $3, $4, $5, $6, $7::jsonb[], $8, $9::jsonb[]) \
+             on conflict (position, id) do nothing"
+        );
+        let events = || batch.iter().map(|outbound| &outbound.event);
+        let (data, bytes): (Vec<_>, Vec<_>) = events().map(data_columns).unzip();
+        let columns: [(&(dyn ToSql + Sync), Type); 9] = [
+            (&Vec::from_iter(events().map(|event| event.position.cast_signed())), Type::INT8_ARRAY),
+            (&Vec::from_iter(events().map(|event| &event.stream)), Type::TEXT_ARRAY),
+            (&Vec::from_iter(events().map(|event| event.revision.cast_signed())), Type::INT8_ARRAY),
+            (&Vec::from_iter(events().map(|event| &event.event_type)), Type::TEXT_ARRAY),
+            (&Vec::from_iter(events().map(|event| event.id)), Type::UUID_ARRAY),
+            (&Vec::from_iter(events().map(|event| event.created)), Type::TIMESTAMPTZ_ARRAY),
+            (&data, Type::TEXT_ARRAY),
+            (&bytes, Type::BYTEA_ARRAY),
+            (&Vec::from_iter(events().map(metadata_column)), Type::TEXT_ARRAY),
+        ];
+        self.session.client.execute_typed(&insert, &columns).await.map_err(fault)?;
+        Ok(())
+    }
+
+    async fn apply_rules(&self, events: &[Outbound], progress: &ConnectorProgress) -> Result<()> {
+        let calls = self.calls(events).await?;
+
+        // The statements are sent in the order of their first polls, without waiting for the responses.
+        let mut executions = Vec::with_capacity(calls.len());
+        for call in &calls {
+            executions.push(async move {
+                let result = self.execute(call.sql, &call.arguments).await;
+                progress.touch();
+                result.map_err(|failure| failure.about(&call.outbound.origin()))
+            });
+        }
+        join_all(executions).await.into_iter().collect()
+    }
+
+    /// Encodes the arguments of every rule that applies, for the types that the statements have now.
+    async fn calls<'a>(&'a self, events: &'a [Outbound]) -> Result<Vec<SqlCall<'a>>> {
+        let mut parameters_by_rule = BTreeMap::new();
+        let mut calls = Vec::new();
+        for outbound in events {
+            for (index, values) in &outbound.values {
+                let rule = &self.rules[*index];
+                let parameters = match parameters_by_rule.entry(*index) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(unknown) => unknown.insert(self.parameters(rule).await?),
+                };
+                let mut arguments = Vec::with_capacity(values.len());
+                for ((value, expression), (declared, resolved)) in values.iter().zip(&rule.args).zip(&*parameters) {
+                    let rejected = |why| ConnectorFault::Refused(format!("`{}`: {why}", expression.text));
+                    arguments.push((resolved.encode(value).map_err(rejected)?, declared.clone()));
+                }
+                calls.push(SqlCall { outbound, sql: &rule.sql, arguments });
+            }
+        }
+        Ok(calls)
+    }
+
+    /// Returns the declared and the resolved type of each parameter of a rule.
+    async fn parameters(&self, rule: &SqlRule) -> Result<Vec<(Type, ParameterType)>> {
+        let oids = self.session.parameter_oids(&rule.sql).await.map_err(|failure| match failure {
+            // No event is involved yet: the statement itself has an invalid constant.
+            ConnectorFault::Refused(why) => ConnectorFault::Misconfigured(why),
+            other => other,
+        })?;
+        if oids.len() != rule.args.len() {
+            return Err(ConnectorFault::Misconfigured(format!("`{}` takes {} `args`", rule.sql, oids.len())));
+        }
+        let mut parameters = Vec::with_capacity(oids.len());
+        for oid in oids {
+            parameters.push((type_with_oid(oid), self.session.resolve(oid).await?));
+        }
+        Ok(parameters)
+    }
+
+    async fn execute(&self, sql: &str, arguments: &[(SqlArgument, Type)]) -> Result<()> {
+        let mut typed: Vec<(&(dyn ToSql + Sync), Type)> = Vec::with_capacity(arguments.len());
+        for (argument, declared) in arguments {
+            typed.push((argument, declared.clone()));
+        }
+        self.session.client.execute_typed(sql, &typed).await.map_err(fault)?;
+        Ok(())
+    }
+
+    /// Does what a worker does at its start, to find missing permissions, columns and keys. Roll it back.
+    async fn check_own_tables(&self) -> Result<()> {
+        self.create_tables().await?;
+        // No connector has the empty name, so this waits for no worker.
+        self.upsert_checkpoint(&TargetCheckpoint::default()).await?;
+        match self.table {
+            Some(table) => self.insert(table, &[]).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Plans a statement without running it. That checks permissions and the key of an `on conflict`.
+    async fn explain(&self, rule: &SqlRule) -> Result<()> {
+        let parameters = self.parameters(rule).await?;
+        let nulls: Vec<_> = parameters.into_iter().map(|(declared, _)| (SqlArgument(None), declared)).collect();
+        self.execute(&format!("explain {}", rule.sql), &nulls).await
+    }
+
+    /// Warns of columns such as `numeric(10, 2)` in the tables to which rules write numbers. PostgreSQL does not
+    /// say which column a parameter goes to, so the worker cannot reject a value that is rounded there.
+    async fn rounding_columns(&self) -> Result<Vec<String>> {
+        let mut takes_numeric = false;
+        for rule in self.rules {
+            let parameters = self.parameters(rule).await?;
+            takes_numeric |= parameters.iter().any(|(_, resolved)| resolved.scalar == Some(Type::NUMERIC));
+        }
+        if !takes_numeric {
+            return Ok(Vec::new());
+        }
+
+        // Describing the statements has locked the tables that they write.
+        let query = "select format('%s.%I is %s', attrelid::regclass, attname, format_type(atttypid, atttypmod)) \
+            from pg_catalog.pg_attribute join pg_catalog.pg_locks on relation = attrelid \
+            where pid = pg_backend_pid() and mode = 'RowExclusiveLock' \
+            and atttypid in ('numeric'::regtype, 'numeric[]'::regtype) and atttypmod >= 0";
+        let mut warnings = Vec::new();
+        for row in self.session.client.query_typed(query, &[]).await.map_err(fault)? {
+            let column: String = row.try_get(0).map_err(fault)?;
+            warnings
+                .push(format!("{column}, so PostgreSQL rounds values with more decimal places; `numeric` keeps them"));
+        }
+        Ok(warnings)
+    }
+
+    /// Has PostgreSQL parse the arguments for some events, without running the statements.
+    async fn check_arguments(&self, sample: &[Outbound]) -> Result<()> {
+        let calls = self.calls(sample).await?;
+        let mut checks = Vec::with_capacity(calls.len());
+        for call in &calls {
+            checks.push(self.execute("select", &call.arguments));
+        }
+        join_all(checks).await.into_iter().collect()
     }
 }
 
-impl ToSql for SqlArgument<'_> {
-    fn to_sql(
-        &self,
-        kind: &Type,
-        out: &mut BytesMut,
-    ) -> std::result::Result<IsNull, Box<dyn std::error::Error + Sync + Send>> {
-        let text = match self.0 {
-            Val::Null => return Ok(IsNull::Yes),
-            value if [Type::JSON, Type::JSONB].contains(kind) => value.to_string(),
-            value => expression::text(value),
-        };
-        out.extend_from_slice(text.as_bytes());
-        Ok(IsNull::No)
+/// Returns the columns `data` and `bytes`. The second has the original data unless the first has all of them.
+fn data_columns(event: &Recorded) -> (Option<&str>, Option<&[u8]>) {
+    let json = json_data(event);
+    match json.map_or(JsonbFit::Impossible, JsonbFit::of) {
+        JsonbFit::Exact => (json, None),
+        JsonbFit::Lossy => (json, Some(&event.data)),
+        JsonbFit::Impossible => (None, Some(&event.data)),
     }
+}
 
-    fn accepts(_: &Type) -> bool {
-        true
+/// Returns the column `metadata`. What `jsonb` cannot hold exactly is wrapped like binary metadata.
+fn metadata_column(event: &Recorded) -> Option<String> {
+    let json = json_metadata(event)?;
+    match JsonbFit::of(&json) {
+        JsonbFit::Exact => Some(json),
+        JsonbFit::Lossy | JsonbFit::Impossible => Some(base64_object(&event.metadata)),
     }
-
-    fn encode_format(&self, _: &Type) -> Format {
-        Format::Text
-    }
-
-    to_sql_checked!();
 }

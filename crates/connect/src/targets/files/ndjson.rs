@@ -5,14 +5,13 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
 use serde_json::json;
 
 use crate::definition::FilesSettings;
-use crate::expression::as_json;
 use crate::mapping::{Outbound, base64_object, created, json_data, json_metadata};
 
 pub(super) fn encode(events: &[Outbound], settings: &FilesSettings) -> io::Result<Vec<u8>> {
     // Line breaks in JSON are only between its tokens.
     let one_line = |json: &str| json.replace(['\r', '\n'], " ");
     let mut out = BufWriter::new(zstd::Encoder::new(Vec::new(), 0)?);
-    for Outbound { event, values, .. } in events {
+    for Outbound { event, values, column_errors, .. } in events {
         let (stream, kind, data) = (json!(event.stream), json!(event.event_type), json_data(event));
         write!(
             out,
@@ -22,8 +21,9 @@ pub(super) fn encode(events: &[Outbound], settings: &FilesSettings) -> io::Resul
         write!(out, r#","id":"{}","created":"{}","binary":{}"#, event.id, created(event), data.is_none())?;
         write!(out, r#","data":{}"#, data.map_or_else(|| base64_object(&event.data), one_line))?;
         write!(out, r#","metadata":{}"#, one_line(json_metadata(event).as_deref().unwrap_or("null")))?;
+        write!(out, r#","column_errors":{}"#, json!(column_errors))?;
         for (name, value) in settings.columns.keys().zip(&values[0].1) {
-            write!(out, r#","{name}":{}"#, as_json(value.to_string().as_bytes()).unwrap_or("null"))?;
+            write!(out, r#","{name}":{value}"#)?;
         }
         out.write_all(b"}\n")?;
     }

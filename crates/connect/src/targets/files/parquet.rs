@@ -19,7 +19,8 @@ use crate::mapping::{Outbound, base64_object, json_data, json_metadata};
 const LAST: &str = "annals.last";
 const COLUMNS: &str = "optional int64 position; optional binary stream (STRING); optional int64 revision; \
     optional binary type (STRING); optional binary id (STRING); optional int64 created (TIMESTAMP(MICROS,true)); \
-    optional boolean binary; optional binary data (STRING); optional binary metadata (STRING);";
+    optional boolean binary; optional binary data (STRING); optional binary metadata (STRING); \
+    optional binary column_errors (STRING);";
 
 pub(super) fn encode(outbound: &[Outbound], settings: &FilesSettings) -> Result<Vec<u8>> {
     let more = settings.columns.iter().map(|(name, column)| match column.r#type {
@@ -56,14 +57,15 @@ pub(super) fn encode(outbound: &[Outbound], settings: &FilesSettings) -> Result<
     column::<BoolType>(&mut rows, binary.iter().copied().map(Some))?;
     column::<ByteArrayType>(&mut rows, data.map(Some))?;
     column::<ByteArrayType>(&mut rows, events().map(|event| json_metadata(event).map(text)))?;
+    column::<ByteArrayType>(&mut rows, outbound.iter().map(|row| row.column_errors.clone().map(text)))?;
+
+    // The mapping has converted each value to the type of its column.
     for (index, own) in settings.columns.values().enumerate() {
         let values = outbound.iter().map(|own| &own.values[0].1[index]);
         let values = values.map(|value| (!matches!(value, Val::Null)).then(|| expression::text(value)));
         match own.r#type {
             ColumnType::Text => column::<ByteArrayType>(&mut rows, values.map(|value| value.map(text))),
-            ColumnType::Integer => {
-                column::<Int64Type>(&mut rows, values.map(|value| value?.trim_end_matches(".0").parse().ok()))
-            }
+            ColumnType::Integer => column::<Int64Type>(&mut rows, values.map(|value| value?.parse().ok())),
             ColumnType::Double => column::<DoubleType>(&mut rows, values.map(|value| value?.parse().ok())),
             ColumnType::Boolean => column::<BoolType>(&mut rows, values.map(|value| value?.parse().ok())),
         }?;

@@ -1,0 +1,155 @@
+//! The document that expressions get, and its gaps: the values in it that jq cannot represent.
+//!
+//! A gap holds `null`, or an object without its duplicate keys. No expression sees that, because one that can
+//! read a gap fails. So an odd value in one field neither turns into `null` nor makes the other fields unusable.
+
+use std::collections::BTreeMap;
+
+use jaq_json::Val;
+use serde_json::value::RawValue;
+
+use super::object;
+use super::paths::FieldPath;
+use crate::json::{JsonTraits, as_json};
+
+/// The parser of jq recurses, and its time for a number grows with the square of the length.
+const DEPTH_MAX: usize = 64;
+pub(super) const NUMBER_BYTES_MAX: usize = 1_000;
+/// Bounds on the search for gaps: each level scans the text again. Beyond them, the enclosing value is the gap.
+const GAP_DEPTH_MAX: usize = 6;
+const GAPS_MAX: usize = 32;
+
+/// The input of expressions.
+pub(crate) struct JqInput {
+    pub(super) document: Val,
+    gaps: Vec<InputGap>,
+}
+
+struct InputGap {
+    path: FieldPath,
+    /// Completes a sentence that begins with the path.
+    reason: &'static str,
+    /// True if the fields of the value can be read, although the value as a whole cannot.
+    has_fields: bool,
+}
+
+impl JqInput {
+    /// Returns a document with these fields, `data`, and `metadata` if they are given.
+    pub(crate) fn new<'a>(
+        fields: impl IntoIterator<Item = (&'a str, Val)>,
+        data: &[u8],
+        metadata: Option<&[u8]>,
+    ) -> Self {
+        let mut fields = Vec::from_iter(fields);
+        let mut gaps = Vec::new();
+        for (name, bytes) in metadata.map(|bytes| ("metadata", bytes)).into_iter().chain([("data", data)]) {
+            let path = vec![name.to_owned()];
+            let is_optional = name == "metadata";
+            let value = match as_json(bytes) {
+                Some(json) => parse(json, path, &mut gaps),
+                None if is_optional && bytes.is_empty() => Val::Null,
+                None => {
+                    // Binary metadata have no fields, just like missing metadata.
+                    gaps.push(InputGap { path, reason: "is not JSON", has_fields: is_optional });
+                    Val::Null
+                }
+            };
+            fields.push((name, value));
+        }
+        JqInput { document: object(fields), gaps }
+    }
+
+    /// Checks that none of these paths leads into a gap, or to a value that contains one.
+    pub(super) fn check_readable(&self, paths: &[FieldPath]) -> Result<(), String> {
+        for gap in &self.gaps {
+            let touches =
+                |path: &FieldPath| gap.path.starts_with(path) || (!gap.has_fields && path.starts_with(&gap.path));
+            if paths.iter().any(touches) {
+                return Err(format!(".{} {}", gap.path.join("."), gap.reason));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Parses valid JSON, and adds its gaps. Numbers keep all their digits.
+fn parse(json: &str, path: FieldPath, gaps: &mut Vec<InputGap>) -> Val {
+    let traits = JsonTraits::of(json);
+    let reason = if traits.has_lone_surrogate {
+        "contains half a surrogate pair"
+    } else if traits.depth > DEPTH_MAX {
+        "is nested more than 64 levels deep"
+    } else if traits.number_bytes_max > NUMBER_BYTES_MAX {
+        "contains a number of more than 1,000 characters"
+    } else if traits.has_duplicate_keys {
+        "contains duplicate keys"
+    } else if let Ok(value) = jaq_json::read::parse_single(json.as_bytes()) {
+        return value;
+    } else {
+        "cannot be parsed by jq"
+    };
+
+    // Narrow the gap down to the members of an object that cause it. Of duplicate keys the last one counts, as in jq.
+    if path.len() < GAP_DEPTH_MAX
+        && gaps.len() < GAPS_MAX
+        && let Ok(members) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
+    {
+        let known_gaps = gaps.len();
+        let mut fields = Vec::new();
+        for (key, member) in &members {
+            let member_path = [&path[..], std::slice::from_ref(key)].concat();
+            fields.push((key.as_str(), parse(member.get(), member_path, gaps)));
+            if gaps.len() >= GAPS_MAX {
+                break;
+            }
+        }
+        if gaps.len() < GAPS_MAX {
+            gaps.push(InputGap { path, reason, has_fields: true });
+            return object(fields);
+        }
+        gaps.truncate(known_gaps);
+    }
+    gaps.push(InputGap { path, reason, has_fields: false });
+    Val::Null
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::expression::JqExpression;
+    use crate::expression::tests::value;
+
+    #[test]
+    fn a_value_that_jq_cannot_hold_fails_only_the_expressions_that_read_it() {
+        let deep = "[".repeat(100) + &"]".repeat(100);
+        for odd in [r#""\ud83d""#, r#"{"a": 1, "a": 2}"#, r#"{"\ud83d": 1}"#, &deep, &"9".repeat(1_001)] {
+            let data = format!(r#"{{"n": 1, "inner": {{"odd": {odd}, "n": 2}}}}"#);
+            assert_eq!(value(".data.n + .data.inner.n", &data).as_deref(), Ok("3"), "{odd}");
+            for reading in [".data.inner.odd", r#".["data"]"#, "{data}", ".", ".data.inner.odd? // 0", "tojson"] {
+                assert!(value(reading, &data).is_err(), "{reading} of {odd}");
+            }
+        }
+        assert_eq!(value(".data.a", r#"{"a": 1, "a": 2}"#).as_deref(), Ok("2"));
+    }
+
+    #[test]
+    fn many_gaps_become_one() {
+        let members: Vec<_> = (0..100).map(|index| format!(r#""k{index}": "\ud83d""#)).collect();
+        let data = format!(r#"{{"n": 1, "odd": {{{}}}}}"#, members.join(","));
+        assert_eq!(value(".data.n", &data).as_deref(), Ok("1"));
+        assert!(value(".data.odd.k99", &data).is_err());
+    }
+
+    #[test]
+    fn metadata_never_turn_into_null() {
+        let read = |expression: &str, metadata: &str| {
+            let input = JqInput::new([], b"{}", Some(metadata.as_bytes()));
+            JqExpression::try_from(expression.to_owned())?.value(&input).map(|value| value.to_string())
+        };
+        assert_eq!(read(".metadata.user", r#"{"user": "ada", "odd": "\ud83d"}"#).as_deref(), Ok(r#""ada""#));
+        assert!(read(".metadata.odd", r#"{"odd": "\ud83d"}"#).is_err());
+        assert!(read(".metadata", "binary").is_err());
+        assert_eq!(read(".metadata.user", "binary").as_deref(), Ok("null"));
+        assert_eq!(read(".metadata", "").as_deref(), Ok("null"));
+    }
+}

@@ -1,0 +1,169 @@
+//! A connection to PostgreSQL that keeps no state in the server between transactions.
+//!
+//! Behind a pooler in transaction mode, each transaction may run on another server connection, which other clients
+//! use too. So settings are made with `set local`, statements are unnamed, and everything runs in a transaction.
+//! It also means that no statement outlives a change of its table.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio_postgres::config::SslMode;
+use tokio_postgres::types::{Kind, Oid, Type};
+use tokio_postgres::{Client, Config, Error};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::values::ParameterType;
+use crate::definition::PostgresSettings;
+use crate::fault::{ConnectorFault, Result, misconfigured, with_causes};
+
+/// A frozen worker must not keep the checkpoint locked, and a call that was abandoned must not keep waiting.
+const BEGIN: &str = "begin; set local idle_in_transaction_session_timeout = '20s'; set local lock_timeout = '30s'";
+
+/// The first words of the statements that `prepare` and `explain` accept.
+const PLANNABLE: [&str; 7] = ["select", "insert", "update", "delete", "merge", "with", "values"];
+
+pub(super) struct PostgresSession {
+    pub(super) client: Client,
+    _connection: AbortOnDropHandle<std::result::Result<(), Error>>,
+    /// The types that were looked up in the catalog. A type never changes its base or its elements.
+    types: Mutex<HashMap<Oid, ParameterType>>,
+}
+
+impl PostgresSession {
+    pub(super) async fn connect(settings: &PostgresSettings) -> Result<Self> {
+        // The library has no word for it, and every certificate is verified.
+        let url = settings.url.0.as_str().replace("sslmode=verify-full", "sslmode=require");
+        let mut config: Config = url.parse().map_err(misconfigured)?;
+        config.connect_timeout(Duration::from_secs(10)).application_name("annals connector");
+        if let Some(password) = &settings.password {
+            config.password(password.read()?);
+        }
+
+        let mut roots = rustls::RootCertStore::empty();
+        if config.get_ssl_mode() != SslMode::Disable {
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        }
+        let tls = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let (client, connection) =
+            config.connect(tokio_postgres_rustls::MakeRustlsConnect::new(tls)).await.map_err(fault)?;
+        let connection = AbortOnDropHandle::new(tokio::spawn(connection));
+        Ok(PostgresSession { client, _connection: connection, types: Mutex::default() })
+    }
+
+    /// Runs `work` in a transaction, and commits if it succeeds. If the call is cancelled, drop the session.
+    pub(super) async fn transaction<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        self.run(work, "commit").await
+    }
+
+    /// Runs `work` in a transaction that is always rolled back.
+    pub(super) async fn dry_run<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        self.run(work, "rollback").await
+    }
+
+    async fn run<T>(&self, work: impl Future<Output = Result<T>>, on_success: &str) -> Result<T> {
+        self.client.batch_execute(BEGIN).await.map_err(fault)?;
+        let result = work.await;
+
+        // The end is awaited even after an error: a pooler could send what is pipelined after it to another client's
+        // connection. A rejection only counts if the session is usable afterwards.
+        let end = if result.is_ok() { on_success } else { "rollback" };
+        let ended = self.client.batch_execute(end).await.map_err(fault);
+        if matches!(result, Ok(_) | Err(ConnectorFault::Refused(_))) {
+            ended?;
+        }
+        result
+    }
+
+    /// Returns the types that PostgreSQL infers for the parameters of a statement. Call it in a transaction:
+    /// that locks the statement's tables, so the types hold until it ends.
+    pub(super) async fn parameter_oids(&self, sql: &str) -> Result<Vec<Oid>> {
+        if !is_plannable(sql) {
+            // Dropping the statement closes it.
+            let statement = self.client.prepare(sql).await.map_err(fault)?;
+            return Ok(statement.params().iter().map(Type::oid).collect());
+        }
+
+        // The library's own `prepare` looks up enums and domains with statements that it never closes.
+        let prepare = format!("prepare annals_describe as {sql}");
+        let describe = "select parameter_types::oid[] from pg_prepared_statements where name = 'annals_describe'";
+        let (prepared, described, deallocated) = futures::join!(
+            self.client.execute_typed(&prepare, &[]),
+            self.client.query_typed_one(describe, &[]),
+            self.client.batch_execute("deallocate annals_describe"),
+        );
+        let row = prepared.and(described).map_err(fault)?;
+        deallocated.map_err(fault)?;
+        row.try_get(0).map_err(fault)
+    }
+
+    /// Resolves domains and arrays down to a scalar type.
+    pub(super) async fn resolve(&self, declared: Oid) -> Result<ParameterType> {
+        let known = self.types.lock().get(&declared).cloned();
+        if let Some(known) = known {
+            return Ok(known);
+        }
+
+        let lookup = "select typbasetype, typelem, typcategory = 'A' from pg_catalog.pg_type where oid = $1";
+        let mut oid = declared;
+        let mut is_array = false;
+        loop {
+            let row = self.client.query_typed_one(lookup, &[(&oid, Type::OID)]).await.map_err(fault)?;
+            let base: Oid = row.try_get(0).map_err(fault)?;
+            let element: Oid = row.try_get(1).map_err(fault)?;
+            let is_array_category: bool = row.try_get(2).map_err(fault)?;
+            if base != 0 {
+                oid = base;
+            } else if is_array_category && element != 0 {
+                oid = element;
+                is_array = true;
+            } else {
+                break;
+            }
+        }
+        let resolved = ParameterType { scalar: Type::from_oid(oid), is_array };
+        self.types.lock().insert(declared, resolved.clone());
+        Ok(resolved)
+    }
+}
+
+/// Returns a type for the library that only has an OID. That is enough for an argument in the text format.
+pub(super) fn type_with_oid(oid: Oid) -> Type {
+    Type::from_oid(oid).unwrap_or_else(|| Type::new(String::new(), oid, Kind::Simple, String::new()))
+}
+
+/// True for the statements that `prepare` and `explain` accept. `call` is not one of them.
+pub(super) fn is_plannable(sql: &str) -> bool {
+    // Skip leading comments.
+    let mut rest = sql.trim_start();
+    while let Some(end) = [("--", "\n"), ("/*", "*/")].iter().find(|(start, _)| rest.starts_with(start)) {
+        rest = rest.split_once(end.1).map_or("", |(_, after)| after.trim_start());
+    }
+    let first_word = rest.split(|letter: char| !letter.is_ascii_alphabetic()).next().unwrap_or_default();
+    PLANNABLE.iter().any(|word| word.eq_ignore_ascii_case(first_word))
+}
+
+/// Classifies an error by its SQLSTATE (PostgreSQL's manual, appendix A).
+pub(super) fn fault(error: Error) -> ConnectorFault {
+    let text = error.as_db_error().map_or_else(|| with_causes(&error), |error| error.message().to_owned());
+    match error.code().and_then(|code| code.code().get(..2)) {
+        Some("21" | "22" | "23" | "44" | "54" | "P0") => ConnectorFault::Refused(text),
+        None if text.contains("TLS") => {
+            ConnectorFault::Misconfigured(format!("{text} (name the CA in SSL_CERT_FILE, or write sslmode=disable)"))
+        }
+        None | Some("08" | "25" | "40" | "53" | "55" | "57" | "58") => ConnectorFault::Unreachable(text),
+        Some(_) => ConnectorFault::Misconfigured(text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_statement_is_classified_by_its_first_word_after_comments() {
+        assert!(is_plannable(" -- why\n/* how */ INSERT into t values ($1)"));
+        assert!(!is_plannable("/* select */ call p($1)"));
+        assert!(!is_plannable("-- select"));
+    }
+}

@@ -1,0 +1,146 @@
+"""Every valid JSON value reaches its target unchanged, or is reported."""
+
+import os
+import subprocess
+
+import pytest
+from harness import annals, sql, until
+from support import Connector, Sink, Worker, refusal, system
+
+DEEP = "[" * 20_000 + "]" * 20_000
+NOT_FOR_JSONB = [r'"a\u0000b"', r'"\ud83d"', r'{"\udc00":1}', "1e131072", "1e-16384", DEEP]
+DUPLICATE_KEYS = r'{"a":1,"\u0061":2}'
+PLAIN = ["1.2e3", "18446744073709551616", "1e400", r'"\\u0000 \ud83d\ude00"']
+
+
+def append(connector, documents, metadata=False):
+    """Appends JSON exactly as it is spelled, and returns a function that waits until a worker is past it."""
+    for document in documents:
+        options = ["--type", "T", "--data", document, *(["--metadata", document] if metadata else [])]
+        [appended] = annals("stream", "append", f"{connector.name}-1", *options)
+    return lambda worker: until("it has caught up", lambda: worker.metric("position") >= appended["position"])
+
+
+def define(target):
+    connector = Connector()
+    return connector.apply(f"categories = ['{connector.name}']\nfrom = 'start'", target.replace("NAME", connector.name))
+
+
+def test_the_table_of_events_takes_every_document():
+    documents = [f'{{"v":{value}}}' for value in [*NOT_FOR_JSONB, DUPLICATE_KEYS, *PLAIN]]
+    connector = define(system("postgres").head + "table = 'NAME'")
+    caught_up = append(connector, documents, metadata=True)
+    caught_up(Worker())
+    assert connector("parked") == []
+    originals = "convert_from(bytes, 'utf8'), convert_from(decode(metadata->>'base64', 'base64'), 'utf8')"
+    rows = sql(f"select data is null, {originals} from {connector.name} where bytes is not null order by position")
+    assert rows == [f"{'f' if DUPLICATE_KEYS in json else 't'}|{json}|{json}" for json in documents[: -len(PLAIN)]]
+    for json in documents[-len(PLAIN) :]:
+        assert sql(f"select count(*) from {connector.name} where data = '{json}' and metadata = data") == ["1"]
+
+
+def test_arguments_keep_their_values_or_are_parked():
+    sql("create type mood as enum ('glad'); create domain document as jsonb; create domain counts as bigint[]")
+    sql("""create table typed (arrival serial, big bigint, exact numeric, double float8, words text[], grid counts,
+        moods mood[], documents jsonb[], document document, word text)""")
+    stored = [
+        ("big", "1.2e3", "1200"),
+        ("big", "9007199254740993.0", "9007199254740993"),
+        ("exact", "0.1234567890123456789012e2", "12.34567890123456789012"),
+        ("words", r'["NULL",null,"a\"\\,}",""]', r'["NULL",null,"a\"\\,}",""]'),
+        ("grid", "[[1e1,2],[3,null]]", "[[10,2],[3,null]]"),
+        ("moods", '["glad"]', '["glad"]'),
+        ("documents", '[[1],"a"]', '[[1],"a"]'),
+        ("document", '"12"', '"12"'),
+        ("word", r'"kept","other":"\ud83d"', '"kept"'),
+    ]
+    parked = [
+        ("big", "1.5"),
+        ("double", "9007199254740993"),
+        ("words", "{}"),
+        ("grid", "[[]]"),
+        ("document", DUPLICATE_KEYS),
+        ("word", r'"\ud83d"'),
+        ("word", r'"\u0000"'),
+    ]
+    columns = ["big", "exact", "double", "words", "grid", "moods", "documents", "document", "word"]
+    insert = f"insert into typed values (default, {', '.join(f'${n + 1}' for n in range(len(columns)))})"
+    rule = f"on = [{{ sql = '{insert}', args = {[f'.data.{column}' for column in columns]} }}]"
+    connector = define(f"{system('postgres').head}{rule}\n[errors]\nattempts = 1")
+    caught_up = append(connector, [f'{{"{column}":{value}}}' for column, value, *_ in parked + stored])
+    caught_up(Worker())
+    assert [event["origin"] for event in connector("parked")] == [f"{n}@{connector.name}-1" for n in range(len(parked))]
+    values = ", ".join(f"to_json({column})" for column in columns)
+    assert sql(f"select coalesce({values}) from typed order by arrival") == [value for *_, value in stored]
+
+
+def test_a_column_is_widened_while_the_connector_runs():
+    sink, _ = Sink("postgres"), Worker()
+    sink.append(1)
+    until("the statement has been used", lambda: sink.system.read(sink.name))
+    sql(f"alter table {sink.name} alter n type bigint")
+    append(sink, ['{"n":5000000000}'])
+    until("it is done", lambda: len(sink.system.read(sink.name)) == 2 or sink("parked"))
+    assert [row["n"] for row in sink.system.read(sink.name)] == [0, 5_000_000_000]
+
+
+def test_a_rule_can_call_a_procedure():
+    sql("create table called (n int[]); create procedure note(n int[]) begin atomic insert into called values (n); end")
+    connector = define(system("postgres").head + "on = [{ sql = 'call note($1)', args = ['.data'] }]")
+    append(connector, ["[1,2]"])
+    Worker()
+    until("it has been called", lambda: sql("select n from called") == ["{1,2}"])
+
+
+def test_apply_finds_what_would_fail_later():
+    sql("create table narrow (n int, euros numeric(10, 2)); create role guest login; grant create on schema public to guest")
+    head = f"name = 'a'\nsource = {{ stream = 'narrow', from = 'end' }}\n[target]\n{system('postgres').head}"
+    rule = "on = [{ sql = 'insert into narrow values ($1)', args = ['.data'] }]"
+    assert "position" in refusal(head + "table = 'narrow'", "--dry-run")
+    assert "ON CONFLICT" in refusal(head + rule.replace("($1)", "($1) on conflict (n) do nothing"), "--dry-run")
+    assert "permission denied" in refusal(head.replace("user=app", "user=guest") + rule, "--dry-run")
+
+    annals("stream", "append", "narrow", "--type", "T", "--data", "5000000000")
+    command = [os.environ["SERVER"], "connector", "apply", "/dev/stdin", "--dry-run"]
+    assert "out of range" in subprocess.run(command, input=head + rule, capture_output=True, text=True).stderr
+    rounding = head + rule.replace("($1)", "(1, $1)")
+    assert "narrow.euros is numeric(10,2)" in subprocess.run(command, input=rounding, capture_output=True, text=True).stderr
+    subprocess.run(command, input=head + "table = 'never_made'", text=True, check=True)
+    assert sql("select count(*), to_regclass('never_made') from narrow") == ["0|"]
+
+
+def test_pgbouncer_in_transaction_mode_gets_every_row_and_keeps_no_state():
+    pool = system("pgbouncer")
+    state = """select current_setting('lock_timeout'), current_setting('idle_in_transaction_session_timeout'),
+        (select count(*) from pg_prepared_statements)"""
+    assert pool.on_each_connection(state) == ["0|0|0"] * 2
+    sink = Sink("pgbouncer", "[errors]\nattempts = 1")
+    copy = Connector().apply(sink.source, f"kind = 'postgres'\nurl = '{pool.url}'\ntable = 'pooled'")
+    sql(f"create domain lucky as int check (value <> 13); alter table {sink.name} alter n type lucky")
+    Worker()
+    sink.append(300)
+    sink.verify(without=[13])
+    copy.wait(lambda status: status["position"] >= sink.last)
+    assert sql("select count(*) from pooled") == ["300"]
+    assert pool.on_each_connection(state) == ["0|0|0"] * 2
+
+
+@pytest.mark.parametrize("kind", ["parquet", "ndjson"])
+def test_a_column_of_a_file_has_the_value_or_the_reason(kind):
+    sink = Sink(kind, "columns.v = { value = '.data.v', type = 'integer' }")
+    values = ["1.2e3", "10.00", r'7,"other":"\u0000"', "null", "1.5", "9223372036854775808"]
+    caught_up = append(sink, [f'{{"v":{value}}}' for value in values])
+    worker = Worker()
+    caught_up(worker)
+    assert sink.system.select(sink.name, "v") == [(1200,), (10,), (7,), (None,), (None,), (None,)]
+    assert sink.system.select(sink.name, "column_errors is not null") == [(False,)] * 4 + [(True,)] * 2
+    assert "column_errors" in worker.log.read_text()
+
+
+def test_a_body_is_json_with_the_values_of_the_event_or_is_not_sent():
+    sink = Sink("http", """body = '{user: .metadata.user, v: .["data"].v, twice: (.metadata.n * 2)}'""")
+    values = [r'1,"n":1,"other":"\ud83d"', r'"\ud83d","n":1', '1,"n":1e999']
+    caught_up = append(sink, [f'{{"user":"ada","v":{value}}}' for value in values], metadata=True)
+    caught_up(Worker())
+    assert len(sink("parked")) == 2
+    assert [(body["user"], body["v"], body["twice"]) for body in sink.system.read(sink.name)] == [("ada", 1, 2)]
