@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `$connectors` | all definitions; the newest counts | administrators |
 //! | `$connector-NAME` | state and checkpoint; the newest counts | the worker that owns it |
-//! | `$connector-NAME-parked` | a link to each parked event | the same |
+//! | `$connector-NAME-parked` | a record for each parked event | the same |
 //! | `$connector-NAME-offsets` | the offsets of a source; the newest counts | the same |
 //! | `$connectors-owners` | none. It has a group with one place for each connector | |
 
@@ -22,6 +22,8 @@ use crate::{Client, Direction, Error, Expected, Group, Kind, NewEvent, NewGroup,
 
 /// The stream with the definitions. Also the group of accounts that may run workers.
 pub const DEFINITIONS: &str = "$connectors";
+/// The type of the record that a sink writes for a parked event. Its data are `revision@stream`.
+pub const PARKED_EVENT: &str = "ParkedEvent";
 const OWNERS: &str = "$connectors-owners";
 /// Connectors of a cluster. Each takes two of the subscriptions that a worker may have.
 const CONNECTORS_MAX: usize = 200;
@@ -109,6 +111,61 @@ pub struct ConnectorReport {
     pub done: ConnectorMark,
     /// The time of the oldest event that is not done, in ms since 1970. None if it has caught up.
     pub oldest: Option<u64>,
+    /// For files: the file that a worker is about to write, and may still write after it was replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file: Option<AnnouncedFile>,
+}
+
+/// A file that a worker has announced before writing it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnnouncedFile {
+    /// The `path` of the definition.
+    pub directory: String,
+    /// The name of the file, relative to `directory`.
+    pub name: String,
+    /// The generation whose events it has.
+    pub generation: u64,
+}
+
+/// The record of a parked event.
+#[derive(Clone, Debug)]
+pub struct ParkedRecord {
+    /// The revision of the record in the stream of parked events.
+    pub revision: u64,
+    /// The time at which the event was parked.
+    pub parked: SystemTime,
+    /// `revision@stream`, or `topic/partition/offset` for a source.
+    pub origin: String,
+    /// The error, in the words of the other system.
+    pub reason: String,
+    /// The position of the event in the log. `None` for a source.
+    pub position: Option<u64>,
+    /// The generation that parked it.
+    pub generation: u64,
+}
+
+impl From<&Recorded> for ParkedRecord {
+    fn from(record: &Recorded) -> Self {
+        /// An append to several streams stores numbers as doubles. Positions and versions are below 2^53.
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
+        struct RecordMetadata {
+            origin: String,
+            reason: String,
+            position: Option<f64>,
+            generation: f64,
+        }
+
+        let metadata: RecordMetadata = serde_json::from_slice(&record.metadata).unwrap_or_default();
+        ParkedRecord {
+            revision: record.revision,
+            parked: record.created,
+            origin: metadata.origin,
+            reason: metadata.reason,
+            position: metadata.position.map(|position| position as u64),
+            generation: metadata.generation as u64,
+        }
+    }
 }
 
 /// Everything that is known of a connector. The worker's part is up to five seconds old.

@@ -2,6 +2,7 @@
 //!
 //! Reading stops while too much waits. Then flow control stops the node, and nobody else notices.
 
+use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
 use annals_client::connectors::{ConnectorMark, ConnectorState, millis};
@@ -47,11 +48,13 @@ pub(crate) struct SinkFeed<'a> {
 
 impl<'a> SinkFeed<'a> {
     /// Returns the feed behind a mark, and the reading that fills it, which ends only with an error.
+    /// The events at the `excluded` positions are left out.
     pub(crate) fn open(
         progress: &'a ConnectorProgress,
         mapping: EventMapping<'a>,
         room: &'a Semaphore,
         after: ConnectorMark,
+        excluded: HashSet<u64>,
     ) -> (Self, impl Future<Output = Result<()>>) {
         let (sender, items) = mpsc::channel(WAITING_MAX);
         let reading = async move {
@@ -64,7 +67,9 @@ impl<'a> SinkFeed<'a> {
                     Item::Event(resolved) => {
                         let Some(event) = resolved.event else { continue };
                         let position = event.position;
-                        if let Some(outbound) = mapping.map(event, ConnectorMark { position, ..after }) {
+                        if excluded.contains(&position) {
+                            FeedItem::Passed(position)
+                        } else if let Some(outbound) = mapping.map(event, ConnectorMark { position, ..after }) {
                             let share = room.acquire_many(outbound.bytes().min(WAITING_BYTES_MAX) as u32).await;
                             FeedItem::Event(Box::new(outbound), share.expect("it is never closed"))
                         } else {

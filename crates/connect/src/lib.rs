@@ -6,7 +6,8 @@
 //!    └─ listener: metrics, webhooks                   └── source: Kafka ─> events and offsets, in one append
 //! ```
 //!
-//! - Safety never rests on ownership. A target that holds the checkpoint refuses a worker that was replaced.
+//! - Safety never rests on the group that assigns owners. The log rejects the reports and parked events of a worker
+//!   that was replaced (`progress`), and a target that holds the checkpoint rejects its writes.
 //! - After any failure whose outcome is unknown, a sink begins anew by asking the target how far it has come.
 //! - No checkpoint passes an event before that is in the target, or durably parked.
 #![forbid(unsafe_code)]

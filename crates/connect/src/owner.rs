@@ -37,7 +37,8 @@ pub(crate) async fn compete(client: Client, name: String, worker: String, mut en
 
 async fn own(client: &Client, name: &str, worker: &str, entry: &mut watch::Receiver<ConnectorEntry>) -> Result<()> {
     let mut ownership = client.groups().consume(&connectors::ownership(name), 1).await?;
-    let (progress, is_source) = (ConnectorProgress::load(client, name, worker).await?, entry.borrow().is_source);
+    let progress = ConnectorProgress::claim(client, name, worker).await?;
+    let is_source = entry.borrow().is_source;
     let lost = async {
         loop {
             ownership.next().await?;

@@ -1,16 +1,20 @@
 //! The state of a connector that this worker owns, and its reports to the log.
 //!
-//! Each report expects the one before it. So of two workers that think they own a connector, one fails.
+//! The stream of reports fences a worker that was replaced. A worker claims a connector by appending a report
+//! before it does anything else, and each later report expects the one before it. So once a successor has
+//! claimed the connector, the previous worker can append neither a report nor a parked event, which is only
+//! ever appended together with a report.
 
 use std::time::{Duration, Instant, SystemTime};
 
 use annals_client::connectors::{self, ConnectorEntry, ConnectorMark, ConnectorReport, ConnectorState, millis};
-use annals_client::{Client, Expected, NewEvent};
+use annals_client::{Client, Expected, NewEvent, StreamAppend};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::fault::{ConnectorFault, Result};
 use crate::metrics::METRICS;
+use crate::seeded::{self, ConnectorBug};
 
 const TICK: Duration = Duration::from_secs(1);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
@@ -19,33 +23,50 @@ const QUIET_POSITIONS: u64 = 10_000;
 /// Silence of the other system after which the state is `retrying`, and after which the call is given up.
 const SLOW: Duration = Duration::from_secs(3);
 const SILENT: Duration = Duration::from_secs(60);
+/// The age from which a confirmation of ownership is repeated before the next write to the target.
+const CONFIRMED_FOR: Duration = Duration::from_secs(1);
 
 pub(crate) struct ConnectorProgress {
     pub(crate) client: Client,
     pub(crate) name: String,
     pub(crate) cluster: String,
     pub(crate) report: Mutex<ConnectorReport>,
-    /// The last report in the log, and what the next one expects.
-    stored: tokio::sync::Mutex<(Expected, ConnectorReport)>,
+    stored: tokio::sync::Mutex<StoredReport>,
+    /// The last time at which this worker was known to own the connector.
+    confirmed_at: Mutex<Instant>,
     /// The last sign of life of the other system, while a call waits for it.
     waits_since: Mutex<Option<Instant>>,
     in_metrics: Mutex<String>,
     changed: Notify,
 }
 
+/// The last report that this worker knows to be in the log.
+struct StoredReport {
+    report: ConnectorReport,
+    /// The state of the stream that the next report expects.
+    expected: Expected,
+    /// True if the stream may have changed since: an append has no known result, or another worker has written.
+    /// The next append settles that.
+    is_in_doubt: bool,
+}
+
 impl ConnectorProgress {
-    pub(crate) async fn load(client: &Client, name: &str, worker: &str) -> Result<Self> {
-        let stored: (_, ConnectorReport) = client.connectors().newest(&connectors::reports(name)).await?;
-        Ok(ConnectorProgress {
+    /// Loads the last report, and claims the connector for this worker.
+    pub(crate) async fn claim(client: &Client, name: &str, worker: &str) -> Result<Self> {
+        let (expected, report): (_, ConnectorReport) = client.connectors().newest(&connectors::reports(name)).await?;
+        let progress = ConnectorProgress {
             client: client.clone(),
             name: name.to_owned(),
             cluster: client.cluster().status().await?.cluster,
-            report: Mutex::new(ConnectorReport { worker: worker.to_owned(), ..stored.1.clone() }),
-            stored: stored.into(),
+            report: Mutex::new(ConnectorReport { worker: worker.to_owned(), ..report.clone() }),
+            stored: StoredReport { report, expected, is_in_doubt: true }.into(),
+            confirmed_at: Mutex::new(Instant::now()),
             waits_since: Mutex::default(),
             in_metrics: Mutex::default(),
             changed: Notify::new(),
-        })
+        };
+        progress.store().await?;
+        Ok(progress)
     }
 
     /// Takes up a definition. Returns false if it is not to run.
@@ -104,11 +125,73 @@ impl ConnectorProgress {
     pub(crate) async fn store(&self) -> Result<()> {
         let mut stored = self.stored.lock().await;
         let report = self.report.lock().clone();
-        if report != stored.1 {
-            let event = NewEvent::new("$ConnectorReported", true, serde_json::json!(report).to_string());
-            let appended = self.client.append(&connectors::reports(&self.name), stored.0, vec![event]).await?;
-            *stored = (appended.revision.map_or(Expected::NoStream, Expected::Exactly), report);
+        if report != stored.report || stored.is_in_doubt {
+            self.append(&mut stored, report, None).await?;
         }
+        Ok(())
+    }
+
+    /// Appends a parked event and the report, atomically. `done` is the mark that is reached by parking it.
+    pub(crate) async fn store_parked(&self, parked: NewEvent, done: ConnectorMark) -> Result<()> {
+        let mut stored = self.stored.lock().await;
+        let report = ConnectorReport { done, ..self.report.lock().clone() };
+        self.append(&mut stored, report, Some(parked)).await?;
+        self.report.lock().done = done;
+        Ok(())
+    }
+
+    /// Fails if another worker has claimed the connector. After it returns, no earlier append of this worker
+    /// can still take effect.
+    pub(crate) async fn confirm_ownership(&self) -> Result<()> {
+        if seeded::is(ConnectorBug::NoFence) {
+            return Ok(());
+        }
+        let mut stored = self.stored.lock().await;
+        if stored.is_in_doubt {
+            let report = self.report.lock().clone();
+            return self.append(&mut stored, report, None).await;
+        }
+
+        let asked_at = Instant::now();
+        let (newest, _): (_, ConnectorReport) =
+            self.client.connectors().newest(&connectors::reports(&self.name)).await?;
+        if newest != stored.expected {
+            // `keep_stored` now fails too, and the worker gives up the connector.
+            stored.is_in_doubt = true;
+            self.changed.notify_one();
+            return Err(ConnectorFault::Unreachable("another worker has taken over".to_owned()));
+        }
+        *self.confirmed_at.lock() = asked_at;
+        Ok(())
+    }
+
+    /// Confirms ownership unless that was done recently. So a worker that resumes after a freeze starts no
+    /// write to a target that has no fence of its own.
+    pub(crate) async fn confirm_ownership_if_due(&self) -> Result<()> {
+        let is_due = self.confirmed_at.lock().elapsed() >= CONFIRMED_FOR;
+        if is_due { self.confirm_ownership().await } else { Ok(()) }
+    }
+
+    async fn append(&self, stored: &mut StoredReport, report: ConnectorReport, parked: Option<NewEvent>) -> Result<()> {
+        let stream = connectors::reports(&self.name);
+        let event = NewEvent::new("$ConnectorReported", true, serde_json::json!(report).to_string());
+        let asked_at = Instant::now();
+
+        // This stays set if the call fails or is cancelled.
+        stored.is_in_doubt = true;
+        let revision = match parked {
+            None => self.client.append(&stream, stored.expected, vec![event]).await?.revision,
+            Some(parked) => {
+                let parts = [
+                    StreamAppend::new(connectors::parked(&self.name), Expected::Any, vec![parked]),
+                    StreamAppend::new(&stream, stored.expected, vec![event]),
+                ];
+                self.client.append_many(&parts).await?.revisions.get(&stream).copied()
+            }
+        };
+        let expected = revision.map_or(Expected::NoStream, Expected::Exactly);
+        *stored = StoredReport { report, expected, is_in_doubt: false };
+        *self.confirmed_at.lock() = asked_at;
         Ok(())
     }
 
@@ -118,12 +201,15 @@ impl ConnectorProgress {
         let (mut due, mut has_written) = (Instant::now(), false);
         loop {
             let _ = tokio::time::timeout(TICK, self.changed.notified()).await;
-            let old = self.stored.lock().await.1.clone();
+            let stored = self.stored.lock().await;
+            let old = stored.report.clone();
+            let is_in_doubt = stored.is_in_doubt;
+            drop(stored);
             let new = self.report.lock().clone();
             let is_news = (new.state, new.version, &new.worker) != (old.state, old.version, &old.worker);
             let has_moved = (new.written, new.oldest, &new.error) != (old.written, old.oldest, &old.error)
                 || new.done.position.saturating_sub(old.done.position) >= QUIET_POSITIONS;
-            if is_news || (has_moved && Instant::now() >= due) {
+            if is_in_doubt || is_news || (has_moved && Instant::now() >= due) {
                 self.store().await?;
                 has_written |= new.written != old.written;
                 due = Instant::now() + if has_written { REPORT_EVERY } else { TICK };

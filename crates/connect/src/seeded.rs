@@ -7,7 +7,7 @@ compile_error!("the feature seeded-bugs is never in a release build");
 pub(crate) enum ConnectorBug {
     /// The checkpoint is stored before the events are written.
     CheckpointFirst,
-    /// PostgreSQL takes the writes of a worker that was replaced.
+    /// A worker that was replaced keeps writing, and PostgreSQL accepts that.
     NoFence,
     /// The checkpoint passes an event before that is durably parked.
     ParkLate,

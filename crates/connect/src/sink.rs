@@ -1,11 +1,9 @@
 //! A connector that writes to a target: replays first, then the log.
 
-use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
-use annals_client::connectors::{self, ConnectorEntry, ConnectorMark, ConnectorState};
-use annals_client::{Direction, Expected, Place, Query, Recorded};
-use serde_json::Value;
+use annals_client::connectors::{self, ConnectorEntry, ConnectorMark, ConnectorState, ParkedRecord};
+use annals_client::{Expected, Place, Query, Recorded};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -25,8 +23,6 @@ use crate::targets::{self, SinkTarget};
 const UNSTORED_MAX: usize = 1_000;
 /// The pause between two attempts at an event that was refused.
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(20);
-/// Parked events that are looked at when a sink begins: more than can be parked between two reports.
-const PARKED_LOOK_BACK: u64 = 1_000;
 
 pub(crate) struct ConnectorSink<'a> {
     progress: &'a ConnectorProgress,
@@ -36,7 +32,6 @@ pub(crate) struct ConnectorSink<'a> {
     /// The beginning of this generation.
     origin: TargetCheckpoint,
     parking: ParkingRule<'a>,
-    parked: HashSet<Uuid>,
     /// A target that has outlived a failure.
     kept: Option<Box<dyn SinkTarget + 'a>>,
     unstored: usize,
@@ -66,7 +61,6 @@ impl<'a> ConnectorSink<'a> {
             mapping,
             origin,
             parking,
-            parked: HashSet::new(),
             kept: None,
             unstored: 0,
             is_writing: false,
@@ -86,18 +80,26 @@ impl<'a> ConnectorSink<'a> {
 
     async fn serve(&mut self, target: &mut dyn SinkTarget, stop: &CancellationToken) -> Result<()> {
         let progress = self.progress;
-        let in_target = progress.watching(target.take_over(&self.origin, self.entry.truncate)).await?;
+
+        // Ownership is confirmed after the target is taken over. So a worker that was replaced earlier, and has
+        // just taken the target from its successor, stops before it writes an event that the successor may park.
+        let in_target = progress.watching(target.take_over(&self.origin, self.entry.truncate, progress)).await?;
+        progress.confirm_ownership().await?;
+
+        // The target knows best how far it has come. It may be behind the report, so finish cleaning up first.
+        self.remove_replayed().await?;
         let reported = progress.report.lock().written;
         checkpoint::resume(&mut progress.report.lock(), in_target);
         if in_target.is_some_and(|mark| mark.replayed < reported.replayed) {
             let why = "the target has lost events that were replayed: reset to get them, or resume to do without";
             return Err(ConnectorFault::Stop(why.to_owned()));
         }
-        let last =
-            Query { direction: Direction::Backwards, limit: Some(PARKED_LOOK_BACK), hidden: true, ..Query::default() };
-        let last = parking::read(&progress.client, &progress.name, last).await?;
-        self.parked = last.into_iter().filter_map(|link| Some(link.event?.id)).collect();
+        let position = progress.report.lock().done.position;
+        let excluded = parking::reconcile(&progress.client, &progress.name, self.entry.generation, position).await?;
+
+        // Replays come first, so that a replayed event is not overtaken by even more events.
         self.replay(target).await?;
+
         // It lags until the feed says otherwise.
         progress.report.lock().oldest.get_or_insert(connectors::millis(SystemTime::now()));
         // There may be nothing to write for a long time.
@@ -105,7 +107,7 @@ impl<'a> ConnectorSink<'a> {
             progress.enter(ConnectorState::Running, None);
         }
         let (room, done) = (Semaphore::new(WAITING_BYTES_MAX), progress.report.lock().done);
-        let (mut feed, reading) = SinkFeed::open(progress, self.mapping, &room, done);
+        let (mut feed, reading) = SinkFeed::open(progress, self.mapping, &room, done, excluded);
         let writing = async {
             while let Some((batch, through)) = stop.run_until_cancelled(feed.next(target.batch_rule())).await {
                 self.deliver(target, batch, false).await?;
@@ -125,28 +127,34 @@ impl<'a> ConnectorSink<'a> {
             if done.replayed >= before {
                 break;
             }
-            let next =
-                Query { after: done.replayed.checked_sub(1).map(Place::Revision), limit: Some(1), ..Query::default() };
-            let link = parking::read(&progress.client, &progress.name, next).await?.pop().and_then(|link| link.event);
-            let Some(link) = link.filter(|link| link.revision < before) else { break };
-            let mark = ConnectorMark { replayed: link.revision + 1, ..done };
-            let outbound = self.linked(&link).await?.and_then(|event| self.mapping.map(event, mark));
+            let record = parking::record_from(&progress.client, &progress.name, done.replayed).await?;
+            let Some(record) = record.filter(|record| record.revision < before) else { break };
+            let mark = ConnectorMark { replayed: record.revision + 1, ..done };
+            let outbound = self.parked_event(&record).await?.and_then(|event| self.mapping.map(event, mark));
             self.deliver(target, Vec::from_iter(outbound), true).await?;
             progress.report.lock().done = mark;
         }
-        if before > 0 {
+        self.remove_replayed().await
+    }
+
+    /// Removes the records of the events that were replayed, or were parked again under a new record.
+    async fn remove_replayed(&self) -> Result<()> {
+        let progress = self.progress;
+        let done = progress.report.lock().done;
+        if done.replayed > 0 {
             progress.store().await?;
-            progress.client.connectors().drop_parked(&progress.name, before).await?;
+            progress.client.connectors().drop_parked(&progress.name, done.replayed).await?;
         }
         Ok(())
     }
 
     /// Reads a parked event from the log, which has it also when its stream hides it. None if a scavenge has
     /// removed it, or if it was parked before a reset.
-    async fn linked(&self, link: &Recorded) -> Result<Option<Recorded>> {
-        let metadata: Value = serde_json::from_slice(&link.metadata).unwrap_or_default();
-        let position = metadata["position"].as_u64().filter(|_| metadata["generation"] == self.entry.generation);
-        let Some(position) = position else { return Ok(None) };
+    async fn parked_event(&self, record: &ParkedRecord) -> Result<Option<Recorded>> {
+        if record.generation != self.entry.generation {
+            return Ok(None);
+        }
+        let Some(position) = record.position else { return Ok(None) };
         let [after, until] = [position.saturating_sub(1), position].map(|at| Some(Place::Position(at)));
         let reading =
             self.progress.client.at_least(position).events().read(&Query { after, until, ..Query::default() }).await?;
@@ -154,8 +162,7 @@ impl<'a> ConnectorSink<'a> {
     }
 
     /// Writes a batch in order. One that is refused is halved, until the event to blame stands alone.
-    async fn deliver(&mut self, target: &mut dyn SinkTarget, mut batch: Vec<Outbound>, is_replay: bool) -> Result<()> {
-        batch.retain(|outbound| self.parked.is_empty() || !self.parked.contains(&self.parked_id(outbound, is_replay)));
+    async fn deliver(&mut self, target: &mut dyn SinkTarget, batch: Vec<Outbound>, is_replay: bool) -> Result<()> {
         let mut parts: Vec<_> =
             batch.chunk_by(|one, next| one.failure.is_none() && next.failure.is_none()).rev().collect();
         let mut attempts = 1;
@@ -172,7 +179,7 @@ impl<'a> ConnectorSink<'a> {
                     attempts += 1;
                     continue;
                 }
-                (Some(why), [alone]) => self.park(alone, &why, is_replay).await?,
+                (Some(why), [alone]) => self.park(alone, &why, is_replay, alone.mark).await?,
                 (Some(_), _) => parts.extend(part.chunks(part.len().div_ceil(2)).rev()),
             }
             attempts = 1;
@@ -187,6 +194,7 @@ impl<'a> ConnectorSink<'a> {
             progress.report.lock().done = mark;
             progress.store().await?;
         }
+        progress.confirm_ownership_if_due().await?;
         let timer = METRICS.batch_seconds.with_label_values(&[&progress.name]).start_timer();
         self.is_writing = true;
         match progress.watching(target.write(events, &self.origin, progress)).await {
@@ -218,26 +226,27 @@ impl<'a> ConnectorSink<'a> {
         self.progress.enter(ConnectorState::Running, Some(self.definition.redact(&error)));
     }
 
-    async fn park(&mut self, outbound: &Outbound, why: &str, is_replay: bool) -> Result<()> {
-        let Recorded { revision, stream, position, .. } = &outbound.event;
-        let origin = format!("{revision}@{stream}");
+    /// Parks an event. `done` is the mark that is reached with that.
+    async fn park(&mut self, outbound: &Outbound, why: &str, is_replay: bool, done: ConnectorMark) -> Result<()> {
+        let origin = outbound.origin();
         if !is_replay {
             self.parking.admit(&origin, why)?;
         }
-        let about = serde_json::json!({ "origin": origin, "position": position });
-        let link = self.parking.event(self.parked_id(outbound, is_replay), "$>", origin.into(), about, why);
-        let (client, stream) = (self.progress.client.clone(), connectors::parked(&self.progress.name));
-        let append = async move { client.append(&stream, Expected::Any, vec![link]).await };
-        if seeded::is(ConnectorBug::ParkLate) {
-            tokio::spawn(futures::FutureExt::then(tokio::time::sleep(Duration::from_secs(2)), |()| append));
-        } else {
-            append.await?;
-        }
-        self.progress.report.lock().done = outbound.mark;
-        self.progress.store().await
-    }
+        let about = serde_json::json!({ "origin": origin, "position": outbound.event.position });
+        let record = self.parking.event(Uuid::new_v4(), connectors::PARKED_EVENT, origin.clone().into(), about, why);
 
-    fn parked_id(&self, Outbound { mark, .. }: &Outbound, is_replay: bool) -> Uuid {
-        self.parking.id(&if is_replay { format!("parked {}", mark.replayed) } else { mark.position.to_string() })
+        if seeded::is(ConnectorBug::ParkLate) {
+            let client = self.progress.client.clone();
+            let stream = connectors::parked(&self.progress.name);
+            tokio::spawn(async move {
+                tokio::time::sleep(Duration::from_secs(2)).await;
+                client.append(&stream, Expected::Any, vec![record]).await
+            });
+            self.progress.report.lock().done = done;
+            return self.progress.store().await;
+        }
+        self.progress.store_parked(record, done).await?;
+        self.parking.observe(&origin, why);
+        Ok(())
     }
 }

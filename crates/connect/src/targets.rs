@@ -28,7 +28,12 @@ pub(crate) trait SinkTarget: Send + Sync {
 
     /// Returns the mark of the last event that the target has, if it knows. From now on a write fails if
     /// another worker has written since.
-    async fn take_over(&mut self, _origin: &TargetCheckpoint, _truncate: bool) -> Result<Option<ConnectorMark>> {
+    async fn take_over(
+        &mut self,
+        _origin: &TargetCheckpoint,
+        _truncate: bool,
+        _progress: &ConnectorProgress,
+    ) -> Result<Option<ConnectorMark>> {
         Ok(None)
     }
 

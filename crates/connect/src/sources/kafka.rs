@@ -140,7 +140,9 @@ impl KafkaSource<'_> {
         let value = record.value.clone().filter(|value| value.len() <= APPEND_BYTES_MAX).unwrap_or_default();
         let about = json!({ "origin": origin, "key": record.key_str() });
         let event = self.parking.event(self.parking.id(&origin), "ParkedRecord", value, about, why);
-        self.commit(std::slice::from_ref(record), vec![(connectors::parked(&self.progress.name), event)]).await
+        self.commit(std::slice::from_ref(record), vec![(connectors::parked(&self.progress.name), event)]).await?;
+        self.parking.observe(&origin, why);
+        Ok(())
     }
 
     /// Appends events together with the offsets behind some records.

@@ -1,14 +1,19 @@
 //! Files and object storage: `date=2026-01-31/00000000000000245114.parquet`.
 //!
-//! A file is named after its first event, appears whole, and only if the name is free. Two workers that go on
-//! behind the same file come to the same name, so one of them fails. The newest file is the checkpoint.
+//! A file is named after its first event, appears whole, and only if the name is free. The newest file is the
+//! checkpoint.
+//!
+//! A worker announces the name of each file in its report before it writes it. One that was replaced cannot
+//! report, so it can write at most the one file that its successor finds announced. Usually the successor's first
+//! file has the same name, and one of the two fails. If it has another name, because the definition has changed or
+//! the first event was scavenged, the successor first blocks the announced name with a file that has no rows.
 
 mod ndjson;
 mod parquet;
 
 use std::time::Duration;
 
-use annals_client::connectors::ConnectorMark;
+use annals_client::connectors::{AnnouncedFile, ConnectorMark};
 use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::aws::AmazonS3Builder;
@@ -38,6 +43,15 @@ pub(super) struct FilesTarget<'a> {
     prefix: Path,
 }
 
+/// The end of a file.
+#[derive(PartialEq, Eq)]
+enum FileEnd {
+    /// The position of its last event.
+    At(u64),
+    /// It has no rows, and only blocks its name.
+    Empty,
+}
+
 pub(super) async fn connect(settings: &FilesSettings) -> Result<FilesTarget<'_>> {
     let (store, prefix): (Box<dyn ObjectStore>, _) = match settings.path.strip_prefix("s3://") {
         Some(path) => {
@@ -53,9 +67,14 @@ pub(super) async fn connect(settings: &FilesSettings) -> Result<FilesTarget<'_>>
 
 #[async_trait]
 impl SinkTarget for FilesTarget<'_> {
-    async fn take_over(&mut self, origin: &TargetCheckpoint, _: bool) -> Result<Option<ConnectorMark>> {
+    async fn take_over(
+        &mut self,
+        origin: &TargetCheckpoint,
+        _: bool,
+        progress: &ConnectorProgress,
+    ) -> Result<Option<ConnectorMark>> {
         let own = format!("connector {} of cluster {}", origin.connector, origin.cluster);
-        if !self.create(OWNER, own.clone().into_bytes()).await? {
+        if !self.create(OWNER, own.clone().into()).await? {
             let owner = self.get(&self.path(OWNER)?).await?;
             if owner != own {
                 let owner = String::from_utf8_lossy(&owner);
@@ -64,31 +83,68 @@ impl SinkTarget for FilesTarget<'_> {
                 )));
             }
         }
+
+        // Settle the announced file before looking for the newest one. After a reset it must not appear any more.
+        if let Some(announced) = self.announced(progress) {
+            if announced.generation != origin.generation {
+                self.block(&announced.name).await?;
+            }
+            if self.exists(&announced.name).await? {
+                progress.report.lock().file = None;
+            }
+        }
+
         let last = self.last().await?.map(|position| ConnectorMark { position, replayed: 0 });
         // Each generation leaves this before its first file.
         let begun = format!("{OWNER}-{}", origin.generation);
         if let Some(last) = last.filter(|last| *last > origin.mark) {
-            return match self.store.head(&self.path(&begun)?).await {
-                Err(Error::NotFound { .. }) => Err(ConnectorFault::Misconfigured(format!(
-                    "older files reach position {}: remove them, take another path, or reset behind them",
-                    last.position
-                ))),
-                other => other.map(|_| Some(last)).map_err(fault),
-            };
+            if self.exists(&begun).await? {
+                return Ok(Some(last));
+            }
+            return Err(ConnectorFault::Misconfigured(format!(
+                "older files reach position {}: remove them, take another path, or reset behind them",
+                last.position
+            )));
         }
-        self.create(&begun, Vec::new()).await?;
+        self.create(&begun, Bytes::new()).await?;
         Ok(last.map(|_| origin.mark))
     }
 
-    async fn write(&mut self, events: &[Outbound], _: &TargetCheckpoint, _: &ConnectorProgress) -> Result<()> {
-        let (bytes, end) = block_in_place(|| match self.settings.format {
-            FileFormat::Ndjson => (ndjson::encode(events, self.settings).map_err(misconfigured), NDJSON),
-            FileFormat::Parquet => (parquet::encode(events, self.settings).map_err(misconfigured), PARQUET),
-        });
-        let first = &events[0].event;
-        let name = format!("date={:.10}/{:020}{end}", mapping::created(first), first.position);
-        let is_new = self.create(&name, bytes?).await?;
-        is_new.then_some(()).ok_or_else(|| ConnectorFault::Unreachable(format!("another worker has written {name}")))
+    async fn write(
+        &mut self,
+        events: &[Outbound],
+        origin: &TargetCheckpoint,
+        progress: &ConnectorProgress,
+    ) -> Result<()> {
+        let bytes = self.encode(events, self.settings.format)?;
+        let taken = |name: &str| ConnectorFault::Unreachable(format!("another worker has written {name}"));
+        let mut blocked_names = 0;
+        loop {
+            let name = self.file_name(&events[0], blocked_names);
+
+            // Only one announced file may be outstanding.
+            if let Some(earlier) = self.announced(progress)
+                && earlier.name != name
+                && !self.block(&earlier.name).await?
+            {
+                return Err(taken(&earlier.name));
+            }
+            let directory = self.settings.path.clone();
+            progress.report.lock().file =
+                Some(AnnouncedFile { directory, name: name.clone(), generation: origin.generation });
+            progress.store().await?;
+
+            // Whatever the result, the name is in use now, and nobody can write under it any more.
+            let is_written = self.create(&name, bytes.clone()).await?;
+            progress.report.lock().file = None;
+            if is_written {
+                return Ok(());
+            }
+            if self.end(&self.path(&name)?).await? != FileEnd::Empty {
+                return Err(taken(&name));
+            }
+            blocked_names += 1;
+        }
     }
 
     fn batch_rule(&self) -> BatchRule {
@@ -108,13 +164,60 @@ impl FilesTarget<'_> {
         days.sort();
         while let Some(day) = days.pop() {
             let files = self.list(&day).await?.objects.into_iter().map(|object| object.location);
-            let Some(newest) = files.filter(is_ours).max() else { continue };
-            let (bytes, is_parquet) = (self.get(&newest).await?, newest.as_ref().ends_with(PARQUET));
-            let position = block_in_place(|| if is_parquet { parquet::last(bytes) } else { ndjson::last(&bytes) });
-            let position = position.ok_or_else(|| ConnectorFault::Misconfigured(format!("{newest} is damaged")))?;
-            return Ok(Some(position));
+            let mut files: Vec<_> = files.filter(is_ours).collect();
+            files.sort();
+            while let Some(newest) = files.pop() {
+                if let FileEnd::At(position) = self.end(&newest).await? {
+                    return Ok(Some(position));
+                }
+            }
         }
         Ok(None)
+    }
+
+    async fn end(&self, file: &Path) -> Result<FileEnd> {
+        let bytes = self.get(file).await?;
+        let end = block_in_place(|| match format_of(file.as_ref()) {
+            FileFormat::Ndjson => ndjson::end(&bytes),
+            FileFormat::Parquet => parquet::end(bytes),
+        });
+        end.ok_or_else(|| ConnectorFault::Misconfigured(format!("{file} is damaged")))
+    }
+
+    /// Returns the file that some worker may still write into this directory.
+    fn announced(&self, progress: &ConnectorProgress) -> Option<AnnouncedFile> {
+        progress.report.lock().file.clone().filter(|file| file.directory == self.settings.path)
+    }
+
+    /// Writes a file without rows under a name. Returns false if the name is taken.
+    async fn block(&self, name: &str) -> Result<bool> {
+        let empty = self.encode(&[], format_of(name))?;
+        self.create(name, empty).await
+    }
+
+    fn encode(&self, events: &[Outbound], format: FileFormat) -> Result<Bytes> {
+        let bytes = block_in_place(|| match format {
+            FileFormat::Ndjson => ndjson::encode(events, self.settings).map_err(misconfigured),
+            FileFormat::Parquet => parquet::encode(events, self.settings).map_err(misconfigured),
+        });
+        Ok(bytes?.into())
+    }
+
+    fn file_name(&self, first: &Outbound, blocked_names: u32) -> String {
+        let suffix = if blocked_names == 0 { String::new() } else { format!("-{blocked_names}") };
+        let extension = match self.settings.format {
+            FileFormat::Ndjson => NDJSON,
+            FileFormat::Parquet => PARQUET,
+        };
+        format!("date={:.10}/{:020}{suffix}{extension}", mapping::created(&first.event), first.event.position)
+    }
+
+    async fn exists(&self, name: &str) -> Result<bool> {
+        match self.store.head(&self.path(name)?).await {
+            Ok(_) => Ok(true),
+            Err(Error::NotFound { .. }) => Ok(false),
+            Err(error) => Err(fault(error)),
+        }
     }
 
     fn path(&self, name: &str) -> Result<Path> {
@@ -130,7 +233,7 @@ impl FilesTarget<'_> {
     }
 
     /// Returns false if the name is taken.
-    async fn create(&self, name: &str, bytes: Vec<u8>) -> Result<bool> {
+    async fn create(&self, name: &str, bytes: Bytes) -> Result<bool> {
         match self.store.put_opts(&self.path(name)?, bytes.into(), PutMode::Create.into()).await {
             Err(Error::AlreadyExists { .. }) => Ok(false),
             other => other.map(|_| true).map_err(fault),
@@ -140,7 +243,13 @@ impl FilesTarget<'_> {
 
 fn is_ours(file: &Path) -> bool {
     let parts = file.filename().and_then(|name| name.split_at_checked(20));
-    parts.is_some_and(|(first, end)| first.parse::<u64>().is_ok() && [NDJSON, PARQUET].contains(&end))
+    let Some((position, rest)) = parts else { return false };
+    let extension = rest.trim_start_matches(|letter: char| letter == '-' || letter.is_ascii_digit());
+    position.parse::<u64>().is_ok() && [NDJSON, PARQUET].contains(&extension)
+}
+
+fn format_of(name: &str) -> FileFormat {
+    if name.ends_with(PARQUET) { FileFormat::Parquet } else { FileFormat::Ndjson }
 }
 
 fn fault(error: Error) -> ConnectorFault {

@@ -38,7 +38,12 @@ pub(super) async fn connect(settings: &KafkaSettings) -> Result<KafkaTarget<'_>>
 
 #[async_trait]
 impl SinkTarget for KafkaTarget<'_> {
-    async fn take_over(&mut self, origin: &TargetCheckpoint, _: bool) -> Result<Option<ConnectorMark>> {
+    async fn take_over(
+        &mut self,
+        origin: &TargetCheckpoint,
+        _: bool,
+        _: &ConnectorProgress,
+    ) -> Result<Option<ConnectorMark>> {
         let topic = checkpoints(origin);
         if kafka::partitions(&self.kafka, &topic).await.is_err() {
             let new = NewTopic::new(&topic, 1, -1).map_err(fault)?.with_config("cleanup.policy", "compact");

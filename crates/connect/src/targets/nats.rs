@@ -60,7 +60,12 @@ impl SinkTarget for NatsTarget<'_> {
         Ok(Vec::from_iter(rejection.map(|why| format!("NATS would reject an event: {why}"))))
     }
 
-    async fn take_over(&mut self, origin: &TargetCheckpoint, _: bool) -> Result<Option<ConnectorMark>> {
+    async fn take_over(
+        &mut self,
+        origin: &TargetCheckpoint,
+        _: bool,
+        _: &ConnectorProgress,
+    ) -> Result<Option<ConnectorMark>> {
         let stream = self.context.get_stream(self.stream).await.map_err(unreachable)?;
         self.sequence = stream.cached_info().state.last_sequence;
         if self.sequence == 0 {

@@ -77,7 +77,12 @@ impl SinkTarget for PostgresTarget<'_> {
         Ok(warnings)
     }
 
-    async fn take_over(&mut self, origin: &TargetCheckpoint, truncate: bool) -> Result<Option<ConnectorMark>> {
+    async fn take_over(
+        &mut self,
+        origin: &TargetCheckpoint,
+        truncate: bool,
+        _: &ConnectorProgress,
+    ) -> Result<Option<ConnectorMark>> {
         self.session.transaction(self.create_tables()).await?;
         let mark = self.session.transaction(self.claim_checkpoint(origin, truncate)).await?;
         Ok(Some(mark))

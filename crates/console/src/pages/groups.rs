@@ -119,8 +119,9 @@ pub(super) async fn parked(visit: &Visit, stream: &str, acts: &(dyn Fn(u64) -> M
         @for link in &parked {
             tr {
                 td.name {
-                    @if link.event_type == "$>" { (links::target(&link.data)) }
-                    @else { (links::event(link.position, &member(&link.metadata, "origin").unwrap_or_default())) }
+                    @if link.event_type == "$>" || link.event_type == connectors::PARKED_EVENT {
+                        (links::target(&link.data))
+                    } @else { (links::event(link.position, &member(&link.metadata, "origin").unwrap_or_default())) }
                 }
                 td { (time(link.created)) }
                 td.prose { (member(&link.metadata, "reason").unwrap_or_default()) }

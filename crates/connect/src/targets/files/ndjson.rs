@@ -4,6 +4,7 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
 
 use serde_json::json;
 
+use super::FileEnd;
 use crate::definition::FilesSettings;
 use crate::mapping::{Outbound, base64_object, created, json_data, json_metadata};
 
@@ -30,7 +31,11 @@ pub(super) fn encode(events: &[Outbound], settings: &FilesSettings) -> io::Resul
     out.into_inner()?.finish()
 }
 
-pub(super) fn last(file: &[u8]) -> Option<u64> {
+/// Returns `None` if the file is damaged.
+pub(super) fn end(file: &[u8]) -> Option<FileEnd> {
     let line = BufReader::new(zstd::Decoder::new(file).ok()?).lines().try_fold(String::new(), |_, line| line).ok()?;
-    line.strip_prefix(r#"{"position":"#)?.split(',').next()?.parse().ok()
+    if line.is_empty() && !file.is_empty() {
+        return Some(FileEnd::Empty);
+    }
+    line.strip_prefix(r#"{"position":"#)?.split(',').next()?.parse().ok().map(FileEnd::At)
 }

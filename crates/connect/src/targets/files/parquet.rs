@@ -12,6 +12,7 @@ use parquet::file::properties::WriterProperties;
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::parser::parse_message_type;
 
+use super::FileEnd;
 use crate::definition::{ColumnType, FilesSettings};
 use crate::expression;
 use crate::mapping::{Outbound, base64_object, json_data, json_metadata};
@@ -37,6 +38,9 @@ pub(super) fn encode(outbound: &[Outbound], settings: &FilesSettings) -> Result<
         schema.into(),
         properties.set_key_value_metadata(Some(vec![last])).build().into(),
     )?;
+    if outbound.is_empty() {
+        return file.into_inner();
+    }
     let mut rows = file.next_row_group()?;
 
     let events = || outbound.iter().map(|own| &own.event);
@@ -74,9 +78,14 @@ pub(super) fn encode(outbound: &[Outbound], settings: &FilesSettings) -> Result<
     file.into_inner()
 }
 
-pub(super) fn last(file: Bytes) -> Option<u64> {
+/// Returns `None` if the file is damaged.
+pub(super) fn end(file: Bytes) -> Option<FileEnd> {
     let footer = ParquetMetaDataReader::new().parse_and_finish(&file).ok()?;
-    footer.file_metadata().key_value_metadata()?.iter().find(|own| own.key == LAST)?.value.as_ref()?.parse().ok()
+    if footer.file_metadata().num_rows() == 0 {
+        return Some(FileEnd::Empty);
+    }
+    let last = footer.file_metadata().key_value_metadata()?.iter().find(|pair| pair.key == LAST)?;
+    last.value.as_ref()?.parse().ok().map(FileEnd::At)
 }
 
 fn column<T: DataType>(
