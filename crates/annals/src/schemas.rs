@@ -97,6 +97,7 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<connector::ParkedByConnector>("connector parked", How::Lines, "connector-parked"),
     of::<connector::ChangedConnector>("connector replay", How::Once, "connector-changed"),
     of::<connector::ChangedConnector>("connector drop", How::Once, "connector-changed"),
+    of::<connector::ChangedConnector>("connector skip", How::Once, "connector-changed"),
     of::<connector::ChangedConnector>("connector delete", How::Once, "connector-changed"),
     of::<user::Account>("user ls", How::Lines, "account"),
     of::<user::Account>("user show", How::Once, "account"),

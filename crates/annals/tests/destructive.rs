@@ -24,6 +24,7 @@ const DESTROY: &[(&str, &[&str], &str)] = &[
     ("projection reset", &["totals"], "--yes"),
     ("projection delete", &["totals"], "--yes"),
     ("connector reset", &["reports", "--to", "start"], "--yes"),
+    ("connector skip", &["reports", "--event", "0@order-1"], "--yes"),
     ("connector drop", &["reports"], "--yes"),
     ("connector delete", &["reports"], "--yes"),
     ("user delete", &["ann"], "--yes"),

@@ -291,6 +291,7 @@ fn connectors(commands: &mut Commands, server: &str, directory: &Path) {
     for command in ["status", "parked", "pause", "resume", "replay"] {
         commands.at(server, &format!("connector {command}"), &["hook"]);
     }
+    commands.at(server, "connector skip", &["hook", "--event", "0@hook-1", "--yes"]);
     commands.at(server, "connector drop", &["hook", "--yes"]);
     commands.at(server, "connector reset", &["hook", "--to", "end", "--yes"]);
     commands.at(server, "connector delete", &["hook", "--yes"]);

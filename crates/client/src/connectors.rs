@@ -8,16 +8,17 @@
 //! | `$connector-NAME-offsets` | the offsets of a source; the newest counts | the same |
 //! | `$connectors-owners` | none. It has a group with one place for each connector | |
 
-use std::collections::BTreeMap;
-use std::ops::Range;
+mod dead_letters;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use serde_json::value::{RawValue, to_raw_value};
 use tonic::Status;
 
+pub use self::dead_letters::{ParkedEvents, ParkedRecord, SingleReplay};
 use crate::{Client, Direction, Error, Expected, Group, Kind, NewEvent, NewGroup, Query, Recorded};
 
 /// The stream with the definitions. Also the group of accounts that may run workers.
@@ -59,6 +60,12 @@ pub struct ConnectorEntry {
     pub paused: bool,
     /// Parked events before this revision of their stream are to be sent again.
     pub replay_before: u64,
+    /// Single parked events that are to be sent again, in the order of the requests. It may list finished ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub single_replays: Vec<SingleReplay>,
+    /// The positions of events that this generation must not send.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub skipped: BTreeSet<u64>,
 }
 
 /// A place in a connector's work. It never goes back within a generation.
@@ -68,6 +75,16 @@ pub struct ConnectorMark {
     pub position: u64,
     /// Parked events before this revision are done.
     pub replayed: u64,
+    /// The replays of single events are done up to the one that was requested with this version, inclusive.
+    #[serde(default, rename = "replayedSingle")]
+    pub replayed_single: u64,
+}
+
+impl ConnectorMark {
+    /// Returns the mark for a position, before any replay.
+    pub fn at(position: u64) -> Self {
+        ConnectorMark { position, ..ConnectorMark::default() }
+    }
 }
 
 /// The state of a connector.
@@ -114,6 +131,18 @@ pub struct ConnectorReport {
     /// For files: the file that a worker is about to write, and may still write after it was replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<AnnouncedFile>,
+    /// For HTTP: the events after `done` that were delivered while an earlier one was being retried.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ahead: Option<DeliveredAhead>,
+}
+
+impl ConnectorReport {
+    /// True if the event at a position is known to be delivered, parked or not selected.
+    pub fn is_done(&self, position: u64) -> bool {
+        let is_ahead =
+            |ahead: &DeliveredAhead| position <= ahead.through && ahead.except.binary_search(&position).is_err();
+        position <= self.done.position || self.ahead.as_ref().is_some_and(is_ahead)
+    }
 }
 
 /// A file that a worker has announced before writing it.
@@ -127,45 +156,13 @@ pub struct AnnouncedFile {
     pub generation: u64,
 }
 
-/// The record of a parked event.
-#[derive(Clone, Debug)]
-pub struct ParkedRecord {
-    /// The revision of the record in the stream of parked events.
-    pub revision: u64,
-    /// The time at which the event was parked.
-    pub parked: SystemTime,
-    /// `revision@stream`, or `topic/partition/offset` for a source.
-    pub origin: String,
-    /// The error, in the words of the other system.
-    pub reason: String,
-    /// The position of the event in the log. `None` for a source.
-    pub position: Option<u64>,
-    /// The generation that parked it.
-    pub generation: u64,
-}
-
-impl From<&Recorded> for ParkedRecord {
-    fn from(record: &Recorded) -> Self {
-        /// An append to several streams stores numbers as doubles. Positions and versions are below 2^53.
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct RecordMetadata {
-            origin: String,
-            reason: String,
-            position: Option<f64>,
-            generation: f64,
-        }
-
-        let metadata: RecordMetadata = serde_json::from_slice(&record.metadata).unwrap_or_default();
-        ParkedRecord {
-            revision: record.revision,
-            parked: record.created,
-            origin: metadata.origin,
-            reason: metadata.reason,
-            position: metadata.position.map(|position| position as u64),
-            generation: metadata.generation as u64,
-        }
-    }
+/// The progress of a connector beyond an event that is still undelivered.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeliveredAhead {
+    /// Every event up to this position is done, inclusive, unless `except` has it.
+    pub through: u64,
+    /// The positions of the undelivered events, ascending.
+    pub except: Vec<u64>,
 }
 
 /// Everything that is known of a connector. The worker's part is up to five seconds old.
@@ -182,7 +179,7 @@ pub struct ConnectorInfo {
     /// The age of the oldest event that is not done, if the worker has seen one.
     pub lag: Duration,
     /// The revisions of its parked events.
-    pub parked: Range<u64>,
+    pub parked: ParkedEvents,
 }
 
 impl ConnectorState {
@@ -267,7 +264,11 @@ impl Connectors {
 
     /// Pauses a connector, or has one go on that is paused or has stopped.
     pub async fn set_paused(&self, name: &str, paused: bool) -> Result<(), Error> {
-        self.change(name, |entry| entry.paused = paused).await
+        self.change(name, |entry| {
+            entry.paused = paused;
+            Ok(())
+        })
+        .await
     }
 
     /// Has a connector begin anew behind a position. Its parked events are dropped.
@@ -275,38 +276,12 @@ impl Connectors {
         let parked = self.parked(name).await?;
         self.change(name, |entry| {
             (entry.generation, entry.after, entry.truncate, entry.replay_before) = (entry.version, after, truncate, 0);
+            entry.single_replays.clear();
+            entry.skipped.clear();
+            Ok(())
         })
         .await?;
-        self.drop_parked(name, parked.end).await
-    }
-
-    /// Has the parked events before a revision sent again, when the connector runs. Sources refuse.
-    pub async fn replay(&self, name: &str, before: u64) -> Result<(), Error> {
-        let info = self.info(name).await?;
-        if info.entry.is_source {
-            return Err(invalid("a source cannot replay: append what it has parked yourself, and drop it"));
-        }
-        self.change(name, |entry| entry.replay_before = entry.replay_before.max(before.min(info.parked.end))).await
-    }
-
-    /// Drops the parked events before a revision.
-    pub async fn drop_parked(&self, name: &str, before: u64) -> Result<(), Error> {
-        loop {
-            // Never as a `Value`: a special key lifts its limit of depth, and the console runs this in a node.
-            let (expected, mut metadata): (_, BTreeMap<String, Box<RawValue>>) =
-                self.newest(&format!("$${}", parked(name))).await?;
-            let there = self.parked(name).await?;
-            if before.min(there.end) <= there.start {
-                return Ok(());
-            }
-            metadata.insert("$tb".to_owned(), to_raw_value(&before.min(there.end)).expect("a number is JSON"));
-            let metadata = serde_json::to_string(&metadata).expect("its keys are texts");
-            match self.client.set_metadata(&parked(name), expected, metadata).await {
-                // A worker has ended a replay meanwhile.
-                Err(Error::WrongExpectedVersion { .. }) => {}
-                other => return other.map(drop),
-            }
-        }
+        self.drop_parked(name, parked.revisions.end).await
     }
 
     /// Removes a connector with its parked events. The other system keeps what it has.
@@ -314,13 +289,6 @@ impl Connectors {
         self.rewrite(|all| all.remove(name).map(drop).ok_or_else(|| missing(name))).await?;
         self.drop_parked(name, u64::MAX).await?;
         unless(Kind::NotFound, self.client.groups().delete(&ownership(name)).await)
-    }
-
-    /// Returns the revisions of a connector's parked events.
-    pub async fn parked(&self, name: &str) -> Result<Range<u64>, Error> {
-        let stream = parked(name);
-        let Some(first) = self.end(&stream, Direction::Forwards).await? else { return Ok(0..0) };
-        Ok(self.end(&stream, Direction::Backwards).await?.map_or(0..0, |last| first.revision..last.revision + 1))
     }
 
     /// Returns the document in the newest event of one of these streams, and what an append behind it expects.
@@ -342,8 +310,7 @@ impl Connectors {
     async fn describe(&self, name: &str, entry: ConnectorEntry) -> Result<ConnectorInfo, Error> {
         let (_, mut report): (_, ConnectorReport) = self.newest(&reports(name)).await?;
         if report.generation != entry.generation {
-            report =
-                ConnectorReport { done: ConnectorMark { position: entry.after, replayed: 0 }, ..Default::default() };
+            report = ConnectorReport { done: ConnectorMark::at(entry.after), ..Default::default() };
         }
         let owners = unless(Kind::NotFound, self.client.groups().info(&ownership(name)).await)?.connections;
         if owners.is_empty() {
@@ -384,12 +351,11 @@ impl Connectors {
         unless(Kind::Conflict, self.client.groups().create(&ownership(name), &one_place).await)
     }
 
-    async fn change(&self, name: &str, change: impl Fn(&mut ConnectorEntry)) -> Result<(), Error> {
+    async fn change(&self, name: &str, change: impl Fn(&mut ConnectorEntry) -> Result<(), Error>) -> Result<(), Error> {
         self.rewrite(|all| {
             let entry = all.get_mut(name).ok_or_else(|| missing(name))?;
             entry.version = next_version(entry.version);
-            change(entry);
-            Ok(())
+            change(entry)
         })
         .await
     }

@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn from_any_report_and_any_target_each_missing_event_is_sent_and_no_other() {
         const END: u64 = 8;
-        let mark = |position| ConnectorMark { position, replayed: 0 };
+        let mark = ConnectorMark::at;
         for selection in 0..1 << END {
             let selected = |from: u64, to: u64| (from + 1..=to).filter(move |at| selection >> (at - 1) & 1 == 1);
             let written = |up_to| mark(selected(0, up_to).next_back().unwrap_or(0));
@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn a_checkpoint_counts_only_for_its_cluster_and_generation_and_fences_older_definitions() {
         let checkpoint = |cluster: &str, generation, version, position| {
-            let mark = ConnectorMark { position, replayed: 0 };
+            let mark = ConnectorMark::at(position);
             TargetCheckpoint { connector: "c".into(), cluster: cluster.into(), generation, version, mark }
         };
         let continued = |stored| checkpoint("a", 5, 7, 10).continued(&stored).ok().map(|mark| mark.position);

@@ -2,7 +2,6 @@
 //!
 //! Reading stops while too much waits. Then flow control stops the node, and nobody else notices.
 
-use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
 use annals_client::connectors::{ConnectorMark, ConnectorState, millis};
@@ -30,7 +29,7 @@ pub(crate) struct BatchRule {
     pub(crate) age: Option<Duration>,
 }
 
-enum FeedItem<'a> {
+pub(crate) enum FeedItem<'a> {
     Event(Box<Outbound>, SemaphorePermit<'a>),
     /// Nothing more is selected up to this position.
     Passed(u64),
@@ -48,13 +47,13 @@ pub(crate) struct SinkFeed<'a> {
 
 impl<'a> SinkFeed<'a> {
     /// Returns the feed behind a mark, and the reading that fills it, which ends only with an error.
-    /// The events at the `excluded` positions are left out.
+    /// The events at the positions for which `is_excluded` holds are left out.
     pub(crate) fn open(
         progress: &'a ConnectorProgress,
         mapping: EventMapping<'a>,
         room: &'a Semaphore,
         after: ConnectorMark,
-        excluded: HashSet<u64>,
+        is_excluded: impl Fn(u64) -> bool,
     ) -> (Self, impl Future<Output = Result<()>>) {
         let (sender, items) = mpsc::channel(WAITING_MAX);
         let reading = async move {
@@ -67,7 +66,7 @@ impl<'a> SinkFeed<'a> {
                     Item::Event(resolved) => {
                         let Some(event) = resolved.event else { continue };
                         let position = event.position;
-                        if excluded.contains(&position) {
+                        if is_excluded(position) {
                             FeedItem::Passed(position)
                         } else if let Some(outbound) = mapping.map(event, ConnectorMark { position, ..after }) {
                             let share = room.acquire_many(outbound.bytes().min(WAITING_BYTES_MAX) as u32).await;
@@ -86,6 +85,18 @@ impl<'a> SinkFeed<'a> {
             }
         };
         (SinkFeed { items, kept: None, progress, through: after, is_live: false }, reading)
+    }
+
+    /// Returns the next item, for a sink without batches. It is safe to cancel.
+    pub(crate) async fn next_item(&mut self) -> Option<FeedItem<'a>> {
+        let item = self.items.recv().await?;
+        self.is_live |= matches!(item, FeedItem::CaughtUp);
+        Some(item)
+    }
+
+    /// True once the feed has reached the end of the log.
+    pub(crate) fn is_live(&self) -> bool {
+        self.is_live
     }
 
     /// Returns the next batch, which may be empty, and the place that is reached when it is done.

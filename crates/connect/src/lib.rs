@@ -2,7 +2,7 @@
 //! a process of its own. `docs/connectors.md` says what users can rely on.
 //!
 //! ```text
-//! worker ── one task for each connector ── owner ── sink:  feed ─> mapping ─> batch ─> target
+//! worker ── one task for each connector ── owner ── sink:  feed ─> mapping ─> batch, or window for HTTP ─> target
 //!    └─ listener: metrics, webhooks                   └── source: Kafka ─> events and offsets, in one append
 //! ```
 //!
@@ -33,6 +33,7 @@ mod sink;
 mod sources;
 mod targets;
 mod trial;
+mod window;
 mod worker;
 
 pub use definition::{Beginning, ConnectorDefinition, InvalidConnector};

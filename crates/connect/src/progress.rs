@@ -77,9 +77,10 @@ impl ConnectorProgress {
             return false;
         }
         if report.generation != entry.generation {
-            let start = ConnectorMark { position: entry.after, replayed: 0 };
+            let start = ConnectorMark::at(entry.after);
             (report.generation, report.written, report.done) = (entry.generation, start, start);
             (report.error, report.oldest) = (None, None);
+            report.ahead = None;
         }
         if report.version != entry.version || report.state != ConnectorState::Stopped {
             report.state = if entry.paused { ConnectorState::Paused } else { ConnectorState::Starting };
@@ -107,6 +108,11 @@ impl ConnectorProgress {
         *self.waits_since.lock() = Some(Instant::now());
     }
 
+    /// Notes that no call is waiting for the other system.
+    pub(crate) fn stop_waiting(&self) {
+        *self.waits_since.lock() = None;
+    }
+
     /// Makes a call to the other system. A frozen one breaks no connection: only time tells.
     pub(crate) async fn watching<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
         self.touch();
@@ -117,7 +123,7 @@ impl ConnectorProgress {
             Err(ConnectorFault::Unreachable(format!("no answer for {} s", SILENT.as_secs())))
         };
         let result = tokio::select! { result = call => result, result = silence => result };
-        *self.waits_since.lock() = None;
+        self.stop_waiting();
         result
     }
 
@@ -208,6 +214,7 @@ impl ConnectorProgress {
             let new = self.report.lock().clone();
             let is_news = (new.state, new.version, &new.worker) != (old.state, old.version, &old.worker);
             let has_moved = (new.written, new.oldest, &new.error) != (old.written, old.oldest, &old.error)
+                || new.ahead != old.ahead
                 || new.done.position.saturating_sub(old.done.position) >= QUIET_POSITIONS;
             if is_in_doubt || is_news || (has_moved && Instant::now() >= due) {
                 self.store().await?;
@@ -244,7 +251,7 @@ impl ConnectorProgress {
             let gauge = METRICS.parked.with_label_values(&labels);
             if parked.is_none() || (gauge.get() > 0.0 && tick % 5 == 0) {
                 parked = self.client.connectors().parked(&self.name).await.ok();
-                parked.iter().for_each(|parked| gauge.set((parked.end - parked.start) as f64));
+                parked.iter().for_each(|parked| gauge.set(parked.count() as f64));
             }
             tokio::time::sleep(TICK).await;
         }

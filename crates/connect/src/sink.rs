@@ -1,5 +1,7 @@
 //! A connector that writes to a target: replays first, then the log.
 
+mod keyed;
+
 use std::time::{Duration, SystemTime};
 
 use annals_client::connectors::{self, ConnectorEntry, ConnectorMark, ConnectorState, ParkedRecord};
@@ -18,11 +20,10 @@ use crate::parking::{self, ParkingRule};
 use crate::progress::ConnectorProgress;
 use crate::seeded::{self, ConnectorBug};
 use crate::targets::{self, SinkTarget};
+use crate::window::REJECTED_PAUSE;
 
 /// Events after which the checkpoint is stored in the log, if the target holds none. It bounds repetitions.
 const UNSTORED_MAX: usize = 1_000;
-/// The pause between two attempts at an event that was refused.
-const ATTEMPT_PAUSE: Duration = Duration::from_millis(20);
 
 pub(crate) struct ConnectorSink<'a> {
     progress: &'a ConnectorProgress,
@@ -32,8 +33,6 @@ pub(crate) struct ConnectorSink<'a> {
     /// The beginning of this generation.
     origin: TargetCheckpoint,
     parking: ParkingRule<'a>,
-    /// A target that has outlived a failure.
-    kept: Option<Box<dyn SinkTarget + 'a>>,
     unstored: usize,
     /// True from the beginning of a write until one has been answered.
     is_writing: bool,
@@ -51,31 +50,16 @@ impl<'a> ConnectorSink<'a> {
             cluster: progress.cluster.clone(),
             generation: entry.generation,
             version: entry.version,
-            mark: ConnectorMark { position: entry.after, replayed: 0 },
+            mark: ConnectorMark::at(entry.after),
         };
         let parking = ParkingRule::new(definition, entry);
-        ConnectorSink {
-            progress,
-            definition,
-            entry,
-            mapping,
-            origin,
-            parking,
-            kept: None,
-            unstored: 0,
-            is_writing: false,
-        }
+        ConnectorSink { progress, definition, entry, mapping, origin, parking, unstored: 0, is_writing: false }
     }
 
     /// Works until `stop` is cancelled and the batch under way is done. After an error, call it again.
     pub(crate) async fn run(&mut self, stop: &CancellationToken) -> Result<()> {
-        let mut target = match self.kept.take() {
-            Some(target) => target,
-            None => self.progress.watching(targets::connect(self.mapping.target)).await?,
-        };
-        let result = self.serve(&mut *target, stop).await;
-        self.kept = Some(target).filter(|target| target.outlives_failures());
-        result
+        let mut target = self.progress.watching(targets::connect(self.mapping.target)).await?;
+        self.serve(&mut *target, stop).await
     }
 
     async fn serve(&mut self, target: &mut dyn SinkTarget, stop: &CancellationToken) -> Result<()> {
@@ -90,14 +74,19 @@ impl<'a> ConnectorSink<'a> {
         self.remove_replayed().await?;
         let reported = progress.report.lock().written;
         checkpoint::resume(&mut progress.report.lock(), in_target);
-        if in_target.is_some_and(|mark| mark.replayed < reported.replayed) {
+        let lacks_replays =
+            |mark: ConnectorMark| mark.replayed < reported.replayed || mark.replayed_single < reported.replayed_single;
+        if in_target.is_some_and(lacks_replays) {
             let why = "the target has lost events that were replayed: reset to get them, or resume to do without";
             return Err(ConnectorFault::Stop(why.to_owned()));
         }
         let position = progress.report.lock().done.position;
-        let excluded = parking::reconcile(&progress.client, &progress.name, self.entry.generation, position).await?;
+        let parked = parking::reconcile(&progress.client, &progress.name, self.entry.generation, position).await?;
 
         // Replays come first, so that a replayed event is not overtaken by even more events.
+        // The target may have some that the report did not know of.
+        self.remove_replayed().await?;
+        self.replay_singles(target).await?;
         self.replay(target).await?;
 
         // It lags until the feed says otherwise.
@@ -106,9 +95,17 @@ impl<'a> ConnectorSink<'a> {
         if !self.is_writing {
             progress.enter(ConnectorState::Running, None);
         }
-        let (room, done) = (Semaphore::new(WAITING_BYTES_MAX), progress.report.lock().done);
-        let (mut feed, reading) = SinkFeed::open(progress, self.mapping, &room, done, excluded);
+
+        let room = Semaphore::new(WAITING_BYTES_MAX);
+        let report = progress.report.lock().clone();
+        let skipped = &self.entry.skipped;
+        let is_excluded =
+            |position| report.is_done(position) || parked.contains(&position) || skipped.contains(&position);
+        let (mut feed, reading) = SinkFeed::open(progress, self.mapping, &room, report.done, is_excluded);
         let writing = async {
+            if let Some(receiver) = target.as_receiver() {
+                return self.deliver_by_key(receiver, &mut feed, stop).await;
+            }
             while let Some((batch, through)) = stop.run_until_cancelled(feed.next(target.batch_rule())).await {
                 self.deliver(target, batch, false).await?;
                 progress.report.lock().done = through;
@@ -119,9 +116,36 @@ impl<'a> ConnectorSink<'a> {
         tokio::select! { biased; ended = reading => ended, ended = tokio::task::unconstrained(writing) => ended }
     }
 
-    /// Sends the parked events that are asked for, and then drops them. The checkpoint counts them too.
+    /// Sends the parked events that were requested singly. The checkpoint counts them, so each is sent once.
+    async fn replay_singles(&mut self, target: &mut dyn SinkTarget) -> Result<()> {
+        let progress = self.progress;
+        let entry = self.entry;
+        for request in &entry.single_replays {
+            let done = progress.report.lock().done;
+            if request.version <= done.replayed_single {
+                continue;
+            }
+            let mark = ConnectorMark { replayed_single: request.version, ..done };
+            if progress.client.connectors().parked(&progress.name).await?.contains(request.revision) {
+                let record = parking::record_from(&progress.client, &progress.name, request.revision).await?;
+                if let Some(record) = record.filter(|record| record.revision == request.revision) {
+                    self.replay_record(target, &record, mark).await?;
+                }
+            }
+            progress.report.lock().done = mark;
+            self.remove_replayed().await?;
+        }
+        Ok(())
+    }
+
+    /// Sends all parked events before the requested revision. The checkpoint counts them too.
     async fn replay(&mut self, target: &mut dyn SinkTarget) -> Result<()> {
-        let (progress, before) = (self.progress, self.entry.replay_before);
+        let progress = self.progress;
+        let before = self.entry.replay_before;
+        if progress.report.lock().done.replayed >= before {
+            return Ok(());
+        }
+        let parked = progress.client.connectors().parked(&progress.name).await?;
         loop {
             let done = progress.report.lock().done;
             if done.replayed >= before {
@@ -130,20 +154,42 @@ impl<'a> ConnectorSink<'a> {
             let record = parking::record_from(&progress.client, &progress.name, done.replayed).await?;
             let Some(record) = record.filter(|record| record.revision < before) else { break };
             let mark = ConnectorMark { replayed: record.revision + 1, ..done };
-            let outbound = self.parked_event(&record).await?.and_then(|event| self.mapping.map(event, mark));
-            self.deliver(target, Vec::from_iter(outbound), true).await?;
+            if parked.contains(record.revision) {
+                self.replay_record(target, &record, mark).await?;
+            }
             progress.report.lock().done = mark;
         }
         self.remove_replayed().await
+    }
+
+    async fn replay_record(
+        &mut self,
+        target: &mut dyn SinkTarget,
+        record: &ParkedRecord,
+        mark: ConnectorMark,
+    ) -> Result<()> {
+        let event = self.parked_event(record).await?.filter(|event| !self.entry.skipped.contains(&event.position));
+        let outbound = event.and_then(|event| self.mapping.map(event, mark));
+        self.deliver(target, Vec::from_iter(outbound), true).await
     }
 
     /// Removes the records of the events that were replayed, or were parked again under a new record.
     async fn remove_replayed(&self) -> Result<()> {
         let progress = self.progress;
         let done = progress.report.lock().done;
-        if done.replayed > 0 {
-            progress.store().await?;
-            progress.client.connectors().drop_parked(&progress.name, done.replayed).await?;
+        if done.replayed == 0 && done.replayed_single == 0 {
+            return Ok(());
+        }
+
+        // The report comes first: it fails if this worker was replaced.
+        progress.store().await?;
+        let connectors = progress.client.connectors();
+        connectors.drop_parked(&progress.name, done.replayed).await?;
+        let parked = connectors.parked(&progress.name).await?;
+        for request in &self.entry.single_replays {
+            if request.version <= done.replayed_single && parked.contains(request.revision) {
+                connectors.remove_parked(&progress.name, request.revision).await?;
+            }
         }
         Ok(())
     }
@@ -174,7 +220,7 @@ impl<'a> ConnectorSink<'a> {
             match (refusal, part) {
                 (None, _) => {}
                 (Some(_), [alone]) if alone.failure.is_none() && attempts < self.definition.errors.attempts.get() => {
-                    tokio::time::sleep(ATTEMPT_PAUSE).await;
+                    tokio::time::sleep(REJECTED_PAUSE).await;
                     parts.push(part);
                     attempts += 1;
                     continue;

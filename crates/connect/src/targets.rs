@@ -10,6 +10,7 @@ mod rabbitmq;
 use annals_client::connectors::ConnectorMark;
 use async_trait::async_trait;
 
+pub(crate) use self::http::{HttpFailure, HttpTarget};
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::TargetSettings;
 use crate::fault::Result;
@@ -49,9 +50,9 @@ pub(crate) trait SinkTarget: Send + Sync {
         true
     }
 
-    /// True if it can be used again after any error. Others can be only after a refusal.
-    fn outlives_failures(&self) -> bool {
-        false
+    /// Returns the receiver if the log goes to it event by event. Then `write` only gets replays.
+    fn as_receiver(&self) -> Option<&HttpTarget<'_>> {
+        None
     }
 
     fn batch_rule(&self) -> BatchRule {

@@ -4,8 +4,8 @@ mod run;
 
 use std::path::{Path, PathBuf};
 
-use annals_client::connectors::{self, ConnectorInfo, ConnectorState};
-use annals_client::{Client, Item, Query};
+use annals_client::Client;
+use annals_client::connectors::{ConnectorInfo, ConnectorState, ParkedRecord};
 use annals_connect::{Beginning, ConnectorDefinition, TriedEvent};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -116,14 +116,31 @@ Examples:
         #[arg(long)]
         limit: Option<u64>,
     },
-    /// Send all parked events again.
+    /// Send all parked events again, or a single one.
     #[command(after_help = "\
 Examples:
   annals connector replay reports
-  annals connector replay reports -o json")]
+  annals connector replay reports --event 0@order-5")]
     Replay {
         /// Name of the connector.
         name: String,
+        /// Only this event, as `connector parked` names it.
+        #[arg(long, value_name = "REVISION@STREAM")]
+        event: Option<String>,
+    },
+    /// Never send one event, which is parked or blocks the connector. A stopped connector continues.
+    #[command(after_help = "\
+Examples:
+  annals connector skip reports --event 0@order-5
+  annals connector skip reports --event 0@order-5 --yes")]
+    Skip {
+        /// Name of the connector.
+        name: String,
+        /// The event, as `connector parked` or the last error names it.
+        #[arg(long, value_name = "REVISION@STREAM")]
+        event: String,
+        #[command(flatten)]
+        consent: Consent,
     },
     /// Drop all parked events. They are never sent.
     #[command(after_help = "\
@@ -218,10 +235,18 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Parked { name, limit } => return parked(&client, &name, limit, format).await,
         Command::Pause { name } => (connectors.set_paused(&name, true).await, name, "paused"),
         Command::Resume { name } => (connectors.set_paused(&name, false).await, name, "resumed"),
-        Command::Replay { name } if connectors.info(&name).await?.parked.is_empty() => {
+        Command::Replay { name, event: Some(event) } => {
+            let change = "the event will be sent again, after later ones; if it fails, it is parked again";
+            (connectors.replay_event(&name, &event).await, name, change)
+        }
+        Command::Skip { name, event, consent } => {
+            consent.ask(&format!("this leaves out {event}, which is then never sent"), &name)?;
+            (connectors.skip_event(&name, &event).await, name, "the event is skipped")
+        }
+        Command::Replay { name, event: None } if connectors.info(&name).await?.parked.is_empty() => {
             (Ok(()), name, "nothing is parked")
         }
-        Command::Replay { name } => {
+        Command::Replay { name, event: None } => {
             let change = "its parked events will be sent again, behind later ones; those that fail are parked again";
             (connectors.replay(&name, u64::MAX).await, name, change)
         }
@@ -243,7 +268,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         }
         Command::Drop { name, consent } => {
             consent.ask("this drops the parked events, which are then never sent", &name)?;
-            let before = connectors.info(&name).await?.parked.end;
+            let before = connectors.info(&name).await?.parked.revisions.end;
             (connectors.drop_parked(&name, before).await, name, "its parked events are dropped")
         }
         Command::Delete { name, consent } => {
@@ -350,7 +375,7 @@ fn list(all: Vec<ConnectorInfo>, with_error: bool, format: Format) -> Result<(),
             position: report.done.position,
             lag_events,
             lag_seconds: lag.as_secs(),
-            parked: parked.end - parked.start,
+            parked: parked.count(),
             error: report.error,
             definition: entry.definition,
         });
@@ -385,14 +410,9 @@ async fn parked(client: &Client, name: &str, limit: Option<u64>, format: Format)
         eprintln!("nothing is parked");
         return Ok(());
     }
-    let mut reading =
-        client.events().read(&Query { stream: Some(connectors::parked(name)), limit, ..Query::default() }).await?;
-    while let Some(item) = reading.next().await? {
-        let Item::Event(resolved) = item else { continue };
-        let Some(event) = resolved.event else { continue };
-        let metadata: serde_json::Value = serde_json::from_slice(&event.metadata).unwrap_or_default();
-        let [origin, reason] = ["origin", "reason"].map(|name| metadata[name].as_str().unwrap_or_default().to_owned());
-        let parked = Time::from(event.created);
+    for record in client.connectors().parked_records(name, limit.unwrap_or(u64::MAX), |_| true).await? {
+        let ParkedRecord { origin, reason, parked, .. } = record;
+        let parked = Time::from(parked);
         match format {
             Format::Json => output::json(&ParkedByConnector { origin, parked, reason })?,
             Format::Table => output::line(&format!("{parked}  {origin}  {reason}"))?,

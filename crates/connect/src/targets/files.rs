@@ -94,7 +94,7 @@ impl SinkTarget for FilesTarget<'_> {
             }
         }
 
-        let last = self.last().await?.map(|position| ConnectorMark { position, replayed: 0 });
+        let last = self.last().await?.map(ConnectorMark::at);
         // Each generation leaves this before its first file.
         let begun = format!("{OWNER}-{}", origin.generation);
         if let Some(last) = last.filter(|last| *last > origin.mark) {

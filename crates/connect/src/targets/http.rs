@@ -1,15 +1,13 @@
 //! HTTP: one request for each event, as Standard Webhooks 1.0 has it.
 //!
-//! Keys go side by side, the events of one key one after the other.
+//! This module sends one request and classifies its failure. `window` has the rules for order and retries.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
-use annals_client::connectors::{ConnectorMark, millis};
+use annals_client::connectors::millis;
 use async_trait::async_trait;
-use futures::future::join_all;
 use parking_lot::Mutex;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{Client, Response};
@@ -23,6 +21,7 @@ use crate::mapping::Outbound;
 use crate::progress::ConnectorProgress;
 use crate::secret::SecretPlace;
 use crate::signature::{SignatureScheme, sign};
+use crate::window::Blame;
 
 const IN_FLIGHT: u8 = 16;
 const TIMEOUT_SECONDS: u8 = 15;
@@ -31,16 +30,23 @@ const ANSWER_BYTES_MAX: usize = 16 * 1024;
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 const PRIVATE: &str = "has a private address: write allow_private = true if that is meant";
+/// Secrets can be rotated while the worker runs, so they are read again after this time.
+const SECRETS_VALID_FOR: Duration = Duration::from_secs(1);
 
-pub(super) struct HttpTarget<'a> {
+pub(crate) struct HttpTarget<'a> {
     settings: &'a HttpSettings,
     client: Client,
-    /// Events that the receiver has taken behind one that failed. They are not sent again.
-    taken: Mutex<BTreeSet<ConnectorMark>>,
+    secrets: Mutex<Arc<HttpSecrets>>,
 }
 
-/// The secrets as they are for one batch.
+/// A request that was not accepted.
+pub(crate) struct HttpFailure {
+    pub(crate) fault: ConnectorFault,
+    pub(crate) blame: Blame,
+}
+
 struct HttpSecrets {
+    read_at: Instant,
     keys: Vec<hmac::Key>,
     authorization: Option<String>,
 }
@@ -50,7 +56,7 @@ struct HttpSecrets {
 struct PublicOnly;
 
 pub(super) async fn connect(settings: &HttpSettings) -> Result<HttpTarget<'_>> {
-    HttpSecrets::read(settings)?;
+    let secrets = Mutex::new(Arc::new(HttpSecrets::read(settings)?));
     let timeout = Duration::from_secs(settings.timeout_seconds.map_or(TIMEOUT_SECONDS, Into::into).into());
     let mut client =
         Client::builder().timeout(timeout).redirect(reqwest::redirect::Policy::none()).no_proxy().user_agent("annals");
@@ -63,60 +69,41 @@ pub(super) async fn connect(settings: &HttpSettings) -> Result<HttpTarget<'_>> {
         // A small container may have no authorities.
         client = client.tls_certs_only([]);
     }
-    Ok(HttpTarget { settings, client: client.build().map_err(misconfigured)?, taken: Mutex::default() })
+    Ok(HttpTarget { settings, client: client.build().map_err(misconfigured)?, secrets })
 }
 
 #[async_trait]
 impl SinkTarget for HttpTarget<'_> {
-    async fn write(
-        &mut self,
-        events: &[Outbound],
-        origin: &TargetCheckpoint,
-        progress: &ConnectorProgress,
-    ) -> Result<()> {
-        let (secrets, taken) = (HttpSecrets::read(self.settings)?, self.taken.get_mut());
-        taken.retain(|mark| *mark >= events[0].mark);
-        let (mut keys, before) = (BTreeMap::<&str, Vec<&Outbound>>::new(), taken.len());
-        for outbound in events.iter().filter(|outbound| !taken.contains(&outbound.mark)) {
-            keys.entry(&outbound.key).or_default().push(outbound);
+    async fn write(&mut self, events: &[Outbound], origin: &TargetCheckpoint, _: &ConnectorProgress) -> Result<()> {
+        for outbound in events {
+            let Err(HttpFailure { fault, blame }) = self.send(outbound, &origin.cluster).await else { continue };
+            // A replay has no other events to compare with. It must not block the log, and parking the event
+            // again loses nothing.
+            return Err(match blame {
+                Blame::Event | Blame::Unknown => ConnectorFault::Refused(fault.to_string()),
+                Blame::Receiver => fault.about(&outbound.origin()),
+            });
         }
-        let (keys, failure) = (Mutex::new(keys), Mutex::new(None));
-        let lane = || async {
-            let next = || keys.lock().pop_first();
-            while let Some((_, events)) = next() {
-                for outbound in events {
-                    if failure.lock().is_some() {
-                        return;
-                    }
-                    match self.send(outbound, &secrets, &origin.cluster).await {
-                        Ok(()) => _ = self.taken.lock().insert(outbound.mark),
-                        Err(fault) => _ = failure.lock().get_or_insert(fault),
-                    }
-                    progress.touch();
-                }
-            }
-        };
-        join_all(std::iter::repeat_with(lane).take(self.settings.in_flight.map_or(IN_FLIGHT, Into::into).into())).await;
-        match failure.into_inner() {
-            // A receiver that takes most events is not made to wait longer and longer.
-            Some(ConnectorFault::Unreachable(why)) if self.taken.get_mut().len() > before => {
-                Err(ConnectorFault::Later(why, Duration::ZERO))
-            }
-            failure => failure.map_or(Ok(()), Err),
-        }
+        Ok(())
     }
 
     fn holds_checkpoint(&self) -> bool {
         false
     }
 
-    fn outlives_failures(&self) -> bool {
-        true
+    fn as_receiver(&self) -> Option<&HttpTarget<'_>> {
+        Some(self)
     }
 }
 
 impl HttpTarget<'_> {
-    async fn send(&self, outbound: &Outbound, secrets: &HttpSecrets, cluster: &str) -> Result<()> {
+    pub(crate) fn in_flight_max(&self) -> usize {
+        self.settings.in_flight.map_or(IN_FLIGHT, Into::into).into()
+    }
+
+    /// Sends one event, once.
+    pub(crate) async fn send(&self, outbound: &Outbound, cluster: &str) -> std::result::Result<(), HttpFailure> {
+        let secrets = self.secrets().map_err(|fault| HttpFailure { fault, blame: Blame::Receiver })?;
         let (id, time) = (outbound.delivery_id(), millis(SystemTime::now()) / 1_000);
         let mut request = self.client.post(self.settings.url.0.clone()).body(outbound.body.clone());
         request = outbound.headers(cluster, "ce-").fold(request, |request, (name, value)| request.header(name, value));
@@ -127,29 +114,55 @@ impl HttpTarget<'_> {
         if let Some(authorization) = &secrets.authorization {
             request = request.header("authorization", authorization);
         }
-        let response = request.send().await.map_err(|error| match with_causes(&error) {
-            why if error.is_builder() || why.contains(PRIVATE) || why.contains("certificate") => {
-                ConnectorFault::Misconfigured(why)
-            }
-            why => ConnectorFault::Unreachable(why),
+
+        let response = request.send().await.map_err(|error| {
+            // Without a connection, the receiver has not seen the event.
+            let blame = if error.is_connect() || error.is_builder() { Blame::Receiver } else { Blame::Unknown };
+            let why = with_causes(&error);
+            let is_misconfigured = error.is_builder() || why.contains(PRIVATE) || why.contains("certificate");
+            let fault =
+                if is_misconfigured { ConnectorFault::Misconfigured(why) } else { ConnectorFault::Unreachable(why) };
+            HttpFailure { fault, blame }
         })?;
-        let (status, pause) = (response.status(), retry_after(&response));
+        let status = response.status();
+        let pause = retry_after(&response);
         let why = format!("{status} {}", beginning(response).await);
-        match (status.as_u16(), pause) {
-            (200..=299, _) => Ok(()),
-            (410, _) => Err(ConnectorFault::Stop(why)),
-            (400 | 409 | 413 | 415 | 422, _) => Err(ConnectorFault::Refused(why)),
-            (_, Some(pause)) => Err(ConnectorFault::Later(why, pause.min(RETRY_AFTER_MAX))),
-            (408 | 425 | 429 | 500.., None) => Err(ConnectorFault::Unreachable(why)),
-            (_, None) => Err(ConnectorFault::Misconfigured(why)),
+        if status.is_success() { Ok(()) } else { Err(HttpFailure::of_status(status.as_u16(), pause, why)) }
+    }
+
+    fn secrets(&self) -> Result<Arc<HttpSecrets>> {
+        let mut secrets = self.secrets.lock();
+        if secrets.read_at.elapsed() >= SECRETS_VALID_FOR {
+            *secrets = Arc::new(HttpSecrets::read(self.settings)?);
         }
+        Ok(secrets.clone())
+    }
+}
+
+impl HttpFailure {
+    /// Classifies a status other than 2xx. `pause` is the value of `Retry-After`.
+    fn of_status(status: u16, pause: Option<Duration>, why: String) -> Self {
+        let blame = match (status, pause) {
+            (400 | 409 | 413 | 415 | 422, _) => Blame::Event,
+            (401 | 410 | 429, _) | (503, Some(_)) => Blame::Receiver,
+            _ => Blame::Unknown,
+        };
+        let fault = match (status, pause) {
+            (410, _) => ConnectorFault::Stop(why),
+            _ if blame == Blame::Event => ConnectorFault::Refused(why),
+            (_, Some(pause)) => ConnectorFault::Later(why, pause.min(RETRY_AFTER_MAX)),
+            (408 | 425 | 429 | 500.., None) => ConnectorFault::Unreachable(why),
+            (_, None) => ConnectorFault::Misconfigured(why),
+        };
+        HttpFailure { fault, blame }
     }
 }
 
 impl HttpSecrets {
     fn read(settings: &HttpSettings) -> Result<Self> {
         let authorization = settings.authorization.as_ref().map(SecretPlace::read).transpose()?;
-        Ok(HttpSecrets { keys: SignatureScheme::StandardWebhooks.keys(&settings.secrets.0)?, authorization })
+        let keys = SignatureScheme::StandardWebhooks.keys(&settings.secrets.0)?;
+        Ok(HttpSecrets { read_at: Instant::now(), keys, authorization })
     }
 }
 

@@ -56,6 +56,11 @@ impl SinkTarget for RabbitmqTarget {
     ) -> Result<()> {
         let keys: Option<Vec<_>> = events.iter().map(|outbound| ShortString::try_new(&outbound.key).ok()).collect();
         let keys = keys.ok_or_else(|| ConnectorFault::Refused("a routing key has at most 255 bytes".to_owned()))?;
+        // The broker does not say which message exceeds its limit, but the largest one does.
+        let name_largest = |failure: ConnectorFault| match events.iter().max_by_key(|outbound| outbound.body.len()) {
+            Some(largest) if matches!(failure, ConnectorFault::Stop(_)) => failure.about(&largest.origin()),
+            _ => failure,
+        };
         let (mut confirms, options) = (Vec::new(), BasicPublishOptions { mandatory: true, immediate: false });
         for (outbound, key) in events.iter().zip(keys) {
             let mut headers = FieldTable::default();
@@ -71,17 +76,19 @@ impl SinkTarget for RabbitmqTarget {
                 self.channel
                     .basic_publish(self.exchange.clone(), key, options, &outbound.body, properties)
                     .await
-                    .map_err(fault)?,
+                    .map_err(fault)
+                    .map_err(name_largest)?,
             );
         }
         let mut refused = None;
         for (index, confirm) in confirms.into_iter().enumerate() {
-            match answered("a message", confirm).await? {
+            match answered("a message", confirm).await.map_err(name_largest)? {
                 Confirmation::Ack(None) => progress.touch(),
                 // Each further attempt would repeat the others in their queues.
                 Confirmation::Ack(Some(returned)) | Confirmation::Nack(Some(returned)) => {
                     return Err(ConnectorFault::Stop(format!(
-                        "no queue takes the routing key `{}`",
+                        "{}: no queue takes the routing key `{}`",
+                        events[index].origin(),
                         returned.delivery.routing_key
                     )));
                 }

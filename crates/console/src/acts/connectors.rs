@@ -1,11 +1,8 @@
 //! Acts on connectors.
 
-use annals_client::Query;
 use maud::html;
 
 use super::plan::{ActForm, ActPlan, Planned};
-use crate::selection;
-use crate::view::content::member;
 use crate::view::links;
 use crate::view::words::counted;
 use crate::visit::Visit;
@@ -25,21 +22,13 @@ pub(super) fn pause<'a>(visit: &'a Visit, form: &mut ActForm, pauses: bool) -> P
 pub(super) async fn parked<'a>(visit: &'a Visit, form: &mut ActForm, drops: bool) -> Planned<'a> {
     let (name, connectors) = (visit.given.required("name")?, visit.client.connectors());
     let parked = connectors.parked(name).await?;
-    let before = visit.given.number("through")?.unwrap_or(u64::MAX).saturating_add(1).min(parked.end);
-    let events = html! { b { (counted(before.saturating_sub(parked.start), "parked event")) } };
+    let before = visit.given.number("through")?.unwrap_or(u64::MAX).saturating_add(1).min(parked.revisions.end);
+    let events = html! { b { (counted(parked.count_before(before), "parked event")) } };
     let plan = if drops {
-        let limit = Some(before.saturating_sub(parked.start).clamp(1, NAMED_MAX));
-        let first = selection::read(
-            &visit.client,
-            &Query { stream: Some(annals_client::connectors::parked(name)), limit, ..Query::default() },
-        )
-        .await?;
+        let first = connectors.parked_records(name, parked.count_before(before).min(NAMED_MAX), |_| true).await?;
         let effect = html! {
             p { "The connector never delivers " (events) ". Events of the log stay in their streams." }
-            @for link in first {
-                @let text = |name| member(&link.metadata, name).unwrap_or_default();
-                p { code { (text("origin")) } " " (text("reason")) }
-            }
+            @for record in first { p { code { (record.origin) } " " (record.reason) } }
         };
         ActPlan::new("Drop", name, effect, async move { connectors.drop_parked(name, before).await }).dangerous()
     } else {

@@ -51,7 +51,10 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
             (act(visit, &format!("Drop {words}"), "drop-connector", &named))
         }
     };
-    let parked = groups::parked(visit, &connectors::parked(name), &|revision| on_parked("up to here", revision)).await;
+    let parked = groups::parked(visit, &connectors::parked(name), &info.parked.removed, &|revision| {
+        on_parked("up to here", revision)
+    })
+    .await;
     let body = html! {
         #connector data-live {
             dl.card.facts {
@@ -67,7 +70,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
             }
             .heading {
                 h2 { "Parked events" }
-                @if !info.parked.is_empty() { .buttons { (on_parked("all", info.parked.end - 1)) } }
+                @if !info.parked.is_empty() { .buttons { (on_parked("all", info.parked.revisions.end - 1)) } }
             }
             @if info.parked.is_empty() { p.empty { "Nothing is parked." } } @else {
                 (parked)
@@ -102,7 +105,7 @@ fn badge(info: &ConnectorInfo) -> Markup {
 }
 
 fn numbers(info: &ConnectorInfo) -> [Markup; NUMBERS.len()] {
-    let parked = info.parked.end - info.parked.start;
+    let parked = info.parked.count();
     [
         links::position(info.report.done.position),
         html! { @if info.entry.is_source { "–" } @else { (count(info.lag_events)) } },

@@ -1,5 +1,7 @@
 //! `/groups`: consumer groups, their consumers and their parked messages.
 
+use std::collections::BTreeSet;
+
 use annals_client::{Group, Place, Query, connectors};
 use annals_proto::event_store::client::persistent_subscriptions::SubscriptionInfo;
 use maud::{Markup, html};
@@ -58,7 +60,7 @@ pub(super) async fn page(visit: &Visit, source: &str, name: &str) -> Result<WebP
     };
     let parked = match info.parked_message_count {
         0 => html! { p.empty { "Nothing is parked." } },
-        _ => parked(visit, &visit.parked_stream(&group).await?, &row_acts).await,
+        _ => parked(visit, &visit.parked_stream(&group).await?, &BTreeSet::new(), &row_acts).await,
     };
     let (consumers, pager) = paged(visit, &info.connections);
     let rows = html! {
@@ -102,7 +104,12 @@ pub(super) async fn page(visit: &Visit, source: &str, name: &str) -> Result<WebP
 }
 
 /// Returns a page of a stream of parked links, the oldest first, each with the acts for its revision.
-pub(super) async fn parked(visit: &Visit, stream: &str, acts: &(dyn Fn(u64) -> Markup + Sync)) -> Markup {
+pub(super) async fn parked(
+    visit: &Visit,
+    stream: &str,
+    removed: &BTreeSet<u64>,
+    acts: &(dyn Fn(u64) -> Markup + Sync),
+) -> Markup {
     if let Some(problem) = visit.parked_denied.get() {
         return parts::problem(problem);
     }
@@ -116,7 +123,7 @@ pub(super) async fn parked(visit: &Visit, stream: &str, acts: &(dyn Fn(u64) -> M
         Err(problem) => return parts::problem(&problem),
     };
     let rows = html! {
-        @for link in &parked {
+        @for link in parked.iter().filter(|link| !removed.contains(&link.revision)) {
             tr {
                 td.name {
                     @if link.event_type == "$>" || link.event_type == connectors::PARKED_EVENT {

@@ -1,0 +1,216 @@
+//! Delivery to an HTTP receiver: keys side by side, without batches, so that one failing event blocks only its key.
+//!
+//! `window` decides what is sent when, and what is parked. This module does the I/O, and keeps the report up to date.
+
+use std::sync::Arc;
+
+use annals_client::connectors::{ConnectorMark, ConnectorState, millis};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::{ConnectorSink, UNSTORED_MAX};
+use crate::fault::{ConnectorFault, Result};
+use crate::feed::{FeedItem, SinkFeed};
+use crate::mapping::Outbound;
+use crate::metrics::METRICS;
+use crate::seeded::{self, ConnectorBug};
+use crate::targets::{HttpFailure, HttpTarget};
+use crate::window::{AfterFailure, Blame, DeliveryWindow, RequestTicket};
+
+type OutboundWindow = DeliveryWindow<Arc<Outbound>>;
+
+/// The phases of a delivery. In the last two it ends as soon as no request is in flight.
+enum DeliveryPhase {
+    Open,
+    /// No event is admitted, but those in the window are still sent.
+    Draining(Result<()>),
+    /// No request is started.
+    Failing(ConnectorFault),
+}
+
+impl ConnectorSink<'_> {
+    /// Sends the events of the feed until `stop` is cancelled, or the connector cannot continue.
+    pub(super) async fn deliver_by_key(
+        &mut self,
+        receiver: &HttpTarget<'_>,
+        feed: &mut SinkFeed<'_>,
+        stop: &CancellationToken,
+    ) -> Result<()> {
+        let progress = self.progress;
+        let start = progress.report.lock().done.position;
+        let attempts = self.definition.errors.attempts.get().into();
+        let mut window = OutboundWindow::new(start, receiver.in_flight_max(), attempts);
+        let mut requests = FuturesUnordered::new();
+        let mut phase = DeliveryPhase::Open;
+
+        loop {
+            // Start every request that the window allows.
+            let was_idle = requests.is_empty();
+            while !matches!(phase, DeliveryPhase::Failing(_))
+                && let Some((ticket, outbound)) = window.next_request(Instant::now())
+            {
+                progress.confirm_ownership_if_due().await?;
+                if seeded::is(ConnectorBug::CheckpointFirst) {
+                    progress.report.lock().done = outbound.mark;
+                    progress.store().await?;
+                }
+                requests.push(async move {
+                    let _timer = METRICS.batch_seconds.with_label_values(&[&progress.name]).start_timer();
+                    let response = receiver.send(&outbound, &progress.cluster).await;
+                    (ticket, outbound, response)
+                });
+            }
+            let is_open = matches!(phase, DeliveryPhase::Open);
+            if requests.is_empty() {
+                progress.stop_waiting();
+                if !is_open {
+                    break;
+                }
+            } else if was_idle {
+                progress.touch();
+            }
+
+            // Wait for a response, the next event, or the end of a pause.
+            let due = window.next_due().filter(|_| is_open);
+            tokio::select! {
+                biased;
+                Some((ticket, outbound, response)) = requests.next() => {
+                    progress.touch();
+                    let recorded = match response {
+                        Ok(()) => self.record_accepted(&mut window, ticket).await,
+                        Err(failure) => self.record_failure(&mut window, ticket, &outbound, failure).await,
+                    };
+                    if let Err(fault) = recorded && !matches!(phase, DeliveryPhase::Failing(_)) {
+                        phase = DeliveryPhase::Failing(fault);
+                    }
+                }
+                () = stop.cancelled(), if is_open => phase = DeliveryPhase::Draining(Ok(())),
+                Some(item) = feed.next_item(), if is_open && window.has_room() => {
+                    if let Err(fault) = self.admit(&mut window, item).await {
+                        phase = DeliveryPhase::Draining(Err(fault));
+                    }
+                }
+                () = tokio::time::sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+            }
+
+            self.report_window(&window, window.is_far_ahead());
+            if window.oldest().is_none() && feed.is_live() {
+                progress.report.lock().oldest = None;
+                progress.enter(ConnectorState::Running, None);
+            }
+        }
+
+        self.report_window(&window, true);
+        match phase {
+            DeliveryPhase::Open => unreachable!("an open delivery does not end"),
+            DeliveryPhase::Draining(result) => result,
+            DeliveryPhase::Failing(fault) => Err(fault),
+        }
+    }
+
+    async fn admit(&mut self, window: &mut OutboundWindow, item: FeedItem<'_>) -> Result<()> {
+        match item {
+            FeedItem::Event(outbound, _) => {
+                let position = outbound.event.position;
+                if position <= window.through() {
+                    return Err(ConnectorFault::Unreachable(format!(
+                        "Annals has sent position {position} out of order"
+                    )));
+                }
+                if let Some(why) = &outbound.failure {
+                    self.park_in_window(&outbound, why).await?;
+                    window.pass(position);
+                } else {
+                    window.admit(position, outbound.key.clone(), outbound.bytes(), Arc::from(outbound));
+                }
+            }
+            FeedItem::Passed(position) => window.pass(position),
+            FeedItem::CaughtUp => {}
+        }
+        Ok(())
+    }
+
+    async fn record_accepted(&mut self, window: &mut OutboundWindow, ticket: RequestTicket) -> Result<()> {
+        if seeded::is(ConnectorBug::CrashAfterWrite) {
+            std::process::exit(9);
+        }
+        let progress = self.progress;
+        window.accepted(ticket);
+        METRICS.written.with_label_values(&[&progress.name]).inc();
+        if !window.has_failing() {
+            progress.enter(ConnectorState::Running, None);
+        }
+
+        // Move the checkpoint, and store it often enough to bound the repetitions after a crash.
+        self.unstored += 1;
+        let must_store = self.unstored >= UNSTORED_MAX;
+        self.report_window(window, must_store && window.is_far_ahead());
+        {
+            let mut report = progress.report.lock();
+            report.written = report.done;
+        }
+        if must_store {
+            progress.store().await?;
+            self.unstored = 0;
+        }
+        Ok(())
+    }
+
+    async fn record_failure(
+        &mut self,
+        window: &mut OutboundWindow,
+        ticket: RequestTicket,
+        outbound: &Outbound,
+        failure: HttpFailure,
+    ) -> Result<()> {
+        let progress = self.progress;
+        let why = failure.fault.to_string();
+        let (state, retry_after) = match failure.fault {
+            ConnectorFault::Stop(_) => return Err(failure.fault.about(&outbound.origin())),
+            ConnectorFault::Later(_, pause) => (ConnectorState::Retrying, Some(pause)),
+            ConnectorFault::Unreachable(_) | ConnectorFault::Refused(_) => (ConnectorState::Retrying, None),
+            ConnectorFault::Misconfigured(_) => (ConnectorState::Misconfigured, None),
+        };
+        match window.failed(ticket, failure.blame, retry_after, Instant::now()) {
+            AfterFailure::Park => {
+                self.park_in_window(outbound, &why).await?;
+                window.remove(ticket);
+                if !window.has_failing() {
+                    progress.enter(ConnectorState::Running, None);
+                }
+            }
+            AfterFailure::Retry if failure.blame == Blame::Event => {}
+            AfterFailure::Retry => {
+                METRICS.retries.with_label_values(&[&progress.name]).inc();
+                progress.enter(state, Some(self.definition.redact(&format!("{}: {why}", outbound.origin()))));
+            }
+        }
+        Ok(())
+    }
+
+    /// Parks an event without moving the checkpoint, because earlier events of other keys may be undelivered.
+    async fn park_in_window(&mut self, outbound: &Outbound, why: &str) -> Result<()> {
+        let done = self.progress.report.lock().done;
+        self.park(outbound, why, false, done).await
+    }
+
+    /// Copies the state of the window into the report. `with_ahead` costs time for each undelivered event.
+    fn report_window(&self, window: &OutboundWindow, with_ahead: bool) {
+        let ahead = if with_ahead { window.ahead() } else { None };
+        let mut report = self.progress.report.lock();
+        report.done = ConnectorMark { position: report.done.position.max(window.done()), ..report.done };
+        if let Some(oldest) = window.oldest() {
+            report.oldest = Some(millis(oldest.event.created));
+        }
+
+        // An older `ahead` stays true. After a restart it may know more than the window, which is still filling.
+        let known_through = report.ahead.as_ref().map_or(0, |known| known.through);
+        if ahead.as_ref().is_some_and(|ahead| ahead.through >= known_through) {
+            report.ahead = ahead;
+        } else if known_through <= report.done.position {
+            report.ahead = None;
+        }
+    }
+}

@@ -1,0 +1,72 @@
+"""One bad event does not block the others, and operators can skip or replay it alone."""
+
+import time
+
+import pytest
+from harness import sql, until
+from support import Sink, Worker
+
+FAILURES = {"500": lambda: (500, {}, []), "404": lambda: (404, {}, []), "closed": lambda: 1 / 0}
+
+
+def origins(sink):
+    return [event["origin"] for event in sink("parked")]
+
+
+@pytest.mark.parametrize("failure", FAILURES)
+def test_an_event_that_fails_while_others_are_accepted_is_parked(failure):
+    sink, attempts = Sink("http", "[errors]\nattempts = 3"), []
+    sink.system.answers[sink.name] = lambda data, _: data["n"] == 7 and (attempts.append(7) or FAILURES[failure]())
+    sink.append(1_500 if failure == "500" else 50)
+    Worker()
+    sink.verify(without=[7])
+    assert origins(sink) == [f"0@{sink.name}-7"] and len(attempts) >= 3
+    # A replay that fails again blocks nothing either.
+    sink("replay")
+    sink.append(1)
+    sink.verify(without=[7])
+    sink.wait(parked=1)
+
+
+def test_an_outage_parks_nothing():
+    sink, failures = Sink("http", "in_flight = 1\n[errors]\nattempts = 1"), []
+    sink.system.answers[sink.name] = lambda data, _: data["n"] >= 10 and (failures.append(time.time()) or (500, {}, []))
+    sink.append(20)
+    Worker()
+    until("each event has failed several times", lambda: len(failures) >= 40)
+    del sink.system.answers[sink.name]
+    sink.verify()
+    assert sink.status["parked"] == 0
+
+
+def test_an_event_that_stops_the_connector_is_skipped_and_nothing_is_repeated():
+    sink = Sink("http", "[errors]\nattempts = 3\nthen = 'stop'")
+    sink.system.answers[sink.name] = lambda data, _: data["n"] == 7 and (500, {}, [])
+    sink.append(520)
+    worker = Worker()
+    assert sink.wait(state="stopped")["error"].startswith(f"0@{sink.name}-7: 500")
+    worker.restart()
+    sink("skip", "--event", f"0@{sink.name}-7", "--yes")
+    sink.verify(without=[7])
+    assert sink.status["parked"] == 0
+
+
+def test_parked_events_are_skipped_and_replayed_singly():
+    sink = Sink("postgres", "[errors]\nattempts = 1")
+    sql(f"alter table {sink.name} add constraint large check (n > 3)")
+    sink.append(6)
+    worker, event = Worker(), lambda n: f"0@{sink.name}-{n}"
+    sink.wait(parked=4)
+    # One that fails again moves to the end of the list.
+    sink("replay", "--event", event(0))
+    until("it is parked again", lambda: origins(sink) == [event(n) for n in (1, 2, 3, 0)])
+    sql(f"alter table {sink.name} drop constraint large")
+    sink("replay", "--event", event(2))
+    worker.restart()
+    sink("skip", "--event", event(3), "--yes")
+    sink.wait(parked=2)
+    assert origins(sink) == [event(1), event(0)]
+    sink.verify(without=[0, 1, 3])
+    sink("replay")
+    sink.wait(parked=0)
+    sink.verify(without=[3])
