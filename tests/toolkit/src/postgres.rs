@@ -90,6 +90,21 @@ pub(crate) async fn other_log(store: &Annals) -> Outcome {
     equals_the_log(store, &database, 1).await
 }
 
+/// A pooler in transaction mode gives the connection to another client after each transaction.
+pub(crate) async fn no_session_state(store: &Annals) -> Outcome {
+    let database = Postgres::from_env()?;
+    database.pool().resize(1);
+    let projector = Projector::spawn(store.clone(), database.clone(), Sales::<1>);
+    projector.wait_for(sell(store, 1..5).await?, PATIENCE).await?;
+    equals_the_log(store, &database, 1).await?;
+
+    let connection = database.pool().get().await?;
+    let rows = connection.query_typed("select statement from pg_prepared_statements", &[]).await?;
+    let statements: Vec<String> = rows.iter().map(|row| row.get(0)).collect();
+    assert_eq!(statements, Vec::<String>::new());
+    Ok(())
+}
+
 /// Events arrive at 1,000 a second, and the first version serves. Two projectors at a time build the second one,
 /// and are dropped at random moments.
 pub(crate) async fn second_version(store: &Annals) -> Outcome {

@@ -2,6 +2,9 @@
 //!
 //! The table `es_checkpoint` has a row for each model. A transaction locks that row first, so projectors of
 //! one model take turns.
+//!
+//! No prepared statement or setting outlives its transaction. Behind a pooler in transaction mode, the next
+//! transaction may run on another server connection, where the same name could mean another client's statement.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,15 +88,25 @@ impl Postgres {
         &self.pool
     }
 
-    /// Returns the rows of a query, each as a JSON object with the names of its columns. Its text stays
-    /// prepared, so put values into the parameters.
+    /// Returns the rows of a query, each as a JSON object with the names of its columns.
     ///
     /// # Errors
     /// The database cannot be reached, or refuses the query.
     pub async fn json(&self, query: &str, parameters: Parameters<'_>) -> Result<Vec<Value>, ModelError> {
-        let connection = self.pool.get().await?;
-        let statement = connection.prepare_cached(&format!("select to_json(es_row) from ({query}) es_row")).await?;
-        connection.query(&statement, parameters).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+        let mut tx = self.transaction("begin").await?;
+        let rows = tx.query(&format!("select to_json(es_row) from ({query}) es_row"), parameters).await?;
+        let documents = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
+        // Rows keep their statement open.
+        drop(rows);
+        tx.commit().await?;
+        Ok(documents)
+    }
+
+    async fn transaction(&self, begin: &str) -> Result<Transaction, ModelError> {
+        let connection = Some(Arc::new(self.pool.get().await?));
+        let mut tx = Transaction { connection, pending: Vec::new(), prepared: Vec::new() };
+        tx.script(begin).await?;
+        Ok(tx)
     }
 }
 
@@ -102,7 +115,10 @@ impl Target for Postgres {
 
     async fn checkpoint(&self, model: &str) -> Result<Option<Position>, ModelError> {
         let connection = self.pool.get().await?;
-        match connection.query_opt("select position from es_checkpoint where model = $1", &[&model]).await {
+        match connection
+            .query_typed_opt("select position from es_checkpoint where model = $1", &[(&model, Type::TEXT)])
+            .await
+        {
             Err(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE) => {
                 connection.batch_execute(CREATE).await?;
                 Ok(None)
@@ -112,10 +128,9 @@ impl Target for Postgres {
     }
 
     async fn begin(&self, model: &str) -> Result<(Transaction, Option<Position>), ModelError> {
-        let connection = Some(Arc::new(self.pool.get().await?));
-        let mut tx = Transaction { connection, pending: Vec::new(), prepared: Vec::new() };
-        tx.script(BEGIN).await?;
-        let checkpoint = position(tx.query(LOCK, &[&model]).await?.first().ok_or("es_checkpoint returns no row")?)?;
+        let mut tx = self.transaction(BEGIN).await?;
+        let row = tx.client().await?.query_typed_one(LOCK, &[(&model, Type::TEXT)]).await?;
+        let checkpoint = position(&row)?;
         Ok((tx, checkpoint))
     }
 
@@ -134,17 +149,16 @@ impl Target for Postgres {
     ) -> Result<(), ModelError> {
         // The row is locked, so it has not changed. This also fails if the model has ignored an error: `commit`
         // would roll back then, and report success.
-        tx.execute("update es_checkpoint set position = $2 where model = $1", &[&model, &i64::try_from(to.get())?])
-            .await?;
-        tx.script("commit").await?;
-        tx.connection = None;
-        Ok(())
+        let update = "update es_checkpoint set position = $2 where model = $1";
+        let position = i64::try_from(to.get())?;
+        tx.client().await?.execute_typed(update, &[(&model, Type::TEXT), (&position, Type::INT8)]).await?;
+        tx.commit().await
     }
 }
 
 impl Transaction {
     /// Sends a statement and does not wait for its answer. Statements are carried out in their order. Each
-    /// text stays prepared, so put values into the parameters.
+    /// text is prepared once in a transaction, so put values into the parameters.
     ///
     /// # Errors
     /// The statement or its parameters are malformed. If it fails in the database, a later call or the commit
@@ -194,6 +208,15 @@ impl Transaction {
         Ok(self.connection())
     }
 
+    async fn commit(mut self) -> Result<(), ModelError> {
+        // Dropping the statements closes them, which has to reach the server before the transaction ends.
+        self.client().await?;
+        self.prepared.clear();
+        self.script("commit").await?;
+        self.connection = None;
+        Ok(())
+    }
+
     async fn prepare(&mut self, sql: &str) -> Result<Statement, ModelError> {
         if let Some((_, statement)) = self.prepared.iter().find(|(known, _)| known == sql) {
             return Ok(statement.clone());
@@ -201,7 +224,7 @@ impl Transaction {
         // The connection hands out answers in order. One that nobody takes could hold up this one.
         self.client().await?;
         let connection = self.connection();
-        let statement = connection.prepare_cached(sql).await?;
+        let statement = connection.prepare(sql).await?;
         self.prepared.push((sql.to_owned(), statement.clone()));
         Ok(statement)
     }
