@@ -11,6 +11,8 @@ use annals_proto::event_store::client::gossip::gossip_client::GossipClient;
 use annals_proto::event_store::client::gossip::member_info::VNodeState;
 use annals_proto::event_store::client::gossip::{ClusterInfo, MemberInfo};
 use tokio::sync::Mutex;
+use tonic::Request;
+use tonic::metadata::MetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 use crate::{Error, Host, NodePreference, Settings};
@@ -38,6 +40,11 @@ impl Connector {
     /// Returns one to the same server that is not connected yet.
     pub(crate) fn another(&self) -> Self {
         Connector { given: self.given.clone(), ..Connector::new(self.settings.clone()) }
+    }
+
+    /// Returns true if the connection was provided by the caller, so that no other node can be tried.
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.given.is_some()
     }
 
     pub(crate) fn settings(&self) -> &Settings {
@@ -126,7 +133,7 @@ impl Connector {
     async fn gossip(&self, host: &Host) -> Result<ClusterInfo, Error> {
         let asked = async {
             let channel = self.connect(host).await?;
-            Ok(GossipClient::new(channel).read(Empty {}).await?.into_inner())
+            Ok(GossipClient::new(channel).read(even_without_quorum(Request::new(Empty {}))).await?.into_inner())
         };
         match tokio::time::timeout(self.settings.gossip_timeout, asked).await {
             Ok(answer) => answer,
@@ -188,6 +195,13 @@ impl Connector {
         }
         Ok(tls)
     }
+}
+
+/// Makes a node answer a gossip request although it is cut off from its cluster. This client tries
+/// the next host after an answer without a leader, and uses the answer to explain the failure.
+pub(crate) fn even_without_quorum(mut request: Request<Empty>) -> Request<Empty> {
+    request.metadata_mut().insert("annals-consistency", MetadataValue::from_static("local"));
+    request
 }
 
 /// Reads a file that must hold a certificate. With an empty file nobody would be trusted, and the

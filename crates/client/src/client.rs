@@ -431,6 +431,11 @@ impl Client {
         self.connector.settings()
     }
 
+    /// Returns true if this client cannot move to another node.
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.connector.is_fixed()
+    }
+
     pub(crate) fn request<T>(&self, message: T, deadline: Deadline) -> Request<T> {
         let mut request = Request::new(message);
         *request.metadata_mut() = MetadataMap::clone(&self.headers);

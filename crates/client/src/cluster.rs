@@ -12,6 +12,7 @@ use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::gossip::gossip_client::GossipClient;
 use tonic::transport::Channel;
 
+use crate::channel::even_without_quorum;
 use crate::client::Deadline;
 use crate::{Client, Error, Settings};
 
@@ -52,7 +53,7 @@ impl Cluster {
     /// # Errors
     /// The node cannot be reached, or does not tell.
     pub async fn clock(&self) -> Result<SystemTime, Error> {
-        let request = || self.client.request(Empty {}, Deadline::Default);
+        let request = || even_without_quorum(self.client.request(Empty {}, Deadline::Default));
         let told = self.client.call(|channel| async move { GossipClient::new(channel).read(request()).await }).await?;
         let ticks = told.members.first().and_then(|member| u64::try_from(member.time_stamp).ok());
         let ticks = ticks.ok_or(Error::Protocol("gossip names no member"))?;

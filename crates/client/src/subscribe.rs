@@ -70,7 +70,7 @@ impl Subscription {
     ///
     /// # Errors
     /// The stream was deleted for ever, or no node could be found for about
-    /// half a minute.
+    /// half a minute. A client on a connection that its caller made tries its node only once more.
     pub async fn next(&mut self) -> Result<Item, Error> {
         loop {
             match self.reading.next().await {
@@ -97,6 +97,8 @@ impl Subscription {
                     self.reading = reading;
                     return Ok(());
                 }
+                // Only the caller can move to another node, so it has to learn of the failure now.
+                Err(error) if self.client.is_fixed() => return Err(error),
                 Err(error) => cause = error,
             }
         }

@@ -114,6 +114,12 @@ impl Config {
         }
     }
 
+    /// Returns the time without a confirmed leader after which a node sends its clients elsewhere:
+    /// two elections, and one second for the check that finds the new leader. 5 s by default.
+    pub fn contact_timeout(&self) -> Duration {
+        self.election_max * 2 + Duration::from_secs(1)
+    }
+
     /// Refuses what could not work.
     ///
     /// # Errors

@@ -6,8 +6,8 @@
 //!
 //! - A duty begins when the node is ready and leads. If it names a drain, it also waits for the end
 //!   of that.
-//! - It is done once at a time. In a new term it is called anew, after the call before has
-//!   returned.
+//! - Only one call runs at a time. The duty is called again in a new term, and in the same term if
+//!   the leader lost contact with its quorum and regained it ([`crate::contact`]).
 //! - It is never cut off: it returns by itself once [`Leadership::stop`] is cancelled. Handing
 //!   leadership over, for one, succeeds by losing it, and has to say so afterwards.
 //! - If it fails, it is called again after a pause. If it returns without a failure, it is done for
@@ -175,6 +175,7 @@ mod tests {
             snapshot: 0,
             purged: 0,
             quorum_acked_ago: None,
+            contact: crate::status::Contact::Current,
         }
     }
 

@@ -219,6 +219,7 @@ mod tests {
             snapshot: 0,
             purged: 0,
             quorum_acked_ago: None,
+            contact: crate::status::Contact::Current,
         };
         let own = member(1, true, Some(9), true);
         let of = |others: &[Member]| successor(&status([std::slice::from_ref(&own), others].concat()));

@@ -41,7 +41,7 @@ use crate::network::Channels;
 use crate::peer_memory::PeerMemory;
 use crate::read_index::leader_of;
 use crate::running::Running;
-use crate::status::{Phase, Status};
+use crate::status::{Contact, Phase, Status};
 use crate::transfers::Transfers;
 use crate::types::NodeInfo;
 use crate::wall_clock::WallClock;
@@ -89,6 +89,7 @@ pub(crate) struct Inner {
     pub(crate) durable: AtomicU64,
     pub(crate) priority: watch::Sender<i32>,
     pub(crate) phase: watch::Sender<Phase>,
+    pub(crate) contact: watch::Sender<Contact>,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) stopping: CancellationToken,
     pub(crate) tasks: TaskTracker,
@@ -173,6 +174,11 @@ impl Node {
         self.inner.status.subscribe()
     }
 
+    /// Watches [`Status::contact`] alone, which rarely changes.
+    pub fn watch_contact(&self) -> watch::Receiver<Contact> {
+        self.inner.contact.subscribe()
+    }
+
     /// Carries out a change of the membership, from any node. Answers the id
     /// of the node it was about.
     ///
@@ -183,7 +189,9 @@ impl Node {
             if self.inner.stopping.is_cancelled() {
                 return Err(AdminError::ShuttingDown);
             }
-            let result = match (self.running(), self.known_leader()) {
+            // Also a leader without a quorum is asked, because it can explain what is missing.
+            let leader = self.running().and_then(|running| leader_of(&running.raft));
+            let result = match (self.running(), leader) {
                 (Some(running), Some((id, _))) if id == running.identity.node => {
                     running.admin.carry_out(request.clone(), deadline).await
                 }
@@ -376,8 +384,12 @@ impl Node {
         }
     }
 
-    /// The leader that is known, with what the membership says of it.
+    /// Returns the leader to which appends go. A node that is cut off knows none, so it rejects an
+    /// append instead of leaving its outcome unknown or redirecting the client to a former leader.
     pub(crate) fn known_leader(&self) -> Option<(u64, NodeInfo)> {
+        if *self.inner.contact.borrow() == Contact::Lost {
+            return None;
+        }
         leader_of(&self.running()?.raft)
     }
 }

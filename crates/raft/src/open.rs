@@ -23,9 +23,12 @@ use crate::member_answers::MemberAnswers;
 use crate::network::Channels;
 use crate::node::watching::keep_status;
 use crate::node::{Inner, Node, no_status};
-use crate::status::Phase;
+use crate::patience::until;
+use crate::status::{Contact, Phase};
 use crate::wall_clock::WallClock;
-use crate::{bootstrap, identity, join, log_retention, member_poll, priority, promotion, recover, replica_reset};
+use crate::{
+    bootstrap, contact, identity, join, log_retention, member_poll, priority, promotion, recover, replica_reset,
+};
 use disks::{Disks, lock};
 
 impl Node {
@@ -90,6 +93,7 @@ impl Node {
                 durable: AtomicU64::new(0),
                 priority: watch::Sender::new(config.priority),
                 phase: watch::Sender::new(if removed { Phase::Removed } else { phase }),
+                contact: watch::Sender::new(Contact::Current),
                 status: watch::Sender::new(no_status(incarnation)),
                 stopping,
                 tasks,
@@ -117,6 +121,7 @@ impl Node {
         node.publish_status();
         node.inner.tasks.spawn(log_retention::run(node.clone()));
         node.inner.tasks.spawn(keep_status(node.clone()));
+        node.inner.tasks.spawn(until(node.stopping().clone(), contact::run(node.clone())));
         node.inner.tasks.spawn(priority::run(node.clone()));
         node.inner.tasks.spawn(promotion::run(node.clone()));
         node.inner.tasks.spawn(member_poll::run(node.clone()));

@@ -127,6 +127,7 @@ mod tests {
             snapshot: 0,
             purged: 0,
             quorum_acked_ago: None,
+            contact: crate::status::Contact::Current,
         }
     }
 

@@ -19,9 +19,11 @@ pub struct Status {
     pub role: Role,
     /// Raft's term.
     pub term: u64,
-    /// The leader this node knows of and its address. A leader that lost its
-    /// quorum still names itself: look at `quorum_acked_ago`.
+    /// The id and address of the leader that this node knows. `None` during an election, and while
+    /// `contact` is [`Contact::Lost`]. Until then it may name a leader that has been replaced.
     pub leader: Option<(u64, String)>,
+    /// This node's connection to the majority of its cluster.
+    pub contact: Contact,
     /// All members this node knows of, sorted by id.
     pub members: Vec<Member>,
     /// The last entry of the log.
@@ -38,6 +40,20 @@ pub struct Status {
     pub purged: u64,
     /// On a leader: how long ago a quorum last confirmed it.
     pub quorum_acked_ago: Option<Duration>,
+}
+
+/// A node's connection to the majority of its cluster. It leaves `Current` only after
+/// [`Config::contact_timeout`](crate::Config::contact_timeout), so an election does not change it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Contact {
+    /// A quorum recently confirmed the leader, and this node receives that leader's entries.
+    Current,
+    /// A quorum recently confirmed the leader, but this node receives no entries, or has not
+    /// caught up since it last received none.
+    Lagging,
+    /// This node reaches no leader that a quorum confirms. It names no leader and does not claim to
+    /// be one. It cannot know whether a majority serves elsewhere.
+    Lost,
 }
 
 /// A member of the cluster.
@@ -125,7 +141,7 @@ impl Phase {
 pub enum Role {
     /// Takes proposals, as long as a quorum confirms it.
     Leader,
-    /// Follows a leader and may become one.
+    /// Follows a leader and may become one. Also a leader whose contact is [`Contact::Lost`].
     Follower,
     /// Asks for votes.
     Candidate,

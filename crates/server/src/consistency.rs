@@ -136,14 +136,15 @@ impl Freshness {
         let patience = self.patience.map_or(patience, |own| own.min(patience));
         let deadline = Instant::now() + patience;
         if (self.requires_leader || self.linearizable) && (leads || !seeded::is(Bug::S4)) {
-            context.node.read_barrier(deadline).await?;
+            context.unless_cut_off(context.node.read_barrier(deadline)).await??;
         }
         if let Some(wanted) = self.at_least
             && context.node.store().tail() < wanted
         {
             // The client is still there when it is told why not.
             let told_at = deadline - patience / 10;
-            context.node.wait_for(wanted, told_at).await.map_err(|error| match error {
+            let reached = context.unless_cut_off(context.node.wait_for(wanted, told_at)).await?;
+            reached.map_err(|error| match error {
                 BarrierError::TimedOut => Failure::Behind { wanted, tail: context.node.store().tail() },
                 BarrierError::NoLeader | BarrierError::ShuttingDown | BarrierError::NotLeader { .. } => error.into(),
             })?;
@@ -160,6 +161,11 @@ pub(crate) fn route(context: &Context, headers: &MetadataMap) -> Route {
 /// Returns true if only the leader may answer a call with these headers.
 pub(crate) fn demands_leader(context: &Context, headers: &MetadataMap) -> bool {
     requires_leader(headers) && redirects(context)
+}
+
+/// Returns true if a call explicitly accepts what this node knows, however old that is.
+pub(crate) fn asks_for_local(headers: &MetadataMap) -> bool {
+    headers.get(CONSISTENCY).is_some_and(|value| value == "local")
 }
 
 /// Returns true if clients can go to the leader themselves.

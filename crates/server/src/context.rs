@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_core::StreamName;
-use annals_raft::{Connect, Node};
+use annals_raft::{Connect, Contact, Node};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -24,6 +24,7 @@ use crate::logs::Logs;
 use crate::maintenance::state::Maintenance;
 use crate::metrics::Metrics;
 use crate::projections::engines::Engines;
+use crate::status::Failure;
 use crate::telemetry::spans::Tracing;
 
 /// The parts of the process that requests use. Shared, never changed.
@@ -71,6 +72,19 @@ pub struct Context {
 }
 
 impl Context {
+    /// Runs a wait for something that only the rest of the cluster can provide.
+    ///
+    /// # Errors
+    /// [`Failure::NotReady`] as soon as this node is cut off, so that the client tries another node.
+    pub(crate) async fn unless_cut_off<T>(&self, wait: impl Future<Output = T>) -> Result<T, Failure> {
+        let mut contact = self.node.watch_contact();
+        tokio::select! {
+            biased; // a result that is available is used
+            result = wait => Ok(result),
+            _ = contact.wait_for(|contact| *contact != Contact::Current) => Err(Failure::NotReady),
+        }
+    }
+
     /// Returns soon after this node has an event of a stream. Never, if that is no name of a stream.
     pub async fn stream_begun(&self, name: &str) {
         let name = StreamName::new(name.to_owned()).ok();

@@ -2,14 +2,17 @@
 //!
 //! *Live* means that the process's own tasks make progress. It never depends on a leader, a quorum
 //! or lag, because a restart cures none of these. *Ready* means that clients sent here are served:
-//! the node is recovered and not stopping, a leader is known now or was a moment ago, and somebody
-//! can log in, if authentication is on. The moment keeps an election from emptying every load
-//! balancer at once.
+//! the node is recovered and not stopping, it is in contact with a quorum ([`Contact`]), and somebody
+//! can log in, if authentication is on. Contact outlasts an election, so an election does not empty
+//! every load balancer at once.
+//!
+//! Readiness only advises load balancers. A node without contact still answers local reads and its
+//! peers.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use annals_raft::{Phase, Status};
+use annals_raft::{Contact, Phase, Status};
 
 /// Without progress for this long, the process counts as hanging.
 const TICK_AGE_MAX: Duration = Duration::from_secs(30);
@@ -22,12 +25,9 @@ pub struct Health {
     started: Instant,
     /// Milliseconds after `started`.
     ticked: AtomicU64,
-    /// Milliseconds after `started` when a leader was last known, plus one; 0: never.
-    led: AtomicU64,
     stopping: AtomicBool,
     drained: AtomicBool,
     awaits_admin: AtomicBool,
-    leaderless_max: Duration,
 }
 
 /// A condition of readiness.
@@ -43,26 +43,20 @@ pub struct Check {
 }
 
 impl Health {
-    /// Begins as live. A node without a leader for longer than `leaderless_max` is not ready.
-    pub fn new(leaderless_max: Duration) -> Self {
+    /// Begins as live.
+    pub(crate) fn new() -> Self {
         Health {
             started: Instant::now(),
             ticked: AtomicU64::new(0),
-            led: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
             drained: AtomicBool::new(false),
             awaits_admin: AtomicBool::new(false),
-            leaderless_max,
         }
     }
 
-    /// Notes that tasks make progress, and whether a leader is known.
-    pub fn tick(&self, status: &Status) {
-        let now = self.now();
-        self.ticked.store(now, Ordering::Relaxed);
-        if status.leader.is_some() {
-            self.led.store(now + 1, Ordering::Relaxed);
-        }
+    /// Notes that tasks make progress.
+    pub fn tick(&self) {
+        self.ticked.store(self.now(), Ordering::Relaxed);
     }
 
     /// Makes this node not ready, because it is about to stop.
@@ -126,29 +120,29 @@ impl Health {
             check("serving", stopping),
             check("draining", draining),
             check("recovered", recovered),
-            check("leader", self.leaderless(status)),
+            check("leader", contact_failure(status)),
             check("accounts", accounts),
             // Not a reason to be unready: reads go on, and no other node would take the appends.
             Check { name: "disk", failure: short_of_disk(status), counts: false },
         ]
     }
 
-    fn leaderless(&self, status: &Status) -> Option<String> {
-        if status.leader.is_some() {
-            return None;
-        }
-        match self.led.load(Ordering::Relaxed) {
-            0 => Some("no leader has been known since the start".to_owned()),
-            led => {
-                let ago = Duration::from_millis(self.now().saturating_sub(led - 1));
-                (ago > self.leaderless_max).then(|| format!("no leader has been known for {} s", ago.as_secs()))
-            }
-        }
-    }
-
     fn now(&self) -> u64 {
         millis(self.started.elapsed())
     }
+}
+
+/// Returns an explanation if this node's contact with its cluster is not good enough for clients.
+fn contact_failure(status: &Status) -> Option<String> {
+    // A node gets some seconds of grace after its start, but has no leader to show for them.
+    let is_starting = status.phase != Phase::Ready && status.leader.is_none();
+    let failure = match status.contact {
+        Contact::Current if is_starting => "no leader is known",
+        Contact::Current => return None,
+        Contact::Lagging => "this node is not up to date with the leader",
+        Contact::Lost => "this node reaches no leader that has a quorum",
+    };
+    Some(failure.to_owned())
 }
 
 /// Returns an explanation if the leader refuses appends because its disk is nearly full. Without a

@@ -1,18 +1,27 @@
 //! The signal for long calls to end, so that their clients move to another node.
 //!
-//! It is given when the node stops or is drained. A drained node can be resumed. So each long call
-//! takes the token of the time when it began. It ends once that token is cancelled, even if the
-//! node was resumed meanwhile.
+//! It is given when the node stops, is drained, or is cut off from its cluster. The last two can be
+//! undone. So each long call takes the token of the time when it began. It ends once that token is
+//! cancelled, even if the node has recovered meanwhile.
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// The signal, and the state of a drain.
+use crate::status::Failure;
+
+/// The signal, and its causes.
 pub(crate) struct Leaving {
     stopping: CancellationToken,
-    token: Mutex<CancellationToken>,
+    state: Mutex<Signal>,
+    /// Changed only while `state` is locked.
     drained: watch::Sender<bool>,
+}
+
+struct Signal {
+    /// Cancelled exactly while at least one cause holds.
+    token: CancellationToken,
+    is_cut_off: bool,
 }
 
 impl Leaving {
@@ -20,19 +29,24 @@ impl Leaving {
     pub(crate) fn new(stopping: &CancellationToken) -> Self {
         Leaving {
             stopping: stopping.clone(),
-            token: Mutex::new(stopping.child_token()),
+            state: Mutex::new(Signal { token: stopping.child_token(), is_cut_off: false }),
             drained: watch::Sender::new(false),
         }
     }
 
     /// Returns the token for a call that begins now. It is cancelled when the call has to end.
     pub(crate) fn token(&self) -> CancellationToken {
-        self.token.lock().clone()
+        self.state.lock().token.clone()
     }
 
-    /// Returns true while new long calls are refused.
+    /// Returns true while new long calls are rejected.
     pub(crate) fn has_begun(&self) -> bool {
-        self.token.lock().is_cancelled()
+        self.state.lock().token.is_cancelled()
+    }
+
+    /// Returns the failure that ends a call whose token is cancelled. Its code is always UNAVAILABLE.
+    pub(crate) fn failure(&self) -> Failure {
+        if self.stopping.is_cancelled() || *self.drained.borrow() { Failure::ShuttingDown } else { Failure::NotReady }
     }
 
     /// Watches whether the node is drained.
@@ -40,20 +54,33 @@ impl Leaving {
         self.drained.subscribe()
     }
 
-    /// Ends all long calls, and refuses new ones.
+    /// Begins a drain: ends all long calls, and rejects new ones.
     pub(crate) fn begin(&self) {
-        self.token.lock().cancel();
+        let mut state = self.state.lock();
         self.drained.send_replace(true);
+        self.update_token(&mut state);
     }
 
-    /// Accepts long calls again.
+    /// Ends a drain. Long calls are accepted again unless another cause holds.
     pub(crate) fn end(&self) {
-        let mut token = self.token.lock();
-        if token.is_cancelled() {
-            *token = self.stopping.child_token();
-        }
-        drop(token);
+        let mut state = self.state.lock();
         self.drained.send_replace(false);
+        self.update_token(&mut state);
+    }
+
+    /// Records whether the node is cut off from its cluster, which affects long calls as a drain does.
+    pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
+        let mut state = self.state.lock();
+        state.is_cut_off = is_cut_off;
+        self.update_token(&mut state);
+    }
+
+    fn update_token(&self, state: &mut Signal) {
+        if state.is_cut_off || *self.drained.borrow() {
+            state.token.cancel();
+        } else if state.token.is_cancelled() {
+            state.token = self.stopping.child_token();
+        }
     }
 }
 
@@ -75,5 +102,24 @@ mod tests {
         assert!(late.is_cancelled() && leaving.has_begun());
         leaving.end();
         assert!(leaving.has_begun(), "a process that stops takes nobody any more");
+    }
+
+    #[test]
+    fn long_calls_are_accepted_only_when_no_cause_is_left() {
+        let leaving = Leaving::new(&CancellationToken::new());
+        leaving.set_cut_off(true);
+        assert!(leaving.has_begun());
+        assert_eq!(leaving.failure(), Failure::NotReady);
+
+        leaving.begin();
+        leaving.set_cut_off(false);
+        assert!(leaving.has_begun(), "it is still drained");
+        assert_eq!(leaving.failure(), Failure::ShuttingDown);
+
+        leaving.set_cut_off(true);
+        leaving.end();
+        assert!(leaving.has_begun(), "it is still cut off");
+        leaving.set_cut_off(false);
+        assert!(!leaving.has_begun());
     }
 }

@@ -3,7 +3,7 @@
 
 use annals_core::Timestamp;
 use annals_proto::event_store::client::gossip::member_info::VNodeState;
-use annals_raft::{Member, Role, Status};
+use annals_raft::{Contact, Member, Role, Status};
 use std::time::SystemTime;
 use uuid::Uuid;
 
@@ -80,6 +80,10 @@ fn state(status: &Status, member: &Member, alive: bool, draining: bool) -> VNode
         // The Python client looks only at the state. It prefers other members to one with this
         // state.
         VNodeState::Unknown
+    } else if own && status.contact == Contact::Lagging {
+        VNodeState::CatchingUp
+    } else if status.contact == Contact::Lost {
+        VNodeState::Unknown
     } else if leads {
         VNodeState::Leader
     } else if member.voter {
@@ -124,6 +128,7 @@ mod tests {
             snapshot: 0,
             purged: 0,
             quorum_acked_ago: None,
+            contact: Contact::Current,
         }
     }
 
@@ -147,6 +152,18 @@ mod tests {
         for id in 1..=3 {
             assert_eq!(member_state(&status, &member(id, true, None, false)), VNodeState::Unknown);
         }
+    }
+
+    #[test]
+    fn a_node_without_current_contact_does_not_offer_itself() {
+        let lagging = Status { contact: Contact::Lagging, ..status(2, Role::Follower, Some(1)) };
+        assert_eq!(member_state(&lagging, &member(1, true, None, true)), VNodeState::Leader);
+        assert_eq!(member_state(&lagging, &member(2, true, None, true)), VNodeState::CatchingUp);
+
+        // A former leader still knows how far the replica on its side of the partition is.
+        let lost = Status { contact: Contact::Lost, ..status(1, Role::Follower, None) };
+        assert_eq!(member_state(&lost, &member(1, true, None, true)), VNodeState::Unknown);
+        assert_eq!(member_state(&lost, &member(4, false, Some(5_000), true)), VNodeState::Unknown);
     }
 
     #[test]

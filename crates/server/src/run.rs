@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_raft::{Connect, Node, OpenError};
+use annals_raft::{Connect, Contact, Node, OpenError};
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -41,9 +41,6 @@ use crate::telemetry::{Prepared, Telemetry};
 use crate::tls::{self, LoadError, Tls};
 use crate::web::MakeSite;
 use crate::{groups, http, listener, maintenance, memory, projections, scavenge, seeds, version};
-
-/// Election timeouts without a leader after which a node is not ready.
-const LEADERLESS_ELECTIONS: u32 = 10;
 
 /// The time that clients have to receive the end of their calls, at a stop.
 pub(crate) const TAKEN_WITHIN: Duration = Duration::from_secs(2);
@@ -104,6 +101,7 @@ pub struct Server {
     address: SocketAddr,
     listening: JoinHandle<()>,
     ticking: JoinHandle<()>,
+    following_contact: JoinHandle<()>,
     grouping: JoinHandle<()>,
     projecting: JoinHandle<()>,
     auditing: JoinHandle<()>,
@@ -208,7 +206,7 @@ impl Server {
             tracing: telemetry.as_ref().and_then(Prepared::tracing),
             logs,
             peers,
-            health: Health::new(Duration::from_millis(config.election_max_ms) * LEADERLESS_ELECTIONS),
+            health: Health::new(),
             shutdown_asked: CancellationToken::new(),
             leaving: Leaving::new(&stopping),
             maintenance: Maintenance::default(),
@@ -225,7 +223,7 @@ impl Server {
             inbound: InboundBudget::new(config.receive_bytes_max),
             config: config.clone(),
         });
-        context.health.tick(&context.node.status());
+        context.health.tick();
         let telemetry = telemetry.map(|prepared| prepared.start(&context)).unwrap_or_default();
 
         if context.access.is_required() {
@@ -244,6 +242,7 @@ impl Server {
         Ok(Server {
             listening: tokio::spawn(server.serve(listener)),
             ticking: tokio::spawn(tick(context.clone())),
+            following_contact: tokio::spawn(follow_contact(context.clone())),
             grouping: tokio::spawn(groups::run(context.clone())),
             projecting: tokio::spawn(projections::run(context.clone())),
             auditing: tokio::spawn(audit(context.clone())),
@@ -314,6 +313,7 @@ impl Server {
         }
         self.context.access.local_token.take_away();
         self.ticking.abort();
+        self.following_contact.abort();
         if let Some(reloading) = self.reloading {
             reloading.abort();
         }
@@ -370,11 +370,23 @@ async fn tick(context: Arc<Context>) {
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         interval.tick().await;
-        context.health.tick(&context.node.status());
+        context.health.tick();
         let parked = context.slow_readers.sweep();
         if parked > 0 {
             context.metrics.readers_parked(parked);
             tracing::info!(parked, "readers take nothing; their pages are freed until they do");
+        }
+    }
+}
+
+/// Ends long calls when this node loses contact with its cluster, and accepts them again afterwards.
+async fn follow_contact(context: Arc<Context>) {
+    let mut contact = context.node.watch_contact();
+    loop {
+        let is_cut_off = *contact.borrow_and_update() != Contact::Current;
+        context.leaving.set_cut_off(is_cut_off);
+        if contact.changed().await.is_err() {
+            return;
         }
     }
 }

@@ -7,7 +7,7 @@ use openraft::ServerState;
 use uuid::Uuid;
 
 use super::Node;
-use crate::status::{Member, Phase, Role, Status};
+use crate::status::{Contact, Member, Phase, Role, Status};
 use crate::types::index_of;
 
 /// A peer that was heard of within this time counts as reachable.
@@ -29,6 +29,7 @@ impl Node {
         let identity = self.identity();
         let mut status = no_status(inner.incarnation);
         status.phase = phase;
+        status.contact = *inner.contact.borrow();
         status.cluster = identity.map(|identity| identity.cluster);
         status.node = identity.map_or(0, |identity| identity.node);
         status.durable = self.durable().saturating_sub(1);
@@ -36,7 +37,9 @@ impl Node {
         let metrics = running.metrics();
         let takes_part = !matches!(phase, Phase::Removed | Phase::Outdated | Phase::Stopped);
         let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
+        let is_cut_off = status.contact == Contact::Lost;
         status.role = match metrics.state {
+            ServerState::Leader if takes_part && is_cut_off => Role::Follower,
             ServerState::Leader if takes_part => Role::Leader,
             ServerState::Follower if takes_part => Role::Follower,
             ServerState::Candidate if takes_part => Role::Candidate,
@@ -49,9 +52,10 @@ impl Node {
         status.term = metrics.current_term;
         status.leader = metrics
             .current_leader
-            .filter(|_| takes_part)
+            .filter(|_| takes_part && !is_cut_off)
             .and_then(|leader| metrics.membership_config.get_node(&leader).map(|node| (leader, node.address.clone())));
-        let leads = status.role == Role::Leader;
+        // A leader that is cut off still reports which members it reaches, for the operator.
+        let leads = takes_part && metrics.state == ServerState::Leader;
         status.members = metrics
             .membership_config
             .nodes()
@@ -67,7 +71,7 @@ impl Node {
                 let heard = metrics.heartbeat.as_ref().and_then(|all| all.get(id)).and_then(Option::as_ref);
                 let reachable = *id == running.identity.node
                     || heard.is_some_and(|heard| heard.elapsed() < REACHABLE)
-                    || (!leads && metrics.current_leader == Some(*id));
+                    || (!leads && !is_cut_off && metrics.current_leader == Some(*id));
                 let mut member = Member {
                     id: *id,
                     address: node.address.clone(),
@@ -110,6 +114,7 @@ pub(crate) fn no_status(incarnation: Uuid) -> Status {
         role: Role::Learner,
         term: 0,
         leader: None,
+        contact: Contact::Current,
         members: Vec::new(),
         last_log: 0,
         committed: 0,

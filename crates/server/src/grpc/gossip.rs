@@ -1,14 +1,21 @@
 //! `event_store.client.gossip.Gossip`: the list of nodes, by which clients find them.
+//!
+//! A node that is cut off from its cluster rejects the call. The Python client asks its seeds in a
+//! fixed order and tries the next one only after an error, so a list without a leader would keep it
+//! from ever finding the majority.
 
 use std::sync::Arc;
 
 use annals_proto::event_store::client::gossip::gossip_server::{Gossip, GossipServer};
 use annals_proto::event_store::client::gossip::{ClusterInfo, EndPoint, MemberInfo};
 use annals_proto::event_store::client::{Empty, Uuid, uuid};
+use annals_raft::Contact;
 use tonic::{Request, Response, Status};
 
+use crate::consistency;
 use crate::context::Context;
 use crate::members::{self, GossipMember};
+use crate::status::Failure;
 
 /// The service.
 pub(crate) fn service(context: Arc<Context>) -> GossipServer<Service> {
@@ -21,7 +28,11 @@ pub(crate) struct Service {
 
 #[tonic::async_trait]
 impl Gossip for Service {
-    async fn read(&self, _: Request<Empty>) -> Result<Response<ClusterInfo>, Status> {
+    async fn read(&self, request: Request<Empty>) -> Result<Response<ClusterInfo>, Status> {
+        let is_cut_off = *self.context.node.watch_contact().borrow() == Contact::Lost;
+        if is_cut_off && !consistency::asks_for_local(request.metadata()) {
+            return Err(consistency::refuse_v1(&self.context, &Failure::NotReady));
+        }
         let members = members::gossip(&self.context).into_iter().map(member).collect();
         Ok(Response::new(ClusterInfo { members }))
     }

@@ -14,7 +14,6 @@ use tonic::{Request, Response, Status};
 use crate::consistency::refuse_v1;
 use crate::context::Context;
 use crate::statistics::statistics;
-use crate::status::Failure;
 
 /// The bounds for the period that a client asks for. Numbers do not change faster, and a client
 /// that asks for 0 must not keep a processor busy.
@@ -57,7 +56,7 @@ fn stats_stream(
     stream::unfold(Some((context, period, leaving)), |asking| async move {
         let (context, mut period, leaving) = asking?;
         tokio::select! {
-            () = leaving.cancelled() => Some((Err(refuse_v1(&context, &Failure::ShuttingDown)), None)),
+            () = leaving.cancelled() => Some((Err(refuse_v1(&context, &context.leaving.failure())), None)),
             _ = period.tick() => {
                 let stats = statistics(&context).into_iter().map(|(name, value)| (name, text(value))).collect();
                 Some((Ok(StatsResp { stats }), Some((context, period, leaving))))

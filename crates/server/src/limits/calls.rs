@@ -24,10 +24,10 @@ impl Context {
     /// Takes the permits of a subscription.
     ///
     /// # Errors
-    /// As [`Seat::take`]; [`Failure::ShuttingDown`] while long calls are refused.
+    /// As [`Seat::take`]; UNAVAILABLE while long calls are rejected ([`crate::leaving`]).
     pub(crate) fn seat(&self, quota: Option<&Arc<Quota>>) -> Result<Seat, Failure> {
         if self.leaving.has_begun() {
-            return Err(Failure::ShuttingDown);
+            return Err(self.leaving.failure());
         }
         Seat::take(&self.subscriptions, self.config.subscriptions_max, quota)
     }

@@ -153,7 +153,8 @@ async fn reach(context: &Shared, name: &str, wanted: AtLeast) -> Result<Arc<Proj
             }
         }
         let moved = registry.wait_for(|now| now.get(projection.id).is_none_or(|now| !Arc::ptr_eq(now, &projection)));
-        match context.stopping.run_until_cancelled(tokio::time::timeout_at(wanted.deadline.into(), moved)).await {
+        let moved = context.stopping.run_until_cancelled(tokio::time::timeout_at(wanted.deadline.into(), moved));
+        match context.unless_cut_off(moved).await? {
             Some(Ok(Ok(_))) if seeded::is(Bug::S38) => return Ok(projection.clone()),
             Some(Ok(Ok(_))) if Instant::now() < wanted.deadline => {}
             Some(Ok(Ok(_)) | Err(_)) => return Err(Failure::ProjectionBehind { wanted: position, through }),

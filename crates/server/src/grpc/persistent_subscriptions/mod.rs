@@ -142,11 +142,27 @@ impl Service {
         self.context.permit(&caller, CONSUME, &source)?;
         let group = leading.group(&name)?;
         let (consumer, deliveries) = group.join(slots, who(&caller, headers)).await?;
-        let answering = answer(group.clone(), consumer, requests);
+        let answering = attend(self.context.clone(), group.clone(), consumer, requests, relay::relayed_by(headers));
         let ended = refuse_v1(&self.context, &Failure::NotReady);
         let rights = DeliveryRights { context: self.context.clone(), caller, source, group, consumer };
         let messages = delivered(deliveries, rights, ids, ended, tokio::spawn(answering), seat);
         Ok(stream::iter([Ok(delivery::confirmation(&name))]).chain(messages).boxed())
+    }
+}
+
+/// Receives a consumer's answers. A consumer that is connected through the node `relay` leaves its
+/// group when that node is cut off, so that its messages go to the remaining consumers.
+async fn attend(context: Arc<Context>, group: Handle, consumer: u64, requests: Streaming<ReadReq>, relay: Option<u64>) {
+    let answering = answer(group.clone(), consumer, requests);
+    let Some(relay) = relay else { return answering.await };
+    let serving = async {
+        answering.await;
+        // A consumer that has closed its side of the call still receives messages.
+        std::future::pending().await
+    };
+    tokio::select! {
+        () = serving => {}
+        () = relay::relay_lost(&context, relay) => group.leave(consumer).await,
     }
 }
 
@@ -211,7 +227,8 @@ macro_rules! on_leader {
     ($service:ident, $request:ident, $method:ident, $leading:ident, $caller:ident => $here:expr) => {{
         match $service.place($request.metadata()).map_err(|failure| $service.refuse(&failure))? {
             Owner::There(mut there) => {
-                there.client.$method(relay::request($request)).await.map_err(relay::to_client_status)
+                let request = relay::request(&$service.context, $request);
+                relay::response(&$service.context, there.leader, there.client.$method(request)).await
             }
             Owner::Here($leading) => {
                 let result: Result<_, Failure> = async {
@@ -293,21 +310,15 @@ impl PersistentSubscriptions for Service {
                 // If the client's requests end with an error, the requests to the leader end too.
                 let requests =
                     requests.take_while(|request| ready(request.is_ok())).filter_map(|request| ready(request.ok()));
-                let request = relay::request(Request::from_parts(headers, extensions, requests));
-                let answers = there.client.read(request).await.map_err(relay::to_client_status)?;
+                let request = relay::request(&self.context, Request::from_parts(headers, extensions, requests));
+                let leader = there.leader;
+                let response = relay::response(&self.context, leader, there.client.read(request)).await?;
                 let held = (seat, there.line);
-                let leaving = self.context.leaving.token();
-                let context = self.context.clone();
-                Ok(answers.map(|answers| {
-                    let told = answers.map(move |answer| {
+                Ok(response.map(|messages| {
+                    let messages = messages.inspect(move |_| {
                         let _until_the_end = &held;
-                        answer.map_err(relay::to_client_status)
                     });
-                    let gone = leaving.clone();
-                    let end =
-                        async move { gone.is_cancelled().then(|| Err(refuse_v1(&context, &Failure::ShuttingDown))) };
-                    let end = stream::once(end).filter_map(ready);
-                    told.take_until(leaving.cancelled_owned()).chain(end).boxed()
+                    relay::messages(self.context.clone(), leader, messages)
                 }))
             }
         }

@@ -4,12 +4,17 @@
 //! consumer that demands the leader is told which node that is. Other calls are forwarded even if
 //! they demand the leader: their clients take the answer "not leader", which is NOT_FOUND in this
 //! protocol, for "there is no such group".
+//!
+//! A partition between the two nodes closes no connection. So each end watches the cluster's status:
+//! the relaying node ends its calls when the leader changes, and the leader disconnects the consumers
+//! of a node that it no longer reaches.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;
 use annals_raft::{Connect, Phase, Role};
+use futures::stream::{self, BoxStream, Stream, StreamExt as _};
 use parking_lot::Mutex;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
@@ -29,6 +34,18 @@ const HANDED_ON: [&str; 2] = ["connection-name", "authorization"];
 
 /// The longest time that connecting to the leader may take.
 const CONNECT: Duration = Duration::from_secs(1);
+
+/// The time that a replaced leader has to finish a forwarded call. After a handover it still can.
+const HANDOVER_GRACE: Duration = Duration::from_secs(1);
+
+/// The interval between pings, which detect a connection that a partition has left half open.
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The time after which an unanswered ping closes the connection.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The header with the id of the node that forwards a call.
+const RELAYED_BY: &str = "annals-relayed-by";
 
 /// The header that marks forwarded calls: the caller is a node, which acts for many clients.
 pub(super) const RELAYED: &str = "annals-relayed";
@@ -54,6 +71,8 @@ pub(super) struct There {
     pub(super) client: PersistentSubscriptionsClient<Channel>,
     /// Held as long as a consumer uses the connection.
     pub(super) line: Option<Arc<()>>,
+    /// The id of the node at the other end.
+    pub(super) leader: u64,
 }
 
 /// The node on which a call is carried out.
@@ -63,7 +82,7 @@ pub(super) enum Owner {
 }
 
 /// Returns a client's request as this node forwards it.
-pub(super) fn request<T>(request: Request<T>) -> Request<T> {
+pub(super) fn request<T>(context: &Context, request: Request<T>) -> Request<T> {
     let (headers, extensions, message) = request.into_parts();
     let mut handed = MetadataMap::new();
     // The leader sees this node's certificate, not the client's.
@@ -79,6 +98,7 @@ pub(super) fn request<T>(request: Request<T>) -> Request<T> {
     }
     handed.insert(REQUIRES_LEADER, MetadataValue::from_static("true"));
     handed.insert(RELAYED, MetadataValue::from_static("1"));
+    handed.insert(RELAYED_BY, MetadataValue::from(context.node.watch_status().borrow().node));
     Request::from_parts(handed, tonic::Extensions::default(), message)
 }
 
@@ -117,12 +137,77 @@ pub(super) fn place(
     let client = PersistentSubscriptionsClient::new(channel)
         .max_decoding_message_size(ANSWER_BYTES_MAX)
         .max_encoding_message_size(super::super::MESSAGE_BYTES_MAX);
-    Ok(Owner::There(Box::new(There { client, line })))
+    Ok(Owner::There(Box::new(There { client, line, leader: node })))
+}
+
+/// Waits for the response to a call that was forwarded to `leader`.
+///
+/// # Errors
+/// The leader's error, or UNAVAILABLE if it cannot be reached or was replaced meanwhile.
+pub(super) async fn response<T>(
+    context: &Context,
+    leader: u64,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    tokio::select! {
+        response = call => response.map_err(to_client_status),
+        () = leader_replaced(context, leader) => Err(consistency::refuse_v1(context, &Failure::NotReady)),
+    }
+}
+
+/// Passes on the messages of `leader` for a consumer. They end with UNAVAILABLE when that node no
+/// longer leads, or when long calls have to leave this node.
+pub(super) fn messages<T: Send + 'static>(
+    context: Arc<Context>,
+    leader: u64,
+    messages: impl Stream<Item = Result<T, Status>> + Send + 'static,
+) -> BoxStream<'static, Result<T, Status>> {
+    let leaving = context.leaving.token();
+    let interrupted = Box::pin(async move {
+        let failure = tokio::select! {
+            () = leaving.cancelled() => context.leaving.failure(),
+            () = leader_replaced(&context, leader) => Failure::NotReady,
+        };
+        consistency::refuse_v1(&context, &failure)
+    });
+    let relayed = stream::unfold(Some((messages.boxed(), interrupted)), |state| async move {
+        let (mut messages, mut interrupted) = state?;
+        let message = tokio::select! {
+            biased; // a busy consumer is interrupted too
+            status = &mut interrupted => return Some((Err(status), None)),
+            message = messages.next() => message?,
+        };
+        Some((message.map_err(to_client_status), Some((messages, interrupted))))
+    });
+    relayed.boxed()
+}
+
+/// Returns [`HANDOVER_GRACE`] after this node has stopped regarding `leader` as the leader.
+async fn leader_replaced(context: &Context, leader: u64) {
+    let mut status = context.node.watch_status();
+    // An error means that the node is gone, and with it its leader.
+    let _ = status.wait_for(|status| status.leader.as_ref().is_none_or(|(id, _)| *id != leader)).await;
+    tokio::time::sleep(HANDOVER_GRACE).await;
+}
+
+/// Returns the id of the node that forwarded a call, or `None` for a call from a client.
+pub(super) fn relayed_by(headers: &MetadataMap) -> Option<u64> {
+    headers.get(RELAYED_BY)?.to_str().ok()?.parse().ok()
+}
+
+/// Returns when this leader no longer reaches the member `relay`.
+pub(super) async fn relay_lost(context: &Context, relay: u64) {
+    let is_reachable =
+        |status: &annals_raft::Status| status.members.iter().any(|member| member.id == relay && member.reachable);
+    let mut status = context.node.watch_status();
+    // A new leader may not have heard from the member yet. An error means that this node is gone.
+    let _ = status.wait_for(is_reachable).await;
+    let _ = status.wait_for(|status| !is_reachable(status)).await;
 }
 
 /// Returns the status for the client of a forwarded call that failed. If the leader cannot be
 /// reached, the client should look for a node that serves it.
-pub(super) fn to_client_status(status: Status) -> Status {
+fn to_client_status(status: Status) -> Status {
     let by_the_leader = status.metadata().contains_key("annals-node");
     if by_the_leader { status } else { Status::unavailable("Server Is Not Ready") }
 }
@@ -158,7 +243,12 @@ impl Relay {
 fn connect(peers: &dyn Connect, address: &str) -> Result<Channel, Failure> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| Failure::broken("connecting to the leader", &error))?;
-    Ok(peers.connect(endpoint.connect_timeout(CONNECT).tcp_nodelay(true)))
+    let endpoint = endpoint
+        .connect_timeout(CONNECT)
+        .tcp_nodelay(true)
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT);
+    Ok(peers.connect(endpoint))
 }
 
 #[cfg(test)]

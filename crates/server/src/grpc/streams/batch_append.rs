@@ -131,7 +131,7 @@ impl Call {
             let (stopping, leaving) = (self.context.stopping.clone(), self.leaving.clone());
             let is_leaving = leaving.is_cancelled();
             if is_leaving && self.in_flight.is_empty() {
-                return Err(Failure::ShuttingDown);
+                return Err(self.context.leaving.failure());
             }
             let expiry = self.gathering.values().map(|batch| batch.expires).min();
             // On a drain, appends in flight are still answered, and no new ones are received.

@@ -14,7 +14,7 @@
 //! before its page was read.
 //!
 //! A subscription never ends with OK, because some clients never notice and one loops without a
-//! pause. On shutdown it ends with UNAVAILABLE.
+//! pause. It ends with UNAVAILABLE when the node stops, is drained or is cut off from its cluster.
 
 #[cfg(feature = "seeded-bugs")]
 mod mistakes;
@@ -226,7 +226,7 @@ impl Subscription {
                 return Err(failure);
             }
             if self.leaving.is_cancelled() {
-                return Err(Failure::ShuttingDown);
+                return Err(self.context.leaving.failure());
             }
             // Marked as seen before the page is read: see the module.
             let tail = self.wakeup.mark_seen();
@@ -312,7 +312,7 @@ impl Subscription {
         let quiet = self.cursor.is_ahead();
         tokio::select! {
             biased; // a drain is told even where the tail never rests
-            () = leaving.cancelled() => Err(Failure::ShuttingDown),
+            () = leaving.cancelled() => Err(self.context.leaving.failure()),
             is_open = self.wakeup.changed() => match is_open {
                 true => Ok(None),
                 false => Err(Failure::ShuttingDown),
