@@ -69,6 +69,7 @@ async fn one(arguments: &Arguments, data: PathBuf) -> Result<(), Failure> {
     let mut flags = arguments.node.flags()?;
     flags.set("listen", address.clone());
     flags.set("bootstrap", vec![address]);
+    flags.set("bootstrap_wait_heartbeats", 0);
     flags.set("data", data.display().to_string());
     // Sample applications connect as admin:changeit, or without credentials.
     flags.set("insecure", true);

@@ -660,3 +660,67 @@ fn over_tls_a_node_joins_under_its_own_certificate_and_under_no_other() {
     let said = std::fs::read_to_string(log).expect("a file");
     assert!(said.contains("annals://annals/node/127.0.0.1"), "{said}");
 }
+
+/// Returns a cluster that node 0 has started alone, as `bootstrap` says, and that two nodes have
+/// joined. Node 0 has lost its disk and does not run.
+fn grown_cluster_whose_founder_lost_its_disk() -> Nodes {
+    let port = free_ports(1);
+    let mut nodes = Nodes::with(&[port], |_| vec![format!("--bootstrap=127.0.0.1:{port}")]);
+    nodes.add(&[nodes.join(0)]);
+    nodes.add(&[nodes.join(0)]);
+    nodes.start_all();
+    nodes.are_one_cluster(&[0, 1, 2]);
+    nodes.append(0, "before").exits(0);
+    nodes.kill(0);
+    nodes.wipe(0);
+    nodes
+}
+
+#[test]
+fn a_node_that_started_a_second_cluster_stops_when_its_old_cluster_calls_and_can_be_replaced() {
+    let mut nodes = grown_cluster_whose_founder_lost_its_disk();
+
+    // Nothing can tell it apart from a new node while its peers are down.
+    nodes.kill(1);
+    nodes.kill(2);
+    nodes.start(0);
+    nodes.wait_ready([0]);
+    nodes.append(0, "conflicting").exits(0);
+
+    // One peer without a quorum is enough to stop it, and a restart does not bring it back.
+    nodes.start(1);
+    for _ in 0..2 {
+        let child = nodes.places[0].child.as_mut().expect("it was started");
+        let exit = eventually("it stops", || child.try_wait().expect("our child"));
+        assert!(!exit.success());
+        nodes.start(0);
+    }
+    nodes.kill(0);
+    nodes.says(0, "this node has started a second cluster");
+
+    // Its events can be exported at another address, where no cluster calls it.
+    let marker = nodes.places[0].directory.join("data/outdated");
+    std::fs::remove_file(marker).expect("the directory was marked");
+    let own_port = std::mem::replace(&mut nodes.places[0].port, free_ports(1));
+    let arguments = std::mem::take(&mut nodes.places[0].arguments);
+    nodes.start(0);
+    nodes.wait_ready([0]);
+    let events = run(&["stream", "read", "s", "-o", "json", "--server", &nodes.url(0)]).exits(0).lines();
+    assert_eq!(events.len(), 1);
+    nodes.kill(0);
+    nodes.places[0].port = own_port;
+    nodes.places[0].arguments = arguments;
+
+    // With its peers running, the empty node waits to be replaced, also at a loopback address.
+    nodes.start(2);
+    nodes.wait_ready([1, 2]);
+    nodes.wipe(0);
+    nodes.places[0].arguments.push("--set=bootstrap_wait_heartbeats=20".to_owned());
+    nodes.start(0);
+    nodes.says(0, "this node starts no other cluster");
+    assert!(!nodes.is_ready(0));
+    let address = nodes.address(0);
+    run(&["cluster", "replace", "node-0", "--with", &address, "--yes", "--server", &nodes.url(1)]).exits(0);
+    nodes.are_one_cluster(&[0, 1, 2]);
+    nodes.hold_the_same(1);
+}

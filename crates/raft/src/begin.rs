@@ -136,6 +136,11 @@ impl Node {
         if node == 0 {
             return Err("0 is no node id".into());
         }
+        if !founders.is_empty()
+            && let Some(why) = self.lost_disk()
+        {
+            return Err(why);
+        }
         let lineage = Lineage::default();
         let identity = Identity { cluster, node, incarnation: self.inner.incarnation, lineage }.started();
         let (own, founders) = (self.clone(), founders.to_vec());

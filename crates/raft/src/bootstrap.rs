@@ -18,11 +18,12 @@
 //! that is wiped after it adopted others refuses to begin again: they belong to a cluster
 //! already.
 //!
-//! A list of one node has nobody else to ask. If that node lost its disk, the members of
-//! its cluster call it, so it listens for them before it starts a cluster.
+//! The nodes of a list may all have lost their disks, while their cluster has other members. Those
+//! members call them, and a node that has been called founds no cluster. A list of one node would
+//! succeed at once, so that node first listens for calls. If the calls arrive only later,
+//! [`crate::second_cluster`] stops it.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use annals_core::rules::Level;
@@ -32,16 +33,10 @@ use uuid::Uuid;
 use crate::admin::AdminRequest;
 use crate::bootstrap_list::joined;
 use crate::node::Node;
-use crate::types::{NodeInfo, host};
+use crate::types::NodeInfo;
 
 const PAUSE: Duration = Duration::from_millis(300);
 const ANSWER: Duration = Duration::from_secs(2);
-
-/// Heartbeats for which a node that is to start a cluster alone listens for the members of
-/// another one. A leader calls each member at every heartbeat; the first call may fail,
-/// because its connection is from before the node started, and it pauses for up to half a second
-/// after a failure.
-const HEARTBEATS: u32 = 4;
 
 /// The time in which a new cluster has to elect a leader and raise the rules.
 const RAISED_WITHIN: Duration = Duration::from_secs(20);
@@ -87,14 +82,8 @@ pub(crate) async fn attempt(node: &Node, list: &[String]) -> Attempt {
     if node.is_initialized().await {
         return Attempt::Done;
     }
-    if list.len() == 1
-        && let Some(member) = member_it_was(node).await
-    {
-        return Attempt::Wait(format!(
-            "a cluster calls this node as its node {member}, whose disk is lost: this node starts no other cluster, \
-             but waits for its place in that one (annals cluster replace {member} --with {})",
-            node.config().address
-        ));
+    if list.len() == 1 && node.identity().is_none() && node.called_as().is_none() {
+        tokio::time::sleep(node.config().heartbeat * node.config().bootstrap_wait_heartbeats).await;
     }
     if node.identity().is_some() && !node.founders().is_written() {
         // A cluster that was there before has adopted it.
@@ -113,6 +102,9 @@ pub(crate) async fn attempt(node: &Node, list: &[String]) -> Attempt {
         probes.push(probe);
     }
     if let Err(why) = agree(list, &probes) {
+        return Attempt::Wait(why);
+    }
+    if let Some(why) = node.lost_disk() {
         return Attempt::Wait(why);
     }
     let cluster = match node.identity() {
@@ -143,21 +135,6 @@ pub(crate) async fn attempt(node: &Node, list: &[String]) -> Attempt {
         }
         Err(why) => Attempt::Wait(why),
     }
-}
-
-/// Returns the member as which a cluster calls this node, which has no identity. At a loopback
-/// address it does not wait for calls: only this machine could make them, and `annals dev` is
-/// to start at once.
-async fn member_it_was(node: &Node) -> Option<u64> {
-    if node.identity().is_none() && node.called_as().is_none() && !is_loopback(&node.config().address) {
-        tokio::time::sleep(node.config().heartbeat * HEARTBEATS).await;
-    }
-    node.called_as()
-}
-
-fn is_loopback(address: &str) -> bool {
-    let host = host(address);
-    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 /// Raises the rules of a new log: there is no earlier release to go back to. If this fails, the

@@ -23,6 +23,9 @@ pub struct Config {
     /// The addresses of all first members, this node's own among them. Empty:
     /// a node without identity waits until a cluster adopts it.
     pub bootstrap: Vec<String>,
+    /// The number of heartbeats for which an empty node listens for calls of an existing cluster
+    /// before it founds one alone. 0: it founds one at once.
+    pub bootstrap_wait_heartbeats: u32,
     /// The seeds that a node asks for its cluster if it is empty, or never got further than an
     /// identity. None: it waits to be added by somebody else.
     pub seeds: Option<Arc<dyn Seeds>>,
@@ -89,6 +92,9 @@ impl Config {
             data: data.into(),
             address: address.into(),
             bootstrap: Vec::new(),
+            // A leader calls at every heartbeat. Its first call may fail on an old connection, after
+            // which it pauses for up to half a second.
+            bootstrap_wait_heartbeats: 4,
             seeds: None,
             expect: 0,
             name: String::new(),

@@ -12,6 +12,7 @@
 //! | `annals-from` | the sender's node id |
 //! | `annals-from-incarnation` | the sender's data directory |
 //! | `annals-to` | the receiver's node id |
+//! | `annals-to-address` | the receiver's address, as the membership knows it |
 //! | `annals-to-incarnation` | the receiver's data directory, as the membership knows it |
 //! | `annals-boots` | the sender's starts ([`crate::lineage`]); answers carry it too |
 //!
@@ -35,10 +36,11 @@ use crate::types::{Membership, NodeInfo};
 
 const FILE: &str = "identity";
 const REMOVED: &str = "removed";
-const OUTDATED: &str = "outdated";
+pub(crate) const OUTDATED: &str = "outdated";
 const FIRST_LINE: &str = "annals identity 2";
 /// The first line of files that were written before starts were counted.
 const FIRST_LINE_1: &str = "annals identity 1";
+const TO_ADDRESS: &str = "annals-to-address";
 const BOOTS: &str = "annals-boots";
 
 /// Set on a refusal whose reason is that the sender was removed from the
@@ -103,6 +105,10 @@ impl Identity {
             set("annals-to-incarnation", Uuid::from_bytes(node.incarnation).to_string());
         }
         set(BOOTS, self.lineage.to_string());
+        // An address that is not valid in a header cannot be connected to either.
+        if let Ok(address) = node.address.parse() {
+            headers.insert(TO_ADDRESS, address);
+        }
         request
     }
 
@@ -166,6 +172,15 @@ pub(crate) fn lineage(headers: &MetadataMap) -> Lineage {
 /// The id of the node that a call is for.
 pub(crate) fn addressee(headers: &MetadataMap) -> Option<u64> {
     headers.get("annals-to")?.to_str().ok()?.parse().ok()
+}
+
+/// Returns the sender's cluster, if the call is for a member of it with this address. Earlier
+/// releases do not send the address.
+pub(crate) fn cluster_calling(headers: &MetadataMap, address: &str) -> Option<Uuid> {
+    if headers.get(TO_ADDRESS)? != address {
+        return None;
+    }
+    header(headers, "annals-cluster").ok()
 }
 
 /// The boot that a peer misses in this node's lineage, if it refused for that.

@@ -70,6 +70,7 @@ pub mod restore;
 mod routing;
 mod running;
 mod runtime;
+mod second_cluster;
 mod seeds;
 mod segments;
 mod service;

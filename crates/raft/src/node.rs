@@ -263,6 +263,16 @@ impl Node {
         self.inner.turned_away.lock().map(|(node, _)| node).filter(|_| self.identity().is_none())
     }
 
+    /// Returns the reason why this empty node must not found a cluster, if an existing one has called it.
+    pub(crate) fn lost_disk(&self) -> Option<String> {
+        let member = self.called_as()?;
+        Some(format!(
+            "a cluster calls this node as its node {member}, whose disk is lost: this node starts no other cluster, \
+             but waits for its place in that one (annals cluster replace {member} --with {})",
+            self.config().address
+        ))
+    }
+
     pub(crate) fn log(&self) -> &LogStore {
         &self.inner.log
     }

@@ -37,6 +37,7 @@ use crate::patience::until;
 use crate::pipeline::Pipeline;
 use crate::recover;
 use crate::running::Running;
+use crate::second_cluster::{self, CallerRole};
 use crate::snapshot::{Leader, Receiver, send_records};
 use crate::state_machine::Raft;
 use crate::transport::NodeNames;
@@ -93,6 +94,7 @@ impl NodeServices {
         if let Some(refusal) = recover::of_former_cluster(self.node.former_clusters(), &running.identity, headers) {
             return Err(refusal);
         }
+        second_cluster::stop_if_claimed(&self.node, headers, CallerRole::Member);
         let from = admit(&running.identity, &running.raft, headers)?;
         if let Some(names) = proved.get::<NodeNames>() {
             is_itself(names, from, running)?;
@@ -190,6 +192,7 @@ impl Replication for NodeServices {
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
+        second_cluster::stop_if_claimed(&self.node, request.metadata(), CallerRole::Leader);
         let (running, from) = self.admit(request.metadata(), request.extensions()).await?;
         // A leader's stream goes on for as long as it leads. Ended by this node's stop
         // in both directions, it does not hold up the listener's.

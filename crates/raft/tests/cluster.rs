@@ -530,10 +530,7 @@ fn a_node_whose_disk_was_wiped_is_not_listened_to_under_its_old_id() {
 
 #[test]
 fn a_node_whose_disk_was_lost_starts_no_cluster_of_its_own_although_its_list_names_it_alone() {
-    // Leads to this machine as a loopback address does, and is none: others could call there.
-    let mut addresses = support::addresses(3);
-    addresses[0] = addresses[0].replace("127.0.0.1", "0.0.0.0");
-    let mut cluster = Cluster::start_at(addresses, |_| {});
+    let mut cluster = Cluster::start(3, |_| {});
     cluster.server(0).append("a-1", 1).expect("appended");
     cluster.kill(0);
     let leader = cluster.await_leader();
@@ -551,6 +548,30 @@ fn a_node_whose_disk_was_lost_starts_no_cluster_of_its_own_although_its_list_nam
     cluster.server(leader).administer(replace).expect("added");
     eventually("it has everything", || cluster.server(0).tail() == cluster.server(leader).tail());
     assert_eq!(cluster.server(0).status().cluster, id);
+}
+
+#[test]
+fn a_call_that_reaches_a_single_node_under_another_name_does_not_stop_it() {
+    // The cluster knows its first node by a name that later leads to an unrelated node.
+    let mut addresses = support::addresses(3);
+    let own_address = addresses[0].clone();
+    addresses[0] = own_address.replace("127.0.0.1", "0.0.0.0");
+    let mut cluster = Cluster::start_at(addresses, |_| {});
+    cluster.server(0).append("a-1", 1).expect("appended");
+    for place in 0..3 {
+        cluster.kill(place);
+    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let config = support::config(directory.path(), &own_address, std::slice::from_ref(&own_address));
+    let unrelated = Server::open(config).expect("an empty directory");
+    eventually("it is a cluster", || unrelated.status().phase == Phase::Ready);
+
+    // Each of these calls all members before its start returns.
+    cluster.start_node(1);
+    cluster.start_node(2);
+    cluster.await_leader();
+    unrelated.append("b-1", 1).expect("it still serves");
+    assert_eq!(unrelated.status().phase, Phase::Ready);
 }
 
 /// Copies a data directory, as an operator does who keeps one for later.

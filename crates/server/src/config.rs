@@ -100,6 +100,10 @@ options! {
     /// cluster. The same on all of them. 0: this node never starts a cluster.
     bootstrap_expect: u32 = 0,
 
+    /// The number of heartbeats (`heartbeat_ms`) for which an empty node waits before it starts a cluster
+    /// alone. If an existing cluster calls it as a member meanwhile, it has lost its disk and starts none.
+    bootstrap_wait_heartbeats: u32 = 4,
+
     /// A name for this node, shown in `annals cluster` and other output about the cluster. It takes
     /// effect when the node joins. Default: the host of `node_address`.
     node_name: Option<String> = None,

@@ -334,6 +334,7 @@ fn first_admin(config: &Config) -> Result<FirstAdmin, RunError> {
 async fn open(config: &Config, connect: Arc<dyn Connect>, metrics: Metrics) -> Result<Node, RunError> {
     let node = annals_raft::Config {
         bootstrap: config.bootstrap.clone(),
+        bootstrap_wait_heartbeats: config.bootstrap_wait_heartbeats,
         seeds: seeds::of(config),
         expect: config.bootstrap_expect as usize,
         name: config.own_name(),

@@ -50,6 +50,7 @@ async fn node(name: &str, change: impl FnOnce(&mut Config)) -> Node {
         bootstrap: vec![address.clone()],
         data,
         disk_reserve_bytes: 1,
+        bootstrap_wait_heartbeats: 0,
         ..Config::default()
     };
     change(&mut config);

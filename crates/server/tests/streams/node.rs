@@ -65,6 +65,7 @@ fn start_on(
         data,
         append_bytes_max: APPEND_BYTES_MAX,
         disk_reserve_bytes: 1,
+        bootstrap_wait_heartbeats: 0,
         // The time that a read waits for a demanded position.
         request_timeout_ms: 2_000,
         ..Config::default()
