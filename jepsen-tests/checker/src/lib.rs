@@ -19,6 +19,7 @@
 
 pub mod access;
 pub mod brute_force;
+pub mod clients;
 mod coverage;
 pub mod edn;
 mod gaps;

@@ -187,7 +187,7 @@ fn nonsense(what: String) -> Outcome {
     Outcome::Unknown { why: format!("the answer makes no sense: {what}") }
 }
 
-fn record(event: &Event, stream: Option<&str>) -> AppendRecord {
+pub(super) fn record(event: &Event, stream: Option<&str>) -> AppendRecord {
     let tag = match &event.metadata {
         Metadata::V2(tag) => tag.clone(),
         Metadata::V1(_) => unreachable!("an event for a v1 call is in a v2 call"),

@@ -25,7 +25,7 @@ use crate::wire::{Contact, Wire};
 const QUEUE: usize = 64;
 
 /// Events in one piece of an append.
-const PIECE: usize = 8;
+pub(super) const PIECE: usize = 8;
 
 /// An open call.
 pub struct Batches {
@@ -126,7 +126,7 @@ fn record(recorder: &Recorder, wire: &Wire, sent: Sent, outcome: Outcome) {
     }));
 }
 
-fn pieces(correlation: u128, draft: &Draft) -> Vec<BatchAppendReq> {
+pub(super) fn pieces(correlation: u128, draft: &Draft) -> Vec<BatchAppendReq> {
     let expected = match draft.expected {
         Expected::Any => ExpectedStreamPosition::Any(()),
         Expected::NoStream => ExpectedStreamPosition::NoStream(()),
@@ -161,14 +161,14 @@ fn pieces(correlation: u128, draft: &Draft) -> Vec<BatchAppendReq> {
         .collect()
 }
 
-fn correlation(answer: &BatchAppendResp) -> Option<u128> {
+pub(super) fn correlation(answer: &BatchAppendResp) -> Option<u128> {
     match answer.correlation_id.as_ref()?.value.as_ref()? {
         wire_uuid::Value::String(text) => Uuid::parse_str(text).ok().map(|id| id.as_u128()),
         wire_uuid::Value::Structured(_) => None,
     }
 }
 
-fn answered(answer: BatchAppendResp, write: &Write) -> Outcome {
+pub(super) fn answered(answer: BatchAppendResp, write: &Write) -> Outcome {
     match answer.result {
         Some(Answered::Error(error)) => outcome::entry(&error, &write.stream),
         Some(Answered::Success(success)) => match (success.position_option, success.current_revision_option) {

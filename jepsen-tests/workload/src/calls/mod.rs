@@ -3,7 +3,9 @@
 mod append;
 mod batch;
 mod delete;
+mod interrupted;
 mod outcome;
+mod pipelined;
 mod read;
 mod seen;
 
@@ -18,7 +20,9 @@ pub(crate) use append::identifier;
 pub use append::{How, append};
 pub use batch::Batches;
 pub use delete::delete;
+pub use interrupted::{Case, ClientFault, Interrupted, Rpc};
 pub(crate) use outcome::{as_of, described};
+pub use pipelined::pipeline;
 pub use read::{Answer, Query, query, request};
 pub(crate) use seen::seen;
 
