@@ -119,6 +119,7 @@ pub(crate) async fn run(binary: &Path, out: &Path, names: &[String], seed: u64) 
                 duration: Duration::from_secs(if bug.faults == 0 { 25 } else { 180 }),
                 binary: binary.clone(),
                 older: None,
+                clients: Vec::new(),
                 out: out.join(bug.name),
                 seeded_bug: Some(bug.name.to_owned()),
             };

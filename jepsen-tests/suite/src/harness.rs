@@ -44,6 +44,8 @@ pub(crate) struct Job {
     pub(crate) binary: PathBuf,
     /// The program of an earlier release, for the scenario that upgrades.
     pub(crate) older: Option<PathBuf>,
+    /// The official clients that the scenario `minority` runs, as `tests/clients/run` names them.
+    pub(crate) clients: Vec<String>,
     /// The directory in which the run's directory is made.
     pub(crate) out: PathBuf,
     /// The mistake that the server is told to make: `S1` … `S46`.
@@ -243,6 +245,28 @@ impl Harness {
         let what = what.into();
         println!("  WRONG: {what}");
         self.complaints.push(what);
+    }
+
+    /// Reports the first few of these violations, and the number of the others.
+    pub(crate) fn complain_of_some(&mut self, violations: Vec<String>) {
+        const REPORTED_MAX: usize = 10;
+        let omitted = violations.len().saturating_sub(REPORTED_MAX);
+        for violation in violations.into_iter().take(REPORTED_MAX) {
+            self.complain(violation);
+        }
+        if omitted > 0 {
+            self.complain(format!("and {omitted} more of this kind"));
+        }
+    }
+
+    /// Writes records into the run's directory, as one JSON object per line.
+    pub(crate) fn save_lines(&self, file: &str, records: &[impl serde::Serialize]) -> Result<()> {
+        let mut lines = String::new();
+        for record in records {
+            lines += &serde_json::to_string(record)?;
+            lines.push('\n');
+        }
+        Ok(std::fs::write(self.directory.join(file), lines)?)
     }
 
     /// True if a server with a seeded bug has shown it. The rest of the run would tell nothing

@@ -38,6 +38,10 @@ const ROUND: &[(&str, u32, usize)] = &[
     ("disk-full", 3, 2),
     ("io-error", 3, 3),
     ("slow-disk", 3, 2),
+    ("interrupted", 3, 0),
+    ("pipelined", 3, 12),
+    ("minority", 3, 3),
+    ("minority", 5, 3),
 ];
 
 /// Faults are this much shorter than drawn: in these runs their number counts.
@@ -72,7 +76,7 @@ struct Line {
 }
 
 /// Runs rounds until the time is over.
-pub(crate) async fn run(binary: &Path, out: &Path, hours: f64, first: u64) -> Result<bool> {
+pub(crate) async fn run(binary: &Path, out: &Path, hours: f64, first: u64, clients: &[String]) -> Result<bool> {
     let binary = harness::require_binary(binary)?;
     let begin = Instant::now();
     let end = begin + Duration::from_secs_f64(hours * 3_600.0);
@@ -92,6 +96,7 @@ pub(crate) async fn run(binary: &Path, out: &Path, hours: f64, first: u64) -> Re
                 duration: Duration::from_secs(if *scenario == "mix" { 90 } else { 300 }),
                 binary: binary.clone(),
                 older: None,
+                clients: clients.to_vec(),
                 out: out.to_owned(),
                 seeded_bug: None,
             };

@@ -7,17 +7,19 @@
 //! |---|---|
 //! | `harness` | the life of one run |
 //! | `scenario` | what can be run, by name |
-//! | `mix`, `directed`, `projections`, `power_loss`, `corruption`, `disks` | the scenarios |
+//! | `mix`, `directed`, `projections`, `power_loss`, `corruption`, `disks`, `client_faults`, `minority` | the scenarios |
 //! | `smoke`, `long`, `bugs` | many runs: for changes, for the record, for the suite itself |
 #![forbid(unsafe_code)]
 
 mod access;
 mod bugs;
+mod client_faults;
 mod corruption;
 mod directed;
 mod disks;
 mod harness;
 mod long;
+mod minority;
 mod mix;
 mod offline;
 mod power_loss;
@@ -66,6 +68,14 @@ struct Common {
     /// The directory in which each run gets one of its own: history, logs, verdict, report.
     #[arg(long, default_value = "target/jepsen")]
     out: PathBuf,
+    /// The official clients that the scenario `minority` runs.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "python,node,rust",
+        value_parser = ["python", "node", "rust", "go", "java"]
+    )]
+    clients: Vec<String>,
 }
 
 #[derive(Subcommand)]
@@ -143,6 +153,19 @@ enum Command {
     },
 }
 
+impl Command {
+    /// Returns the official clients that this command will run.
+    fn clients(&self) -> &[String] {
+        let is_minority = |scenario: &String| scenario == "minority";
+        match self {
+            Command::Run { scenario, common, .. } if is_minority(scenario) => &common.clients,
+            Command::Smoke { common, only, .. } if only.is_empty() || only.iter().any(is_minority) => &common.clients,
+            Command::Long { common, .. } => &common.clients,
+            Command::List | Command::Run { .. } | Command::Smoke { .. } | Command::Bugs { .. } => &[],
+        }
+    }
+}
+
 /// Above 0, at most 1.
 fn share(text: &str) -> Result<f64, String> {
     let share: f64 = text.parse().map_err(|error| format!("{error}"))?;
@@ -158,6 +181,9 @@ fn main() -> Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
+    if !annals_testbed::namespaces::is_inside() {
+        minority::install(cli.command.clients())?;
+    }
     annals_testbed::Testbed::enter_load_namespace()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     // Moves that go on at the same time stay on this thread.
@@ -172,6 +198,7 @@ fn main() -> Result<ExitCode> {
                     duration: Duration::from_secs(seconds),
                     binary: harness::require_binary(&common.binary)?,
                     older,
+                    clients: common.clients,
                     out: common.out,
                     seeded_bug,
                 };
@@ -180,9 +207,11 @@ fn main() -> Result<ExitCode> {
                 Ok(report.is_valid())
             }
             Command::Smoke { common, seed, share, only } => {
-                smoke::run(&common.binary, &common.out, seed, share, &only).await
+                smoke::run(&common.binary, &common.out, seed, share, &only, &common.clients).await
             }
-            Command::Long { common, hours, seed } => long::run(&common.binary, &common.out, hours, seed).await,
+            Command::Long { common, hours, seed } => {
+                long::run(&common.binary, &common.out, hours, seed, &common.clients).await
+            }
             Command::Bugs { common, bugs, seed } => bugs::run(&common.binary, &common.out, &bugs, seed).await,
         }
     });

@@ -10,7 +10,9 @@ use annals_checker::Settings;
 use anyhow::{Result, bail};
 
 use crate::harness::{Harness, Job, Report, Shape};
-use crate::{access, corruption, directed, disks, mix, power_loss, projections, scavenge, upgrade};
+use crate::{
+    access, client_faults, corruption, directed, disks, minority, mix, power_loss, projections, scavenge, upgrade,
+};
 
 /// The amount of a scenario to run.
 #[derive(Clone, Copy, Debug)]
@@ -141,6 +143,21 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         about: "streams deleted, truncated and restored under scavenges whose leader is killed, paused and cut off",
     },
     Scenario {
+        name: "interrupted",
+        classes: &["F19"],
+        about: "every kind of append is reset, half-closed, stalled or disconnected after each of its frames",
+    },
+    Scenario {
+        name: "pipelined",
+        classes: &["F2"],
+        about: "appends pipelined on one call at each node, while the followers or the leader are paused",
+    },
+    Scenario {
+        name: "minority",
+        classes: &["F3"],
+        about: "official clients connected to the minority must make progress within 15 s; see --clients",
+    },
+    Scenario {
         name: "restarts",
         classes: &["F1"],
         about: "all nodes killed at once, again and again, while state is flushed all the time",
@@ -190,6 +207,9 @@ async fn run_to_its_end(job: Job, amount: Amount) -> Result<Report> {
             mix::in_turn(job, scenario.classes, Shape { fake_clock: true, ..Shape::default() }, amount, settings).await
         }
         "access" => access::run(job, amount).await,
+        "interrupted" => client_faults::interrupted(job).await,
+        "pipelined" => client_faults::pipelined(job, faults).await,
+        "minority" => minority::run(job, faults).await,
         "scavenge" => scavenge::run(job, amount).await,
         // Twice as many faults in the same time: what counts for groups is the change of leaders.
         "groups" => {

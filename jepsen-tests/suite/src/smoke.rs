@@ -45,10 +45,21 @@ const PARTS: &[Part] = &[
     part("identity", 3, 3, 120),
     part("access", 3, 6, 45),
     part("scavenge", 3, 6, 60),
+    part("interrupted", 3, 0, 30),
+    part("pipelined", 3, 8, 60),
+    // A third of this is the first partition alone, in which the leader is cut off.
+    part("minority", 3, 2, 90),
 ];
 
 /// Runs all parts, or the scenarios with these names, or a share of each.
-pub(crate) async fn run(binary: &Path, out: &Path, seed: u64, share: f64, only: &[String]) -> Result<bool> {
+pub(crate) async fn run(
+    binary: &Path,
+    out: &Path,
+    seed: u64,
+    share: f64,
+    only: &[String],
+    clients: &[String],
+) -> Result<bool> {
     let binary = harness::require_binary(binary)?;
     let begin = Instant::now();
     let (mut passed, mut failed) = (0, Vec::new());
@@ -64,6 +75,7 @@ pub(crate) async fn run(binary: &Path, out: &Path, seed: u64, share: f64, only: 
             duration: Duration::from_secs(part.seconds).mul_f64(share),
             binary: binary.clone(),
             older: None,
+            clients: clients.to_vec(),
             out: out.to_owned(),
             seeded_bug: None,
         };
