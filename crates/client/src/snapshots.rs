@@ -17,7 +17,7 @@ pub struct Snapshots {
     every: u64,
 }
 
-/// A stream that is being read from its newest snapshot on.
+/// A stream that is being read from its furthest snapshot on.
 pub struct Loading {
     snapshot: Option<Recorded>,
     /// The first event, where there was no snapshot before it.
@@ -39,7 +39,7 @@ impl Snapshots {
         Snapshots { every: events, ..self }
     }
 
-    /// Reads a stream from its newest snapshot on; all of it if there is none.
+    /// Reads a stream from its furthest snapshot on; all of it if there is none.
     ///
     /// # Errors
     /// As [`Client::read`]; [`Error::StreamNotFound`] here, not later.
@@ -62,8 +62,8 @@ impl Snapshots {
         loaded.events + appended >= self.every
     }
 
-    /// Appends a snapshot: the state after all events of the stream through a revision. It replaces the
-    /// one before.
+    /// Appends a snapshot: the state after all events of the stream through a revision. Loads use the
+    /// snapshot that reaches furthest, in whichever order the snapshots were saved.
     ///
     /// # Errors
     /// As [`Client::append`].

@@ -1,5 +1,6 @@
 //! The head of a stream: its state, known without reading its events.
 
+use crate::snapshot::Furthest;
 use crate::{Metadata, Revision};
 
 /// The head of a stream. The head of a stream that was never touched is
@@ -13,6 +14,8 @@ pub struct Head {
     pub tombstoned: bool,
     /// The stream's own metadata, as its metastream says.
     pub metadata: Metadata,
+    /// The snapshot that loads use. `None` unless this is a snapshot stream with a usable snapshot.
+    pub furthest: Option<Furthest>,
 }
 
 /// The state of a stream as the rules see it (docs/protocol.md#expected-state).
@@ -43,9 +46,46 @@ impl Head {
     /// beyond the last event. `$maxAge` is the reader's to apply.
     pub fn first_visible(&self) -> Revision {
         let kept = match (self.metadata.max_count, self.last) {
-            (Some(count), Some(last)) => Revision::saturating((last.get() + 1).saturating_sub(count)),
+            (Some(count), Some(last)) => {
+                let counted = Revision::saturating((last.get() + 1).saturating_sub(count));
+                // Snapshots of slow writers must not push the furthest one out.
+                self.furthest.map_or(counted, |furthest| counted.min(furthest.revision))
+            }
             _ => Revision::FIRST,
         };
         kept.max(self.metadata.truncate_before.unwrap_or(Revision::FIRST))
+    }
+
+    /// Replaces the metadata. A snapshot that it deletes or truncates no longer competes with later ones.
+    pub fn set_metadata(&mut self, metadata: Metadata) {
+        if let Some(furthest) = self.furthest
+            && metadata.truncate_before > Some(furthest.revision)
+        {
+            self.furthest = None;
+        }
+        self.metadata = metadata;
+    }
+
+    /// Records that the last event of this snapshot stream covers its stream through a revision.
+    /// `covered` is the head of that stream when the snapshot was written.
+    ///
+    /// A snapshot that claims events which do not exist yet is never used, because it would hide them
+    /// once they are written. Appends reject such a snapshot, but an import can contain one.
+    ///
+    /// # Panics
+    /// If the snapshot stream has no event.
+    pub fn add_snapshot(&mut self, through: Revision, covered: &Head) {
+        let revision = self.last.expect("the snapshot is the last event of its stream");
+        let is_ahead_of_stream = Some(through) > covered.last;
+        let is_superseded = self.furthest.is_some_and(|furthest| furthest.through > through);
+        if !is_ahead_of_stream && !is_superseded {
+            self.furthest = Some(Furthest { revision, through });
+        }
+    }
+
+    /// The revision of the one snapshot that a snapshot stream without `$maxCount` keeps: the furthest,
+    /// or the last event if none is usable.
+    pub fn kept_snapshot(&self) -> Option<Revision> {
+        self.furthest.map(|furthest| furthest.revision).or(self.last)
     }
 }

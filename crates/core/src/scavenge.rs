@@ -153,7 +153,7 @@ pub fn is_gone(at: Position, event: &Facts, head: &Head, parent: Option<&Parent>
         return Some(event.revision) < head.last;
     }
     if let Some(parent) = parent {
-        let is_replaced = head.metadata.max_count.is_none() && Some(event.revision) < head.last;
+        let is_replaced = head.metadata.max_count.is_none() && Some(event.revision) != head.kept_snapshot();
         if is_replaced || parent.has_outlived(at) {
             return true;
         }
@@ -409,7 +409,7 @@ mod tests {
 
     fn head(last: u64, json: &str) -> Head {
         let metadata = if json.is_empty() { Metadata::default() } else { Metadata::parse(json.as_bytes()) };
-        Head { last: Some(Revision::saturating(last)), tombstoned: false, metadata }
+        Head { last: Some(Revision::saturating(last)), metadata, ..Head::default() }
     }
 
     const AT: Position = Position::new(50);

@@ -3,11 +3,12 @@
 //!
 //! A snapshot is an event of the stream `$snapshot-<name>@<stream>`. Its metadata say through which
 //! revision of the stream the state reaches: `{"$through": 1999}`. The name is the application's,
-//! and should change with the form of the state. Reading `$load-<name>@<stream>` answers with the
-//! newest snapshot, and then with the events behind it.
+//! and should change with the form of the state. Reading `$load-<name>@<stream>` returns the
+//! snapshot that reaches furthest ([`Furthest`]), and then the events after it.
 //!
 //! - The rights on a snapshot are those on its stream.
-//! - A snapshot is visible until there is a newer one, unless `$maxCount` says that more are kept.
+//! - Only the furthest snapshot is visible, unless `$maxCount` says that more are kept. The order in
+//!   which snapshots arrive does not matter: a slow writer never replaces a snapshot that covers more.
 //! - It ends with its stream: when that is deleted, or truncated so far that every event which it
 //!   shows is newer than the snapshot. A scavenge reclaims it then.
 //! - Nothing is lost without it, and it never hides an event.
@@ -25,6 +26,19 @@ pub const LOAD: &str = "$load-";
 
 /// The rules level from which on all of this holds.
 pub const LEVEL: Level = Level::SECOND;
+
+/// The snapshot that covers the most events of its stream. Of several that cover the same events, the
+/// one that was written last.
+///
+/// It is part of the [`crate::Head`] of the snapshot stream and is derived from the records alone. So
+/// appends, imports, restores and catch-ups all arrive at the same one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Furthest {
+    /// The revision of the snapshot in the snapshot stream.
+    pub revision: Revision,
+    /// The last revision that it covers, inclusive. That event precedes the snapshot in the log.
+    pub through: Revision,
+}
 
 /// Splits `<name>@<stream>`. None if one of them is missing. System streams have no snapshots.
 pub fn split(name: &str) -> Option<(&str, &str)> {

@@ -29,6 +29,7 @@ pub mod failing;
 mod merged;
 mod page;
 mod scope;
+mod snapshots;
 mod source;
 mod span;
 mod start;

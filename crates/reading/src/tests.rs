@@ -1,11 +1,12 @@
 //! Reads of a small store, source by source.
 
 use annals_core::filter::{Filter, Subject, TooCostly};
+use annals_core::rules::Level;
 use annals_core::{
-    Append, Batch, Command, Content, Event, EventId, EventType, Expected, Position, Properties, Revision, StreamName,
-    Timestamp,
+    Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position, Properties, Revision,
+    StreamName, Timestamp,
 };
-use annals_store::{Direction, IndexName, Mark, Options, PageLimit, Record, Store};
+use annals_store::{Direction, IndexName, LookLimit, Mark, Options, PageLimit, Record, Store};
 use bytes::Bytes;
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -350,11 +351,11 @@ proptest! {
 
     #[test]
     fn a_stream_is_the_same_from_its_snapshot_on(changes in proptest::collection::vec(any_change(), 100..300)) {
-        let (store, _directory) = store(&[]);
+        let (store, _directory) = raised_store();
         // Of the present life of the stream: its events with their positions.
         let mut events: Vec<(u64, u64)> = Vec::new();
         let (mut next, mut known) = (0, Vec::new());
-        let (mut index, mut first) = (0, 0);
+        let (mut index, mut first) = (1, 0);
         for change in changes {
             let append = |stream: &str, event| Command::Append(Append::single(name(stream), Expected::Any, vec![event]));
             let id = index + 1;
@@ -405,36 +406,144 @@ proptest! {
     }
 }
 
+/// Makes a store at the rules level that has snapshots. Position 1 is the event that raises the level.
+fn raised_store() -> (Store, TempDir) {
+    let (store, directory) = store(&[]);
+    next(&store, Command::Housekeeping(Housekeeping::RaiseRules { to: Level::SECOND }));
+    (store, directory)
+}
+
+/// Applies a command as the next entry.
+fn next(store: &Store, command: Command) {
+    apply(store, store.mark().map_or(1, |mark| mark.index + 1), command);
+}
+
+/// Appends an event with this metadata and data.
+fn write(store: &Store, stream: &str, metadata: &str, data: &str) {
+    let event = event_with(100 + store.tail().get(), metadata.to_owned(), data.to_owned());
+    next(store, Command::Append(Append::single(name(stream), Expected::Any, vec![event])));
+}
+
+/// Saves a snapshot of the stream `a`. Its data names the revision that it reaches.
+fn save(store: &Store, through: u64) {
+    write(store, "$snapshot-s@a", &format!(r#"{{"$through":{through}}}"#), &format!("[{through}]"));
+}
+
+/// Runs a scavenge to its end.
+fn scavenge(store: &Store) {
+    let id = Uuid::from_u128(u128::from(store.tail().get()));
+    next(store, Command::Housekeeping(Housekeeping::StartScavenge { id }));
+    while let Some(running) = store.registers().scavenge.filter(|scavenge| scavenge.is_running()) {
+        let gone = store.find_gone(&running, LookLimit { records: 100, bytes: 1 << 20 }).expect("read");
+        next(store, Command::Housekeeping(Housekeeping::Reclaim(gone.step)));
+    }
+}
+
+/// Makes a store whose stream `a` has this many events.
+fn store_to_load(events: u64) -> (Store, TempDir) {
+    let (store, directory) = raised_store();
+    for _ in 0..events {
+        write(&store, "a", "", "{}");
+    }
+    (store, directory)
+}
+
 #[test]
 fn a_snapshot_comes_first_and_says_how_much_is_behind_it() {
-    let (store, _directory) = store(&["a", "a", "b", "a", "a"]);
-    let snapshot = |through: u64| {
-        let event =
-            event_with(100 + store.tail().get(), format!(r#"{{"$through":{through}}}"#), format!("[{through}]"));
-        Command::Append(Append::single(name("$snapshot-s@a"), Expected::Any, vec![event]))
-    };
+    let (store, _directory) = store_to_load(4);
     assert_eq!(load(&store, None), (vec![], vec![0, 1, 2, 3]), "there is none yet");
-    apply(&store, 6, snapshot(1));
+    save(&store, 1);
     assert_eq!(load(&store, None), (vec![1], vec![2, 3]));
-    apply(&store, 7, snapshot(3));
-    assert_eq!(load(&store, None), (vec![3], vec![]));
-    assert_eq!(load(&store, Some(Position::new(6))), (vec![1], vec![2, 3]), "as it was");
-    assert_eq!(load(&store, Some(Position::new(5))), (vec![], vec![0, 1, 2, 3]));
-    apply(&store, 8, snapshot(9));
-    assert_eq!(load(&store, None), (vec![], vec![0, 1, 2, 3]), "it is ahead of the stream");
-    apply(&store, 9, snapshot(1));
+
     let source = Source::Loaded { name: name("$snapshot-s@a"), stream: name("a") };
     let mut cursor = Cursor::counted(&store, source, Direction::Forward, 2).expect("begun");
     assert_eq!(cursor.since_snapshot(), 2);
     let (kept, step) = read(&mut cursor, &store, LIMIT).expect("read");
-    assert_eq!((kept.positions(), step.at_end), (vec![9, 4], true), "it counts as an event");
+    assert_eq!((kept.positions(), step.at_end), (vec![6, 4], true), "it counts as an event");
     // As after a page that was dropped.
-    cursor.go_back(&store, 3, Position::new(9), 2).expect("read");
-    assert_eq!(read_all(&mut cursor, &store), [9, 4]);
-    assert_eq!(
-        read_all(&mut Cursor::counted(&store, stream("$snapshot-s@a"), Direction::Forward, 9).expect("begun"), &store),
-        [9]
-    );
+    cursor.go_back(&store, 0, Position::new(6), 2).expect("read");
+    assert_eq!(read_all(&mut cursor, &store), [6, 4]);
+
+    save(&store, 0);
+    save(&store, 3);
+    assert_eq!(load(&store, None), (vec![3], vec![]));
+    assert_eq!(load(&store, Some(Position::new(7))), (vec![1], vec![2, 3]), "the furthest one at that time");
+    assert_eq!(load(&store, Some(Position::new(5))), (vec![], vec![0, 1, 2, 3]));
+}
+
+#[test]
+fn a_slow_writer_does_not_replace_the_furthest_snapshot() {
+    for retention in [None, Some(r#"{"$maxCount":1}"#)] {
+        let (store, _directory) = store_to_load(10);
+        if let Some(retention) = retention {
+            write(&store, "$$$snapshot-s@a", "", retention);
+        }
+        save(&store, 8);
+        write(&store, "$$a", "", r#"{"$tb":8}"#);
+        save(&store, 4);
+        assert_eq!(load(&store, None), (vec![8], vec![9]));
+        scavenge(&store);
+        assert_eq!(load(&store, None), (vec![8], vec![9]), "a scavenge keeps it");
+    }
+}
+
+#[test]
+fn a_snapshot_stream_shows_the_furthest_snapshot() {
+    let (store, _directory) = store_to_load(4);
+    save(&store, 3);
+    save(&store, 1);
+    let mut cursor = Cursor::counted(&store, stream("$snapshot-s@a"), Direction::Forward, 9).expect("begun");
+    assert_eq!(read_all(&mut cursor, &store), [6]);
+
+    // Deleting the snapshots makes room for one that covers less.
+    next(&store, Command::Delete { stream: name("$snapshot-s@a"), expected: Expected::Any });
+    save(&store, 1);
+    assert_eq!(load(&store, None), (vec![1], vec![2, 3]));
+}
+
+#[test]
+fn a_snapshot_that_was_ahead_of_its_stream_is_never_used() {
+    let (store, _directory) = store_to_load(2);
+    save(&store, 0);
+    save(&store, 2);
+    write(&store, "a", "", "{}");
+    let then = store.tail();
+    assert_eq!(load(&store, None), (vec![0], vec![1, 2]));
+    save(&store, 1);
+    assert_eq!(load(&store, None), (vec![1], vec![2]));
+    assert_eq!(load(&store, Some(then)), (vec![0], vec![1, 2]));
+}
+
+#[test]
+fn a_snapshot_is_not_used_across_events_that_are_gone() {
+    // The events of these stores were written in 1970, so they expire at once.
+    let (store, _directory) = store_to_load(4);
+    save(&store, 1);
+    write(&store, "$$a", "", r#"{"$maxAge":60}"#);
+    assert_eq!(load(&store, None), (vec![], vec![]));
+}
+
+#[test]
+fn a_node_that_catches_up_from_stubs_finds_the_same_furthest_snapshot() {
+    let (store, _directory) = store_to_load(10);
+    save(&store, 8);
+    save(&store, 4);
+    store.flush().expect("flushed");
+    let durable = store.durable().expect("read").expect("entries were applied");
+    let head = store.head(&name("$snapshot-s@a")).expect("read");
+
+    // The source replaces and reclaims both snapshots while the other node pulls the records.
+    save(&store, 9);
+    scavenge(&store);
+    let mut records = store.read_all(Position::START, Direction::Forward, LIMIT).expect("read");
+    records.retain(|record| record.position() <= durable.position);
+    assert_eq!(records.iter().filter(|record| record.is_reclaimed()).count(), 2);
+
+    let (other, _other_directory) = self::store(&[]);
+    let mut catch_up = other.begin_catch_up().expect("begun");
+    catch_up.ingest(records.iter().map(|record| record.encoded().clone()).collect()).expect("ingested");
+    catch_up.finish(durable.mark, &durable.residue).expect("finished");
+    assert_eq!(other.head(&name("$snapshot-s@a")).expect("read"), head);
 }
 
 #[test]

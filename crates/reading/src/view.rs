@@ -1,5 +1,5 @@
 //! Streams as readers see them. A metastream shows its newest event and ends with the
-//! stream that it describes. Snapshots show the newest one, and end with the stream that they are of.
+//! stream that it describes. Snapshots show the furthest one, and end with the stream that they are of.
 
 use annals_core::{Head, Position, Revision, State, StreamName, Timestamp};
 use annals_store::{Record, Store, StreamView};
@@ -55,8 +55,11 @@ fn of_described(mut view: StreamView, described: Option<&Head>) -> StreamView {
 /// ([`annals_core::scavenge::Parent`]).
 fn of_snapshots(store: &Store, mut view: StreamView, stream: &StreamName) -> Result<StreamView, Error> {
     let parent = store.parent(stream)?;
-    let State::Live(last) = view.state else { return Ok(view) };
+    let State::Live(mut last) = view.state else { return Ok(view) };
     if view.head.metadata.max_count.is_none() {
+        // Snapshots after the furthest one come from slow writers, and cover fewer events.
+        last = view.head.kept_snapshot().unwrap_or(last);
+        view.state = State::Live(last);
         view.first_visible = view.first_visible.max(last);
     }
     let ended = match (parent.head.state(), parent.first) {

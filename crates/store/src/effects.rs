@@ -16,7 +16,7 @@ use annals_core::limits::STREAM_NAME_BYTES_MAX;
 use annals_core::projection::{self, Registry};
 use annals_core::rules::{self, Level};
 use annals_core::{
-    EventType, Head, Metadata, Position, Properties, Registers, Revision, StreamName, Timestamp, metadata,
+    EventType, Head, Metadata, Position, Properties, Registers, Revision, StreamName, Timestamp, metadata, snapshot,
 };
 use bytes::Bytes;
 use hashbrown::HashMap;
@@ -215,7 +215,8 @@ impl<'s> Effects<'s> {
             return;
         }
         let position = record.position();
-        let stub = record.stub(correlation_of(record).as_deref().filter(|id| can_be_asked_for(id)));
+        let through = if self.totals.registers.level() >= snapshot::LEVEL { record.snapshot_through() } else { None };
+        let stub = record.stub(correlation_of(record).as_deref().filter(|id| can_be_asked_for(id)), through);
         self.batch.put_cf(&self.columns.records, keys::number(position.get()), stub.encoded());
         let first = self.totals.tail.get() - self.records.len() as u64 + 1;
         match position.get().checked_sub(first).and_then(|index| usize::try_from(index).ok()) {
@@ -266,9 +267,8 @@ impl<'s> Effects<'s> {
             self.totals.newest_time
         );
         self.add_to_stream(&record, &stream)?;
-        if let Some(described) = stream.described() {
-            let slot = self.touched(&described)?;
-            slot.head.metadata = Metadata::parse(record.data_slice());
+        if stream.is_system() {
+            self.apply_system_event(&record, &stream)?;
         }
         self.add_to_indexes(&record, &stream)?;
 
@@ -306,6 +306,22 @@ impl<'s> Effects<'s> {
             slot.head.last = Some(revision);
         }
         Run::extend(&mut slot.runs, revision.get(), record.position());
+        Ok(())
+    }
+
+    /// Updates the head that a metadata event or a snapshot affects.
+    fn apply_system_event(&mut self, record: &Record, stream: &StreamName) -> Result<(), Error> {
+        if let Some(described) = stream.described() {
+            self.touched(&described)?.head.set_metadata(Metadata::parse(record.data_slice()));
+        }
+        if self.totals.registers.level() >= snapshot::LEVEL
+            && record.revision() != Revision::TOMBSTONE
+            && let Some(covered) = stream.snapshot_of()
+            && let Some(through) = record.snapshot_through()
+        {
+            let covered = self.head(&covered)?.clone();
+            self.touched(stream)?.head.add_snapshot(through, &covered);
+        }
         Ok(())
     }
 

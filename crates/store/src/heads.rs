@@ -4,13 +4,15 @@
 //! ```text
 //! index   list u64 · entries u64
 //! stream  list u64 · last revision u64 (2^64 - 1: none) · flags u8
-//!         · $maxCount u64, $maxAge u64, $tb u64, $acl, each if its flag is set
+//!         · $maxCount u64, $maxAge u64, $tb u64, furthest, $acl, each if its flag is set
+//! furthest  revision of the snapshot u64 · its $through u64
 //! $acl    rights that it has u8, one bit each · for each of them: names u16,
 //!         for each of those its length u16 and its bytes
 //! ```
 
 use std::sync::Arc;
 
+use annals_core::snapshot::Furthest;
 use annals_core::{Acl, Head, Metadata, Revision};
 use bytes::{Buf, BufMut};
 use hashbrown::HashMap;
@@ -40,13 +42,14 @@ const MAX_COUNT: u8 = 4;
 const MAX_AGE: u8 = 8;
 const TRUNCATE_BEFORE: u8 = 16;
 const ACL: u8 = 32;
+const FURTHEST: u8 = 64;
 /// No revision is that high.
 const NO_REVISION: u64 = u64::MAX;
 
 impl StreamHead {
     /// Puts the head's bytes in place of what is in `out`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let Head { last, tombstoned, metadata } = &self.head;
+        let Head { last, tombstoned, metadata, furthest } = &self.head;
         let Metadata { present, max_count, max_age_seconds, truncate_before, acl } = metadata;
         let flag = |is: bool, flag: u8| if is { flag } else { 0 };
         out.clear();
@@ -58,10 +61,15 @@ impl StreamHead {
                 | flag(max_count.is_some(), MAX_COUNT)
                 | flag(max_age_seconds.is_some(), MAX_AGE)
                 | flag(truncate_before.is_some(), TRUNCATE_BEFORE)
-                | flag(acl.is_some(), ACL),
+                | flag(acl.is_some(), ACL)
+                | flag(furthest.is_some(), FURTHEST),
         );
         for number in [*max_count, *max_age_seconds, truncate_before.map(Revision::get)].into_iter().flatten() {
             out.put_u64_le(number);
+        }
+        if let Some(furthest) = furthest {
+            out.put_u64_le(furthest.revision.get());
+            out.put_u64_le(furthest.through.get());
         }
         if let Some(acl) = acl {
             acl.put(out);
@@ -80,10 +88,12 @@ impl StreamHead {
             number => Some(revision(number)?),
         };
         let flags = bytes.get_u8();
-        if flags & !(TOMBSTONED | METADATA | MAX_COUNT | MAX_AGE | TRUNCATE_BEFORE | ACL) != 0 {
+        if flags & !(TOMBSTONED | METADATA | MAX_COUNT | MAX_AGE | TRUNCATE_BEFORE | ACL | FURTHEST) != 0 {
             return Err(Corruption::Invalid("it has unknown flags"));
         }
-        let numbers = (flags & (MAX_COUNT | MAX_AGE | TRUNCATE_BEFORE)).count_ones() as usize;
+        let has_furthest = flags & FURTHEST != 0;
+        let metadata_numbers = (flags & (MAX_COUNT | MAX_AGE | TRUNCATE_BEFORE)).count_ones() as usize;
+        let numbers = metadata_numbers + 2 * usize::from(has_furthest);
         let has_acl = flags & ACL != 0;
         if bytes.len() < 8 * numbers || (!has_acl && bytes.len() > 8 * numbers) {
             return Err(Corruption::Length { expected: FIXED + 8 * numbers, found });
@@ -92,6 +102,11 @@ impl StreamHead {
         let max_count = number(MAX_COUNT);
         let max_age_seconds = number(MAX_AGE);
         let truncate_before = number(TRUNCATE_BEFORE).map(revision).transpose()?;
+        let furthest = if has_furthest {
+            Some(Furthest { revision: revision(bytes.get_u64_le())?, through: revision(bytes.get_u64_le())? })
+        } else {
+            None
+        };
         let acl = if has_acl {
             let acl = Acl::take(&mut bytes).filter(|_| bytes.is_empty());
             Some(Arc::new(acl.ok_or(Corruption::Invalid("its list of rights is none"))?))
@@ -99,7 +114,7 @@ impl StreamHead {
             None
         };
         let metadata = Metadata { present: flags & METADATA != 0, max_count, max_age_seconds, truncate_before, acl };
-        Ok(StreamHead { list, head: Head { last, tombstoned: flags & TOMBSTONED != 0, metadata } })
+        Ok(StreamHead { list, head: Head { last, tombstoned: flags & TOMBSTONED != 0, metadata, furthest } })
     }
 }
 
@@ -206,7 +221,12 @@ mod tests {
             max_age_seconds: Option<u64>,
             truncate_before in proptest::option::of(0..=Revision::TOMBSTONE.get()),
             acl in proptest::option::of(r#"\{("\$r":"[a-z]{0,9}")?\}"#),
+            furthest in proptest::option::of((0..Revision::TOMBSTONE.get(), 0..Revision::TOMBSTONE.get())),
         ) {
+            let furthest = furthest.map(|(revision, through)| Furthest {
+                revision: Revision::saturating(revision),
+                through: Revision::saturating(through),
+            });
             let metadata = Metadata {
                 present,
                 max_count,
@@ -214,7 +234,7 @@ mod tests {
                 truncate_before: truncate_before.and_then(Revision::new),
                 acl: acl.map(|json| Arc::new(Acl::parse(&json))),
             };
-            let head = Head { last: last.and_then(Revision::new), tombstoned, metadata };
+            let head = Head { last: last.and_then(Revision::new), tombstoned, metadata, furthest };
             let head = StreamHead { list: ListId::new(list), head };
             let mut bytes = Vec::new();
             head.encode(&mut bytes);

@@ -32,6 +32,9 @@
 //! 62 stream, type, correlation len u16, correlation id, data if it is kept
 //! ```
 //!
+//! The stub of a snapshot has its `$through` (u64) in place of data. A node that catches up needs it to
+//! find the same furthest snapshot as the nodes that applied the whole record.
+//!
 //! A stub is a function of the record, so that it is the same on every node.
 //!
 //! All numbers are little-endian. Two checksums because they have two makers:
@@ -41,7 +44,7 @@
 
 use annals_core::decide::Placed;
 use annals_core::scavenge::{Facts, keeps_data};
-use annals_core::{Content, EventId, Position, Properties, Revision, StreamName, Timestamp, event};
+use annals_core::{Content, EventId, Position, Properties, Revision, StreamName, Timestamp, event, snapshot};
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
@@ -58,6 +61,8 @@ const TYPE_LEN_AT: usize = 52;
 const METADATA_LEN_AT: usize = 54;
 const DATA_LEN_AT: usize = 58;
 const STREAM_AT: usize = 62;
+/// Bytes of `$through` in the stub of a snapshot.
+const THROUGH_LEN: usize = 8;
 
 /// An event as it is stored, with its place and time. Its bytes have been
 /// checked against both checksums. Cloning and slicing share the bytes.
@@ -140,8 +145,8 @@ impl Record {
     }
 
     /// The stub that stays when it is reclaimed; the record itself if it is a stub already.
-    /// `correlation` is the correlation id of its index entry.
-    pub(crate) fn stub(&self, correlation: Option<&str>) -> Record {
+    /// `correlation` is the correlation id of its index entry. `through` is given for a snapshot.
+    pub(crate) fn stub(&self, correlation: Option<&str>, through: Option<Revision>) -> Record {
         if self.is_reclaimed() {
             return self.clone();
         }
@@ -153,6 +158,10 @@ impl Record {
         out.put_u16_le(u16::try_from(correlation.len()).expect("the name of an index is far below 64 KiB"));
         out.put_slice(correlation);
         out.put_slice(kept);
+        if let Some(through) = through {
+            assert!(is_snapshot_stream(self.stream_slice()), "only snapshots have a $through");
+            out.put_u64_le(through.get());
+        }
         let crc = header_crc(&out);
         out[CRC_AT..POSITION_AT].copy_from_slice(&crc.to_le_bytes());
         Record(out.freeze())
@@ -169,6 +178,19 @@ impl Record {
         let correlation = &self.0[self.metadata_at() + 2..self.kept_at()];
         let correlation = std::str::from_utf8(correlation).expect("checked when the record was made");
         Some(correlation).filter(|correlation| !correlation.is_empty())
+    }
+
+    /// The last revision that this snapshot covers, also if it is reclaimed. `None` for events of other
+    /// streams, and for a snapshot without `$through`.
+    pub fn snapshot_through(&self) -> Option<Revision> {
+        if !is_snapshot_stream(self.stream_slice()) {
+            return None;
+        }
+        if !self.is_reclaimed() {
+            return snapshot::through(self.metadata_slice());
+        }
+        let kept: [u8; THROUGH_LEN] = self.0[self.kept_at()..].try_into().ok()?;
+        Revision::new(u64::from_le_bytes(kept))
     }
 
     /// True if the other record is of the same event, reclaimed or not.
@@ -336,6 +358,7 @@ impl Record {
 
     fn data_at(&self) -> usize {
         match self.is_reclaimed() {
+            true if is_snapshot_stream(self.stream_slice()) => self.0.len(),
             true => self.kept_at(),
             false => self.metadata_at() + u32_at(&self.0, METADATA_LEN_AT) as usize,
         }
@@ -408,8 +431,10 @@ fn verify_stub(bytes: &[u8]) -> Result<&[u8], Corruption> {
     }
     let kept_at = correlation_at + usize::from(u16_at(bytes, correlation_at - 2));
     let kept = bytes.len().checked_sub(kept_at).ok_or(short(kept_at))?;
-    if kept > 0 && kept != u32_at(bytes, DATA_LEN_AT) as usize {
-        return Err(short(kept_at + u32_at(bytes, DATA_LEN_AT) as usize));
+    let is_snapshot = is_snapshot_stream(&bytes[STREAM_AT..type_at]);
+    let keepable = if is_snapshot { THROUGH_LEN } else { u32_at(bytes, DATA_LEN_AT) as usize };
+    if kept > 0 && kept != keepable {
+        return Err(short(kept_at + keepable));
     }
     if header_crc(bytes) != u32_at(bytes, CRC_AT) {
         return Err(Corruption::Header);
@@ -480,6 +505,10 @@ pub(crate) fn mended(bytes: &[u8]) -> Vec<u8> {
 /// CRC32C over `header`, except for the checksum itself.
 fn header_crc(header: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&header[..CRC_AT]), &header[POSITION_AT..])
+}
+
+fn is_snapshot_stream(name: &[u8]) -> bool {
+    name.starts_with(snapshot::PREFIX.as_bytes())
 }
 
 fn content_bytes(bytes: &[u8]) -> u64 {
@@ -566,7 +595,7 @@ mod tests {
         ) {
             let placed = placed(&stream, revision, metadata, data);
             let record = record(&placed);
-            let stub = record.stub(correlation.as_deref());
+            let stub = record.stub(correlation.as_deref(), None);
             prop_assert!(stub.is_reclaimed() && !record.is_reclaimed());
             prop_assert_eq!(Record::from_slice(stub.encoded()), Ok(stub.clone()));
             prop_assert_eq!(stub.facts(), record.facts());
@@ -578,7 +607,7 @@ mod tests {
             prop_assert_eq!(stub.metadata(), Bytes::new());
             let kept = if placed.stream.is_metastream() { record.data() } else { Bytes::new() };
             prop_assert_eq!(stub.data(), kept);
-            prop_assert_eq!(stub.stub(None), stub.clone());
+            prop_assert_eq!(stub.stub(None, None), stub.clone());
             prop_assert!(stub.is_same_event(&record));
         }
     }
@@ -587,9 +616,19 @@ mod tests {
     fn every_flipped_bit_and_every_missing_byte_is_noticed() {
         let record = record(&placed("order-1", 3, b"{}".to_vec(), b"some data".to_vec()));
         damages(record.encoded());
-        damages(record.stub(Some("abc")).encoded());
+        damages(record.stub(Some("abc"), None).encoded());
         let metadata = placed("$$order-1", 3, b"{}".to_vec(), b"some data".to_vec());
-        damages(self::record(&metadata).stub(None).encoded());
+        damages(self::record(&metadata).stub(None, None).encoded());
+    }
+
+    #[test]
+    fn the_stub_of_a_snapshot_keeps_how_far_it_reaches() {
+        let snapshot = record(&placed("$snapshot-s@a", 3, br#"{"$through":89}"#.to_vec(), b"state".to_vec()));
+        let stub = snapshot.stub(None, snapshot.snapshot_through());
+        assert_eq!(Record::from_slice(stub.encoded()), Ok(stub.clone()));
+        assert_eq!(stub.snapshot_through(), Revision::new(89));
+        assert_eq!(stub.data(), Bytes::new());
+        damages(stub.encoded());
     }
 
     fn damages(bytes: &Bytes) {

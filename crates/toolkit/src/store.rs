@@ -34,7 +34,8 @@ pub trait Store: Clone + Send + Sync + 'static {
         async { Ok(None) }
     }
 
-    /// Saves a snapshot of a stream under a name, in place of the one before.
+    /// Saves a snapshot of a stream under a name. It replaces the stored one, unless that reaches further.
+    /// The order in which concurrent writers finish must not matter.
     fn save_snapshot(
         &self,
         stream: &str,
@@ -43,10 +44,30 @@ pub trait Store: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), StoreError>> + Send {
         let metadata = format!(r#"{{"through":"{}"}}"#, saved.through).into();
         let event = NewEvent { id: Uuid::new_v4(), event_type: "es.Snapshot".to_owned(), data: saved.state, metadata };
-        async move { self.append(&[Part::replacing(snapshot_stream(stream, name), event)]).await.map(drop) }
+        let mut part = Part::replacing(snapshot_stream(stream, name), event);
+        async move {
+            // A conflict means that another writer has saved a snapshot since the comparison.
+            let mut had_conflict = false;
+            loop {
+                let stored = self.last(&part.stream).await?;
+                if stored.as_ref().and_then(through_of) > Some(saved.through) {
+                    return Ok(());
+                }
+                part.expected = match stored {
+                    Some(stored) => Expected::Exactly(stored.revision),
+                    // The stream exists, but all its snapshots are truncated or have expired.
+                    None if had_conflict => Expected::Any,
+                    None => Expected::NoStream,
+                };
+                match self.append(std::slice::from_ref(&part)).await {
+                    Err(StoreError::Conflict(_)) => had_conflict = true,
+                    result => return result.map(drop),
+                }
+            }
+        }
     }
 
-    /// Returns the newest snapshot of this name, and at most `max` events behind it, or from the beginning.
+    /// Returns the furthest snapshot of this name, and at most `max` events after it, or from the beginning.
     /// A snapshot counts only while the stream has the event through which it reaches.
     fn load_snapshot(
         &self,
@@ -56,7 +77,7 @@ pub trait Store: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<(Option<SavedState>, Vec<Recorded>), StoreError>> + Send {
         async move {
             if let Some(snapshot) = self.last(&snapshot_stream(stream, name)).await?
-                && let Some(through) = snapshot.meta("through").and_then(|through| through.parse().ok())
+                && let Some(through) = through_of(&snapshot)
             {
                 let mut events = self.read(stream, through, max.saturating_add(1)).await?;
                 if events.first().is_some_and(|first| first.revision == through) {
@@ -174,6 +195,11 @@ impl Followed {
             Followed::Checkpoint(position) => *position,
         }
     }
+}
+
+/// Returns the last revision that a stored snapshot covers.
+fn through_of(snapshot: &Recorded) -> Option<u64> {
+    snapshot.meta("through")?.parse().ok()
 }
 
 fn snapshot_stream(stream: &str, name: &str) -> String {

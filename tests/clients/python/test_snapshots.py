@@ -27,16 +27,26 @@ def load(client, stream: str) -> tuple[int, int]:
     return total, read
 
 
-def test_a_stream_is_loaded_from_its_newest_snapshot_on(client):
+def test_a_stream_is_loaded_from_its_furthest_snapshot_on(client):
     stream = fresh()
     client.append_events(stream, events=events(100), current_version=ANY)
     assert load(client, stream) == (4950, 100)
     save(client, stream, 89, sum(range(90)))
     assert load(client, stream) == (4950, 10)
     save(client, stream, 99, 4950)
-    save(client, stream, 49, sum(range(50)))  # A slow writer costs time, and nothing else.
-    assert load(client, stream) == (4950, 50)
-    assert len(client.get_stream(f"$snapshot-sum-1@{stream}")) == 1, "only the newest is kept"
+    save(client, stream, 49, sum(range(50)))  # A slow writer changes nothing.
+    assert load(client, stream) == (4950, 0)
+    (kept,) = client.get_stream(f"$snapshot-sum-1@{stream}")
+    assert json.loads(kept.data) == 4950, "only the furthest is kept"
+
+
+def test_a_slow_writer_does_not_lose_the_state_of_a_truncated_stream(client):
+    stream = fresh()
+    client.append_events(stream, events=events(100), current_version=ANY)
+    save(client, stream, 89, sum(range(90)))
+    client.set_stream_metadata(stream, metadata={"$tb": 89})
+    save(client, stream, 49, sum(range(50)))
+    assert load(client, stream) == (4950, 10)
 
 
 def test_snapshots_end_with_their_stream(client):

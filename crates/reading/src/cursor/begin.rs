@@ -3,14 +3,15 @@
 use std::time::SystemTime;
 
 use annals_core::seeded::{self, Bug};
-use annals_core::{Position, Revision, State, StreamName, Timestamp, snapshot};
+use annals_core::{Position, Revision, State, StreamName, Timestamp};
 use annals_store::{Direction, Store, StreamView};
 
 use super::{Cursor, List, LoadedSnapshot, Progress};
 use crate::merged::Part;
+use crate::snapshots::{self, Usable};
 use crate::span::{Bounds, Span};
 use crate::start::{before, first_number, first_position, number_from};
-use crate::view::{self, try_view_as_of, view_as_of};
+use crate::view::{try_view_as_of, view_as_of};
 use crate::{Error, SelectedBy, Selection, Source, Start};
 
 impl Cursor {
@@ -104,13 +105,12 @@ impl Cursor {
         Ok(cursor.within_bounds(bounds))
     }
 
-    /// Returns the same read of a stream, beginning with the newest of these snapshots that is not
-    /// ahead of what is read. It goes on from the first event where there is none.
+    /// Returns the same read of a stream, beginning with the furthest usable snapshot. Without one, the
+    /// read begins with the first event.
     fn with_snapshot(mut self, store: &Store, snapshots: &StreamName) -> Result<Cursor, Error> {
         let (List::Stream { view: Some(view), .. }, Some(as_of)) = (&self.list, self.as_of) else { return Ok(self) };
-        let State::Live(last) = view.state else { return Ok(self) };
-        let found = newest(store, snapshots, as_of)?;
-        if let Some((position, through)) = found.filter(|(_, through)| (view.first_visible..=last).contains(through)) {
+        let snapshots = store.view(snapshots, now())?;
+        if let Some(Usable { position, through }) = snapshots::furthest(store, &snapshots, view, as_of)? {
             self.snapshot = Some(Box::new(LoadedSnapshot { position, through, is_next: true }));
             self.next = Some(through.next().get());
         }
@@ -210,17 +210,6 @@ impl Cursor {
         let (direction, next, left) = (Direction::Forward, Some(next), u64::MAX);
         Ok(Cursor { list, direction, next, bounds: Bounds::ALL, left, as_of: None, progress, snapshot: None })
     }
-}
-
-/// Returns the position of the newest snapshot up to a moment, and the revision through which it
-/// reaches. One that was replaced since counts, as long as no scavenge has taken it.
-fn newest(store: &Store, snapshots: &StreamName, as_of: Position) -> Result<Option<(Position, Revision)>, Error> {
-    let view = store.view(snapshots, now())?;
-    let State::Live(_) = view.state else { return Ok(None) };
-    let Some(last) = store.stream_len_at(snapshots, as_of)?.checked_sub(1) else { return Ok(None) };
-    let record = store.record_at(snapshots, Revision::saturating(last))?;
-    let Some(record) = record.filter(|record| !view::hides(&view, record)) else { return Ok(None) };
-    Ok(snapshot::through(record.metadata_slice()).map(|through| (record.position(), through)))
 }
 
 fn now() -> Timestamp {

@@ -96,6 +96,7 @@ impl Lists {
                 let head = StreamHead::decode(value).map_err(corrupt)?;
                 self.streams += u64::from(head.head.last.is_some() || head.head.tombstoned);
                 verify_metadata(database, &name, &head, problems)?;
+                verify_furthest(database, &name, &head, problems)?;
                 (head.list, head.head.last.map_or(0, |last| last.get() + 1), head.head.tombstoned)
             }
             ListKind::Streams | ListKind::Correlation | ListKind::Category | ListKind::EventType => {
@@ -192,6 +193,18 @@ fn verify_metadata(database: &Database, name: &Key, head: &StreamHead, problems:
     }
     if metadata != head.head.metadata {
         problems.add(format!("{name} holds {:?}, its metastream says {metadata:?}", head.head.metadata));
+    }
+    Ok(())
+}
+
+/// Checks that the furthest snapshot in a head reaches as far as its record says.
+fn verify_furthest(database: &Database, name: &Key, head: &StreamHead, problems: &mut Problems) -> Result<(), Error> {
+    let Some(furthest) = head.head.furthest else { return Ok(()) };
+    let position = runs::position_of(database, head.list, furthest.revision.get(), Reach::Disk)?;
+    let bytes = database.get(Column::Records, &keys::number(position.get()))?;
+    let through = record_at(position, bytes.as_deref())?.snapshot_through();
+    if through != Some(furthest.through) {
+        problems.add(format!("{name} holds {furthest:?}, but that snapshot reaches through {through:?}"));
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use annals_core::rules::Level;
 use annals_core::scavenge::Facts;
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Head, Housekeeping, Outcome, Position,
-    Properties, Registers, Revision, Role, State, StreamName, Target, Timestamp, metadata,
+    Properties, Registers, Revision, Role, State, StreamName, Target, Timestamp, metadata, snapshot,
 };
 use annals_store::{CatchUp, Direction, IndexName, Located, Mark, PageLimit, Record, Store};
 use bytes::Bytes;
@@ -43,14 +43,26 @@ impl Heads for Reference {
 
     fn head(&self, stream: &StreamName) -> Result<Head, Infallible> {
         let mut head = Head::default();
+        let covered_stream = stream.snapshot_of();
+        let mut covered = Head::default();
         for (placed, _) in &self.events {
+            if Some(&placed.stream) == covered_stream.as_ref() {
+                placed.advance(&mut covered);
+            }
             if placed.stream == *stream {
                 placed.advance(&mut head);
+                if covered_stream.is_some()
+                    && let Some(through) = snapshot::through(placed.event.metadata())
+                    && placed.revision != Revision::TOMBSTONE
+                    && self.is_at_second_level(placed)
+                {
+                    head.add_snapshot(through, &covered);
+                }
             }
             if let Some((described, metadata)) = placed.describes()
                 && described == *stream
             {
-                head.metadata = metadata;
+                head.set_metadata(metadata);
             }
         }
         Ok(head)
@@ -128,6 +140,11 @@ impl Reference {
             outcomes.push(decision.outcome);
         }
         outcomes
+    }
+
+    /// True if the rules were raised before this event.
+    fn is_at_second_level(&self, event: &Placed) -> bool {
+        self.events.iter().any(|(other, _)| other.position < event.position && other.raises_rules().is_some())
     }
 
     pub(crate) fn mark(&self) -> Option<Mark> {
@@ -435,6 +452,8 @@ fn any_event() -> impl Strategy<Value = Event> {
         2 => Just((Properties::Opaque, &br#"{"$correlationId":"x"}"#[..])),
         1 => Just((Properties::Opaque, &br#"{"$correlationId":7}"#[..])),
         1 => Just((Properties::OpaqueNumericId, &br#"{"$correlationId":7}"#[..])),
+        1 => Just((Properties::Opaque, &br#"{"$through":0}"#[..])),
+        1 => Just((Properties::Opaque, &br#"{"$through":2}"#[..])),
     ];
     let event_type = prop_oneof![4 => Just("One"), 2 => Just("Two"), 1 => Just(EventType::LINK)];
     (1..30u128, event_type, any::<bool>(), metadata, data).prop_map(

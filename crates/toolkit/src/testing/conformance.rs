@@ -105,6 +105,10 @@ async fn a_snapshot_comes_with_the_events_behind_it(store: &impl Store) {
         store.save_snapshot(&stream, "v1", saved.clone()).await.expect("saved");
         assert_eq!(load("v1").await, (Some(saved), behind));
     }
+    let late = SavedState { through: 1, state: "[1]".into() };
+    store.save_snapshot(&stream, "v1", late).await.expect("saved");
+    let furthest = SavedState { through: 3, state: "[3]".into() };
+    assert_eq!(load("v1").await, (Some(furthest), vec![]), "a slow writer does not replace a further snapshot");
     assert_eq!(load("v2").await, (None, vec![0, 1]), "another name has none");
 }
 

@@ -91,7 +91,7 @@ async fn t6_snapshots_of_another_version_or_form_are_not_read() -> Outcome {
     new.execute("1", &1).await?;
     settle().await;
     assert_eq!((old.load("1").await?.replayed, new.load("1").await?.replayed), (1, 0));
-    store.save_snapshot("account-1", "account.v1", SavedState { through: 7, state: "{}".into() }).await?;
+    store.save_snapshot("account-1", "account.v1", SavedState { through: 4_001, state: "{}".into() }).await?;
     let loaded = old.load("1").await?;
     assert_eq!((loaded.state, loaded.replayed), (Account(4_002), 4_002));
     Ok(())
