@@ -16,7 +16,7 @@
 //! | level | since release | what is new |
 //! |---|---|---|
 //! | 1 | 0.1 | |
-//! | 2 | 0.2 | [snapshots](crate::snapshot), [projections](crate::projection) |
+//! | 2 | 0.2 | [snapshots](crate::snapshot), [projections](crate::projection), deletions in `$ce-…` and `$et-$deleted` |
 
 use std::fmt;
 

@@ -14,6 +14,7 @@ use annals_core::seeded::{self, Bug};
 use annals_core::{Position, Revision, State, StreamName};
 use annals_store::{Direction, IndexName, Link, ListWatch, PageLimit, Record, Store, StreamPage, StreamView};
 
+use crate::event::reported_deletion;
 use crate::merged::{self, Part, Stretch};
 use crate::span::Bounds;
 use crate::start::number_from;
@@ -462,7 +463,7 @@ impl Cursor {
             if !self.bounds.include(number) || page.is_too_new(record) {
                 return Ok(Taken::Beyond);
             }
-            if !record.is_reclaimed() && self.show(page, number, record)? {
+            if (!record.is_reclaimed() || self.shows_stub(record)) && self.show(page, number, record)? {
                 self.left -= 1;
             }
             self.next = match self.direction {
@@ -476,17 +477,34 @@ impl Cursor {
         Ok(Taken::Whole)
     }
 
+    /// True if the entry of a reclaimed event is still shown.
+    fn shows_stub(&self, stub: &Record) -> bool {
+        match &self.list {
+            List::Index { name, .. } => reported_deletion(name, stub).is_some(),
+            List::Stream { .. } | List::All { .. } | List::Merged { .. } | List::Selected { .. } => false,
+        }
+    }
+
     /// Puts an entry on the page. False if it is not for the reader.
     fn show<S: Sink>(&self, page: &mut Page<'_, S>, number: u64, record: &Record) -> Result<bool, S::Error> {
         match &self.list {
             List::Index { name, .. } => return page.entry(name, number, record),
-            List::Stream { .. } | List::All { by: None, .. } | List::Merged { .. } => {}
+            List::Stream { .. } | List::All { by: None, .. } => {}
+            List::Merged { parts, .. } => {
+                if record.is_of_metastream() && !parts.iter().any(|part| part.selects_metadata(record)) {
+                    return Ok(false);
+                }
+            }
             List::All { by: Some(by), .. } => match by.selects(record) {
                 Ok(true) => {}
                 Ok(false) => return Ok(false),
                 Err(costly) => page.undecided(record, costly)?,
             },
-            List::Selected { .. } => {
+            List::Selected { index, .. } => {
+                // A soft deletion has an entry in `$ce-…`, but it is no event of the category.
+                if matches!(index, IndexName::Category(_)) && record.is_of_metastream() {
+                    return Ok(false);
+                }
                 // A subscriber may have asked for a place in the future.
                 if self.progress.as_ref().is_some_and(|progress| record.position() <= progress.examined) {
                     return Ok(false);

@@ -4,7 +4,9 @@ use std::borrow::Borrow;
 
 use annals_core::{EventId, EventType, Position, Revision, StreamName, Timestamp};
 use annals_store::Record;
+use annals_store::index::DELETIONS;
 use bytes::Bytes;
+use serde_json::Value;
 use uuid::Uuid;
 
 /// The data that are shown in place of content that the reader may not see: JSON, because
@@ -47,6 +49,10 @@ pub struct Entry {
     pub created: Timestamp,
     /// The data of the link.
     pub data: Bytes,
+    /// The metadata of the link: empty, or JSON with KurrentDB's keys `$o` and `$deleted`.
+    pub metadata: Bytes,
+    /// The stream whose deletion this entry reports, if it reports one.
+    pub deleted: Option<StreamName>,
 }
 
 impl<R: Borrow<Record>> ResolvedEvent<R> {
@@ -95,7 +101,7 @@ impl<R: Borrow<Record>> RecordedEvent<R> {
     pub fn bytes(&self) -> usize {
         match self {
             RecordedEvent::Written(record) | RecordedEvent::Withheld(record) => record.borrow().encoded().len(),
-            RecordedEvent::Entry(entry) => size_of::<Entry>() + entry.data.len(),
+            RecordedEvent::Entry(entry) => size_of::<Entry>() + entry.data.len() + entry.metadata.len(),
         }
     }
 
@@ -137,11 +143,21 @@ impl Entry {
     /// Makes a link of an entry. One for a link leads to where that link leads, as if the
     /// indexed stream held the target itself.
     pub(crate) fn new(index: &StreamName, number: u64, record: &Record) -> Self {
-        let data = match record.event_type_slice() == EventType::LINK.as_bytes() {
+        let deleted = reported_deletion(index, record);
+        let is_link = deleted.is_none() && record.event_type_slice() == EventType::LINK.as_bytes();
+        let data = match is_link {
             true => record.data(),
             false => Bytes::from(format!("{}@{}", record.revision(), record.stream())),
         };
-        Entry { index: index.clone(), number, position: record.position(), created: record.created(), data }
+
+        // `$o` names the stream of the category wherever the data of the link names another one.
+        let metadata = match &deleted {
+            Some(deleted) => format!(r#"{{"$o":{},"$deleted":-1}}"#, Value::from(deleted.as_str())).into(),
+            None if is_link && is_category(index) => format!(r#"{{"$o":{}}}"#, Value::from(record.stream())).into(),
+            None => Bytes::new(),
+        };
+        let position = record.position();
+        Entry { index: index.clone(), number, position, created: record.created(), data, metadata, deleted }
     }
 
     /// Returns the id of the entry: the same on every node and at every time, because readers
@@ -149,6 +165,20 @@ impl Entry {
     pub fn id(&self) -> EventId {
         EventId::new(entry_id(&self.index, self.number)).expect("custom ids are not nil")
     }
+}
+
+/// Returns the stream whose deletion the entry of an index reports. Such an entry outlives a scavenge of
+/// its event: a reader that lags must still learn of the deletion.
+pub(crate) fn reported_deletion(index: &StreamName, record: &Record) -> Option<StreamName> {
+    let reports_deletions = is_category(index) || index.as_str().strip_prefix("$et-") == Some(DELETIONS);
+    if !reports_deletions {
+        return None;
+    }
+    record.deleted_stream()
+}
+
+fn is_category(index: &StreamName) -> bool {
+    index.as_str().starts_with("$ce-")
 }
 
 /// Returns the id of an entry of an index.

@@ -5,6 +5,7 @@
 //! once.
 
 use annals_core::{Position, Revision, State, StreamName, Timestamp};
+use annals_store::index::DELETIONS;
 use annals_store::{Direction, IndexName, ListWatch, PageLimit, Record, Store};
 
 use crate::Error;
@@ -37,6 +38,18 @@ impl Part {
         match self {
             Part::Stream(name) => store.watch_stream(name),
             Part::Index(index) => store.watch_index(index),
+        }
+    }
+
+    /// True if this part can have selected an event of a metastream. A category has entries for soft
+    /// deletions, but they are no events of the category: a merged read returns them only if another part
+    /// asks for them.
+    pub(crate) fn selects_metadata(&self, record: &Record) -> bool {
+        match self {
+            Part::Stream(name) => name.as_str() == record.stream(),
+            Part::Index(IndexName::EventType(name)) => name == record.event_type() || name == DELETIONS,
+            Part::Index(IndexName::Correlation(_)) => !record.metadata_slice().is_empty(),
+            Part::Index(IndexName::Category(_) | IndexName::Streams) => false,
         }
     }
 

@@ -11,7 +11,7 @@ use annals_core::filter::TooCostly;
 use annals_core::{EventType, Position, Revision, StreamName, Timestamp, access};
 use annals_store::{Direction, IndexName, Link, PageLimit, Record, Store, StreamView};
 
-use crate::event::Entry;
+use crate::event::{Entry, reported_deletion};
 use crate::view::{self, view};
 use crate::{Error, ReadScope, RecordedEvent, ResolvedEvent, failing, link_target};
 
@@ -163,22 +163,22 @@ impl<'a, S: Sink> Page<'a, S> {
     /// # Errors
     /// As [`Page::event`].
     pub fn entry(&mut self, index: &StreamName, number: u64, record: &Record) -> Result<bool, S::Error> {
-        if self.options.scope.is_limited() && !self.may_see(record)? {
+        let entry = Entry::new(index, number, record);
+        if self.options.scope.is_limited() && !self.may_see(&entry, record)? {
             return Ok(false);
         }
-        debug_assert!(!record.is_reclaimed(), "of what was reclaimed nothing is shown");
+        debug_assert!(!record.is_reclaimed() || entry.deleted.is_some(), "only deletions outlive a scavenge");
         failing::event()?;
-        let entry = Entry::new(index, number, record);
         if !self.options.resolve_links {
             // Nothing that a reader without links could tell from a link that was written.
             let event = Some(RecordedEvent::Entry(Box::new(entry)));
             return self.put(&ResolvedEvent { event, link: None }).map(|()| true);
         }
-        if record.event_type_slice() == EventType::LINK.as_bytes() {
+        if entry.deleted.is_none() && record.event_type_slice() == EventType::LINK.as_bytes() {
             let target = self.resolve(&entry.data)?;
             self.link(target.as_ref(), RecordedEvent::Entry(Box::new(entry)))?;
         } else {
-            let is_hidden = self.hides(&record.stream_name(), record)?;
+            let is_hidden = record.is_reclaimed() || self.hides(&record.stream_name(), record)?;
             self.link(Some(record).filter(|_| !is_hidden), RecordedEvent::Entry(Box::new(entry)))?;
         }
         Ok(true)
@@ -194,7 +194,11 @@ impl<'a, S: Sink> Page<'a, S> {
     }
 
     /// True if the reader may read an event of an index, and what it leads to if it is a link.
-    fn may_see(&mut self, record: &Record) -> Result<bool, Error> {
+    fn may_see(&mut self, entry: &Entry, record: &Record) -> Result<bool, Error> {
+        // Readers of a stream learn of its deletion, even if they may not read its metadata.
+        if let Some(deleted) = &entry.deleted {
+            return Ok(self.target(deleted)?.is_some());
+        }
         if self.target(&record.stream_name())?.is_none() {
             return Ok(false);
         }
@@ -249,6 +253,9 @@ impl<'a, S: Sink> Page<'a, S> {
 /// Returns the event that an entry of an index leads to.
 fn indexed(store: &Store, index: &IndexName, number: Revision) -> Result<Option<Record>, Error> {
     let Some(Link { record, .. }) = entry_at(store, index, number.get())? else { return Ok(None) };
+    if record.is_reclaimed() {
+        return Ok(None);
+    }
     if record.event_type() != EventType::LINK {
         return Ok(Some(record));
     }
@@ -257,12 +264,14 @@ fn indexed(store: &Store, index: &IndexName, number: Revision) -> Result<Option<
     Ok(store.record_at(&stream, revision)?)
 }
 
-/// Returns an entry of an index, unless there is none or its event is reclaimed.
+/// Returns an entry of an index, unless there is none or readers no longer see it. Of reclaimed events
+/// they see only deletions.
 ///
 /// # Errors
 /// [`Error::Store`].
 pub fn entry_at(store: &Store, index: &IndexName, number: u64) -> Result<Option<Link>, Error> {
     let one = PageLimit { records: 1, bytes: 1 };
     let entries = store.read_index(index, number, Direction::Forward, one)?;
-    Ok(entries.into_iter().next().filter(|entry| entry.revision == number && !entry.record.is_reclaimed()))
+    let is_shown = |record: &Record| !record.is_reclaimed() || reported_deletion(&index.name(), record).is_some();
+    Ok(entries.into_iter().next().filter(|entry| entry.revision == number && is_shown(&entry.record)))
 }

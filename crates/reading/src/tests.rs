@@ -546,6 +546,53 @@ fn a_node_that_catches_up_from_stubs_finds_the_same_furthest_snapshot() {
     assert_eq!(other.head(&name("$snapshot-s@a")).expect("read"), head);
 }
 
+/// Reads an index with resolved links. Returns the data and metadata of each entry, and whether it resolves.
+fn entries(store: &Store, index: &str) -> Vec<(Bytes, Bytes, bool)> {
+    let index = IndexName::parse(&name(index)).expect("an index");
+    let mut cursor = Cursor::subscription(store, Source::Index { index, start: Start::Beginning }).expect("begun");
+    let options = ReadOptions { resolve_links: true, ..OPTIONS.clone() };
+    let mut page = Page::new(store, &options, None, LIMIT, Kept::default());
+    assert!(cursor.read(&mut page).expect("read").at_end);
+    let describe = |event: ResolvedEvent<Record>| match event.link {
+        Some(RecordedEvent::Entry(entry)) => (entry.data, entry.metadata, event.event.is_some()),
+        other => panic!("{other:?} is no entry"),
+    };
+    page.into_sink().events.into_iter().map(describe).collect()
+}
+
+#[test]
+fn a_category_reports_soft_and_hard_deletions_also_after_a_scavenge() {
+    let (store, _directory) = raised_store();
+    let entry = |data: &'static str, metadata: &'static str, resolves| (data.into(), metadata.into(), resolves);
+    let soft = |resolves| entry("1@$$a-1", r#"{"$o":"a-1","$deleted":-1}"#, resolves);
+    let hard = entry("9223372036854775807@a-2", r#"{"$o":"a-2","$deleted":-1}"#, false);
+    write(&store, "a-1", "", "{}");
+    write(&store, "$$a-1", "", r#"{"$maxCount":5}"#);
+    next(&store, Command::Delete { stream: name("a-1"), expected: Expected::Any });
+    next(&store, Command::Tombstone { stream: name("a-2"), expected: Expected::Any });
+    assert_eq!(entries(&store, "$ce-a"), [entry("0@a-1", "", false), soft(true), hard.clone()]);
+    assert_eq!(entries(&store, "$et-$deleted"), [soft(true), hard.clone()]);
+
+    // Reads of the category's events, as projections and `$idx-ce-` make them, have no metadata events.
+    let merged = Source::Merged { lists: vec![name("$ce-a")], start: Start::Beginning };
+    for source in [merged, log(SelectedBy::Index(category("a")))] {
+        let mut cursor = Cursor::counted(&store, source, Direction::Forward, u64::MAX).expect("begun");
+        assert_eq!(read_all(&mut cursor, &store), [2, 5]);
+    }
+
+    // Recreating the stream replaces its metadata, so the scavenge reclaims the deletion's event.
+    write(&store, "a-1", "", "{}");
+    scavenge(&store);
+    assert_eq!(entries(&store, "$ce-a"), [soft(false), hard, entry("1@a-1", "", true)]);
+}
+
+#[test]
+fn a_log_at_the_first_rules_level_indexes_no_soft_deletion() {
+    let (store, _directory) = store(&["a-1"]);
+    next(&store, Command::Delete { stream: name("a-1"), expected: Expected::Any });
+    assert_eq!(entries(&store, "$ce-a").len(), 1);
+}
+
 #[test]
 fn a_stream_at_hand_is_read_without_waiting() {
     let (store, _directory) = store(&["a", "b", "a"]);

@@ -207,7 +207,7 @@ async fn deleted_events_are_gone_from_everywhere() {
     let count = |wanted: &str| types.iter().filter(|kind| *kind == wanted).count();
     assert_eq!((count("Dropped"), count("Kept"), count("Cut")), (0, 2, 2));
     assert_eq!(node.types(stream("$et-Dropped")).await, Vec::<String>::new());
-    assert_eq!(node.types(stream("$ce-drop")).await, Vec::<String>::new());
+    assert_eq!(node.types(stream("$ce-drop")).await, ["$>"], "only the link to the deletion stays");
     assert_eq!(node.read(stream("$ce-keep"), |_| {}).await.len(), 2);
     let correlated = node.read(stream("$bc-x1"), |options| options.resolve_links = true).await;
     assert!(correlated.iter().all(|(event, _)| event.as_ref().is_none_or(|e| e.metadata["type"] != "Dropped")));

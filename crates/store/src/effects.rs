@@ -29,6 +29,7 @@ use crate::database::{Columns, Reach};
 use crate::delta::Delta;
 use crate::error::Error;
 use crate::heads::{IndexHead, StreamHead};
+use crate::index::DELETIONS;
 use crate::keys::{self, ListId, ListKind};
 use crate::list_watch::ListWatches;
 use crate::record::Record;
@@ -326,7 +327,8 @@ impl<'s> Effects<'s> {
     }
 
     fn add_to_indexes(&mut self, record: &Record, stream: &StreamName) -> Result<(), Error> {
-        indexes_of(record, stream, |kind, name| self.add_to_index(kind, name, record.position()))
+        let level = self.totals.registers.level();
+        indexes_of(record, stream, level, |kind, name| self.add_to_index(kind, name, record.position()))
     }
 
     fn add_to_index(&mut self, kind: ListKind, name: &str, position: Position) -> Result<(), Error> {
@@ -402,10 +404,11 @@ fn take_list(totals: &mut Totals) -> ListId {
 }
 
 /// Calls `with` for each index that has an entry of this record, in the order in
-/// which they come into being. `stream` is the record's.
+/// which they come into being. `stream` is the record's, and `level` the rules level before it.
 pub(crate) fn indexes_of(
     record: &Record,
     stream: &StreamName,
+    level: Level,
     mut with: impl FnMut(ListKind, &str) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut with = |kind, name: &str| if can_be_asked_for(name) { with(kind, name) } else { Ok(()) };
@@ -420,6 +423,22 @@ pub(crate) fn indexes_of(
     }
     if record.revision() == Revision::FIRST && !stream.is_system() {
         with(ListKind::Streams, "")?;
+    }
+    let may_delete = stream.is_system() || record.revision() == Revision::TOMBSTONE;
+    if may_delete
+        && level >= Level::SECOND
+        && let Some(deleted) = record.deleted_stream()
+        && !deleted.is_system()
+    {
+        // A tombstone is an event of the stream itself, so its category has it already.
+        if stream.is_metastream()
+            && let Some(category) = deleted.category()
+        {
+            with(ListKind::Category, category)?;
+        }
+        if record.event_type() != DELETIONS {
+            with(ListKind::EventType, DELETIONS)?;
+        }
     }
     Ok(())
 }

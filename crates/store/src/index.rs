@@ -2,10 +2,13 @@
 //!
 //! | name | its entries |
 //! |---|---|
-//! | `$ce-X` | each event of the streams of category X |
+//! | `$ce-X` | each event of the streams of category X, and each deletion of one of them |
+//! | `$et-$deleted` | each deletion of a stream that is not a system stream |
 //! | `$et-X` | each event of type X, links excepted |
 //! | `$bc-X` | each event whose metadata has the `$correlationId` X |
 //! | `$streams` | the first event of each stream that is not a system stream |
+//!
+//! A soft deletion is an event of the metastream. It and `$et-$deleted` are indexed from rules level 2 on.
 //!
 //! An index is a dense list of positions, kept in the same form as a stream's
 //! and written in the same batch as the events; its numbers serve as
@@ -47,6 +50,9 @@ const CATEGORY: &str = "$ce-";
 const EVENT_TYPE: &str = "$et-";
 const CORRELATION: &str = "$bc-";
 const STREAMS: &str = "$streams";
+
+/// The event type under which deletions are indexed, as in KurrentDB. No event needs to have it.
+pub const DELETIONS: &str = "$deleted";
 
 impl IndexName {
     /// The index that is read under this stream name, if it is one.

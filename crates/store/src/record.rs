@@ -44,7 +44,7 @@
 
 use annals_core::decide::Placed;
 use annals_core::scavenge::{Facts, keeps_data};
-use annals_core::{Content, EventId, Position, Properties, Revision, StreamName, Timestamp, event, snapshot};
+use annals_core::{Content, EventId, Metadata, Position, Properties, Revision, StreamName, Timestamp, event, snapshot};
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
@@ -191,6 +191,22 @@ impl Record {
         }
         let kept: [u8; THROUGH_LEN] = self.0[self.kept_at()..].try_into().ok()?;
         Revision::new(u64::from_le_bytes(kept))
+    }
+
+    /// The stream that this event deletes: by a tombstone, or softly by metadata. Also known of a stub.
+    pub fn deleted_stream(&self) -> Option<StreamName> {
+        if self.revision() == Revision::TOMBSTONE {
+            return Some(self.stream_name());
+        }
+        if !self.is_of_metastream() || !Metadata::parse(self.data_slice()).hides_everything() {
+            return None;
+        }
+        self.stream_name().described()
+    }
+
+    /// True if the event belongs to a metastream.
+    pub fn is_of_metastream(&self) -> bool {
+        self.stream_slice().starts_with(b"$$")
     }
 
     /// True if the other record is of the same event, reclaimed or not.

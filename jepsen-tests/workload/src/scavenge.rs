@@ -475,6 +475,10 @@ async fn read(wire: &Wire, view: View, linearizable: bool) -> Result<(Vec<Shown>
                 let entry = event.event.context("an entry of the index is none")?;
                 let text = std::str::from_utf8(&entry.data).context("an entry of the index is no text")?;
                 let (revision, stream) = text.split_once('@').context("an entry of the index names no place")?;
+                // The index also reports soft deletions. The view is of the streams' own events.
+                if stream.starts_with("$$") {
+                    continue;
+                }
                 Shown {
                     position: entry.commit_position,
                     stream: stream.into(),

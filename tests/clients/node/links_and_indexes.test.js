@@ -147,7 +147,8 @@ describe("an index", () => {
     await makeLive(client, 1, `${category}-gone`);
     await client.deleteStream(`${category}-gone`);
     const resolved = await read(client, `$ce-${category}`, { resolveLinkTos: true });
-    assert.deepEqual(resolved.map((e) => text(e.link)), [`0@${category}-kept`, `0@${category}-gone`]);
-    assert.deepEqual(resolved.map((e) => e.event?.streamId), [`${category}-kept`, undefined]);
+    const metastream = `$$${category}-gone`;
+    assert.deepEqual(resolved.map((e) => text(e.link)), [`0@${category}-kept`, `0@${category}-gone`, `0@${metastream}`]);
+    assert.deepEqual(resolved.map((e) => e.event?.streamId), [`${category}-kept`, undefined, metastream]);
   });
 });

@@ -283,6 +283,22 @@ def test_a_parked_message_leads_to_the_event_also_where_an_index_did(client, ind
         until(lambda: info(client, group, source).parked_message_count == 0, "none parked")
 
 
+@pytest.mark.parametrize("resolve_links", [True, False])
+def test_a_group_on_a_category_gets_a_soft_deletion_and_can_replay_it(client, resolve_links):
+    category, group = fresh_word(), fresh_word()
+    source, stream = f"$ce-{category}", f"{category}-1"
+    client.append_events(stream, events=[event(category)], current_version=ANY)
+    client.create_subscription_to_stream(group, source, resolve_links=resolve_links, from_end=True, **FAST)
+    client.delete_stream(stream, current_version=ANY)
+    with consuming(client, group, source, judge=lambda _: "park"):
+        until(lambda: info(client, group, source).parked_message_count == 1, "the deletion is parked")
+    client.replay_parked_events(group, source)
+    with consuming(client, group, source) as consumer:
+        until(lambda: len(consumer.seen) == 1, "the deletion again")
+        link = consumer.seen[0].link or consumer.seen[0]
+        assert link.metadata.decode() == f'{{"$o":"{stream}","$deleted":-1}}'
+
+
 def test_skip_is_done_and_a_late_message_comes_again(client):
     stream, group = make_live(client, 2), fresh_word()
     client.create_subscription_to_stream(group, stream, message_timeout=1, **FAST)

@@ -200,8 +200,9 @@ def test_a_category_goes_on_over_deleted_streams(client):
     client.append_events(kept, events=events(2), current_version=NO_STREAM)
     client.delete_stream(deleted, current_version=ANY)
     resolved = client.get_stream(f"$ce-{category}", resolve_links=True)
-    assert [(e.stream_name, e.stream_position) for e in resolved] == [(kept, 0), (kept, 1)]
-    assert positions(client.get_stream(f"$ce-{category}")) == [0, 1, 2, 3]  # the links stay
+    assert [(e.stream_name, e.stream_position) for e in resolved] == [(kept, 0), (kept, 1), (f"$${deleted}", 0)]
+    assert json.loads(resolved[-1].link.metadata) == {"$o": deleted, "$deleted": -1}
+    assert positions(client.get_stream(f"$ce-{category}")) == [0, 1, 2, 3, 4]  # the links stay
 
 
 def test_a_category_ends_at_the_first_dash(client):

@@ -126,6 +126,12 @@ impl Sink for Loading {
 
 /// Returns the key that keeps the order of an event: of a link, that of the event it leads to.
 fn key_of(event: &ResolvedEvent<&Record>, strategy: Strategy) -> u64 {
+    // A deletion goes to the consumer that has the other events of the deleted stream.
+    if let Some(RecordedEvent::Entry(entry)) = &event.link
+        && let Some(deleted) = &entry.deleted
+    {
+        return key(deleted.as_bytes());
+    }
     let source = event.event.as_ref().unwrap_or_else(|| event.original());
     let correlation = match (strategy, source) {
         (Strategy::PinnedByCorrelation, RecordedEvent::Written(record)) => correlation(&custom_metadata(record)),

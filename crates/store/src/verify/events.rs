@@ -206,12 +206,13 @@ impl Walk<'_> {
         let stream = StreamName::from_utf8(Bytes::copy_from_slice(record.stream().as_bytes()))
             .map_err(|_| corrupt(Corruption::Invalid("its stream's name is no stream name")))?;
         self.chain = self.chain.map(|chain| chain.then(&record));
+        let level = self.rules.unwrap_or(Level::FIRST);
         self.rules = rules_raised_by(&record).or(self.rules);
         if let Err(error) = self.time(&record, problems) {
             problems.add_failure(&error);
         }
         self.entry(ListKind::Stream, stream.as_str(), at, Some(record.revision()), problems);
-        indexes_of(&record, &stream, |kind, name| {
+        indexes_of(&record, &stream, level, |kind, name| {
             self.entry(kind, name, at, None, problems);
             Ok(())
         })?;

@@ -147,6 +147,16 @@ impl Reference {
         self.events.iter().any(|(other, _)| other.position < event.position && other.raises_rules().is_some())
     }
 
+    /// The stream whose deletion the indexes report for this event.
+    fn deleted_by(&self, event: &Placed) -> Option<StreamName> {
+        let deleted = match event.describes() {
+            _ if event.revision == Revision::TOMBSTONE => event.stream.clone(),
+            Some((described, metadata)) if metadata.hides_everything() => described,
+            Some(_) | None => return None,
+        };
+        (!deleted.is_system() && self.is_at_second_level(event)).then_some(deleted)
+    }
+
     pub(crate) fn mark(&self) -> Option<Mark> {
         (self.applied > 0).then(|| mark(self.applied))
     }
@@ -170,7 +180,10 @@ impl Reference {
 
     pub(crate) fn index(&self, index: &IndexName) -> Vec<&(Placed, Timestamp)> {
         let belongs = |(placed, _): &&(Placed, Timestamp)| match index {
-            IndexName::Category(category) => placed.stream.category() == Some(category),
+            IndexName::Category(category) => {
+                self.deleted_by(placed).as_ref().unwrap_or(&placed.stream).category() == Some(category)
+            }
+            IndexName::EventType(of) if of == "$deleted" => self.deleted_by(placed).is_some(),
             IndexName::EventType(of) => placed.event.event_type().as_str() == of && of != EventType::LINK,
             IndexName::Correlation(id) => {
                 let is_number = placed.event.properties().has_numeric_id();
@@ -371,8 +384,19 @@ fn assert_stream_is(store: &Store, reference: &Reference, stream: &StreamName, l
 }
 
 fn assert_indexes_are(store: &Store, reference: &Reference, limits: &[PageLimit]) {
-    let names =
-        ["$ce-a", "$ce-b", "$ce-$$a", "$et-One", "$et-Two", "$et-$>", "$et-$metadata", "$bc-x", "$bc-7", "$streams"];
+    let names = [
+        "$ce-a",
+        "$ce-b",
+        "$ce-$$a",
+        "$et-One",
+        "$et-Two",
+        "$et-$>",
+        "$et-$metadata",
+        "$et-$deleted",
+        "$bc-x",
+        "$bc-7",
+        "$streams",
+    ];
     for name in names {
         let index = IndexName::parse(&StreamName::new(name).expect("a name")).expect("an index");
         let events = reference.index(&index);

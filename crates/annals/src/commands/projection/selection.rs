@@ -90,6 +90,10 @@ async fn read(client: &Client, source: &Source, from: ReadSource, limit: usize) 
 /// Converts an event as it was read. None for a link to an event that is gone.
 fn event(Resolved { event, link }: Resolved) -> Option<Event> {
     let event = event?;
+    // A category links to the soft deletions of its streams. Scripts get those from `$et-$metadata`.
+    if event.stream.starts_with("$$") && link.as_ref().is_some_and(|link| link.stream.starts_with(BY_CATEGORY)) {
+        return None;
+    }
     let created = event.created.duration_since(UNIX_EPOCH).unwrap_or_default();
     Some(Event {
         kind: EventKind::Recorded.into(),

@@ -103,8 +103,20 @@ impl DeliveryRights {
         let scope = self.context.read_scope(&self.caller)?;
         let leads_to = leads_to(event, IndexName::parse(&self.source).is_some());
         let Some(stream) = leads_to.filter(|_| scope.is_limited()) else { return Ok(true) };
-        let (store, name) = (self.context.node.store().clone(), stream.clone());
-        if blocking(move || scope.includes(&store, &name)).await? {
+        let may_read = async |name: StreamName| {
+            let store = self.context.node.store().clone();
+            let scope = scope.clone();
+            blocking(move || scope.includes(&store, &name)).await
+        };
+        if may_read(stream.clone()).await? {
+            // A soft deletion resolves to an event of the metastream, which has its own permission.
+            if event.link.is_some()
+                && let Some(target) = event.event.as_ref().map(RecordedEvent::stream)
+                && target != stream
+                && !may_read(target).await?
+            {
+                event.event = None;
+            }
             return Ok(true);
         }
         if let ResolvedEvent { event: Some(RecordedEvent::Written(record)), link: None } = event
@@ -124,6 +136,11 @@ impl DeliveryRights {
 /// of an index, which only the server writes, names that stream even if links are not resolved.
 /// Links that users wrote may be read by everybody who may read the stream with the link.
 fn leads_to(event: &ResolvedEvent<Record>, is_of_index: bool) -> Option<StreamName> {
+    if let RecordedEvent::Entry(entry) = event.original()
+        && entry.deleted.is_some()
+    {
+        return entry.deleted.clone();
+    }
     match (&event.link, &event.event) {
         (Some(_), Some(target)) => Some(target.stream()),
         (Some(entry), None) | (None, Some(entry)) if is_of_index => {
@@ -197,7 +214,15 @@ mod tests {
 
     fn entry(index: &str, data: &'static str) -> Option<RecordedEvent<Record>> {
         let (position, created) = (annals_core::Position::new(7), Timestamp::from_ticks(3));
-        let entry = Entry { index: name(index), number: 4, position, created, data: data.into() };
+        let entry = Entry {
+            index: name(index),
+            number: 4,
+            position,
+            created,
+            data: data.into(),
+            metadata: Bytes::new(),
+            deleted: None,
+        };
         Some(RecordedEvent::Entry(Box::new(entry)))
     }
 

@@ -88,7 +88,7 @@ impl<'a, R: Borrow<Record>> From<&'a RecordedEvent<R>> for Recorded<'a> {
                 event_type: EventType::LINK.as_bytes(),
                 created: entry.created,
                 content: Content::Binary,
-                custom_metadata: Cow::Borrowed(&[]),
+                custom_metadata: Cow::Borrowed(&entry.metadata),
                 data: &entry.data,
             },
         }
