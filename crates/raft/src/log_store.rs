@@ -11,8 +11,9 @@
 //!   memory says and what the disk will say never differ by more than what is
 //!   queued.
 //!
-//! A log that was damaged in its middle does not open, and a torn end, which every
-//! power cut may leave, is compared with the witness.
+//! A start verifies the structure of the whole log and the payloads of the newest segment. Older
+//! payloads are verified when they are read. Once damage is found, the log does not open again. A torn
+//! end, which every power cut may leave, is compared with the witness.
 
 mod flusher;
 
@@ -52,6 +53,8 @@ const READ_BYTES: usize = 1024 * 1024;
 pub(crate) struct LogStore {
     shared: Arc<Shared>,
     flusher: Arc<FlusherHandle>,
+    /// The directory of the segments.
+    directory: Arc<Path>,
 }
 
 impl LogStore {
@@ -78,9 +81,10 @@ impl LogStore {
         }
         let segments = RwLock::new(Some(writer.segments()));
         let shared = Arc::new(Shared { segments, log: Mutex::new(log) });
+        let directory = Arc::from(path.as_path());
         let flusher = flusher::spawn(shared.clone(), writer, witness, acknowledged, observer)
             .map_err(|source| OpenError::Io { action: "start the log's thread for", path, source })?;
-        Ok(LogStore { shared, flusher: Arc::new(flusher) })
+        Ok(LogStore { shared, flusher: Arc::new(flusher), directory })
     }
 
     /// True if nothing was ever written: no vote and no entry.
@@ -193,7 +197,9 @@ impl LogStore {
     /// Entries of `[start, end)` on disk, none where `start` is not there.
     async fn read_disk(&self, start: u64, end: u64, bytes: usize) -> io::Result<Vec<Entry>> {
         let segments = self.shared.segments.read().clone().ok_or_else(closed)?;
-        tokio::task::spawn_blocking(move || segments.read(start, end, bytes)).await.map_err(io::Error::other)?
+        let directory = self.directory.clone();
+        let read = move || segments.read(start, end, bytes).inspect_err(|_| segments::note_failed_read(&directory));
+        tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
     }
 }
 
@@ -204,7 +210,7 @@ fn open_segments(path: &Path, data: &Path) -> Result<(Log, Writer), OpenError> {
         std::fs::create_dir(path).map_err(io("make"))?;
         std::fs::File::open(data).and_then(|data| data.sync_all()).map_err(io("make"))?;
     }
-    let scan = segments::scan(path).map_err(|error| match error {
+    let scan = segments::scan_for_start(path).map_err(|error| match error {
         ScanError::Io { path, source } => OpenError::Io { action: "read", path, source },
         ScanError::Damaged { .. } => OpenError::Damaged { path: path.to_owned(), why: error.to_string() },
     })?;

@@ -21,26 +21,39 @@ pub(crate) mod fuzzing;
 mod one_bit;
 mod record;
 mod scan;
+mod skim;
 mod writer;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 pub(crate) use self::record::Record;
-pub(crate) use self::scan::{Scan, ScanError, scan};
+pub(crate) use self::scan::{Scan, ScanError, scan, scan_for_start};
 pub(crate) use self::writer::Writer;
 use crate::codec;
 use crate::types::{Entry, LogId, Vote};
 
 /// Bytes of a segment; more only where a single group needs more.
 const SEGMENT_BYTES: u64 = 32 * 1024 * 1024;
+
+/// The name of an empty file in the log's directory. It exists if an entry could not be read, and makes
+/// the next start verify the whole log.
+const READ_FAILED: &str = "read-failed";
+
+/// Makes the next start verify every byte of the log in this directory, so that a damaged log does not
+/// open again.
+pub(crate) fn note_failed_read(directory: &Path) {
+    if let Err(error) = File::create(directory.join(READ_FAILED)) {
+        tracing::warn!(%error, "cannot record that the log is damaged; the next start may not notice it");
+    }
+}
 
 /// The parts of a file's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 //! For appends without an exact expectation, an id that is in the same stream
 //! among the last [`REMEMBERED_IDS`] events of the log is a repetition. The
 //! window is a function of the log alone: every node has exactly the same
-//! one, also after a restart or a catch-up, when it is read from the last
-//! records.
+//! one, also after a restart or a catch-up, when it is loaded from the disk
+//! ([`crate::saved_ids`]).
 //!
 //! An event's *pair* is 16 bytes, its id mixed with a hash of the stream's
 //! name. It is kept in a slot, the event's position modulo the window's size,
@@ -31,7 +31,7 @@
 //!
 //! A hit is only a hint: the caller compares the record itself.
 //!
-//! The hashes are seeded anew in each process. What is answered does not
+//! The hashes are seeded at random in each data directory. What is answered does not
 //! depend on it, as long as no two pairs in the window share all 128 bits
 //! (chance alone needs some 2^88 windows for that); but with a known seed a
 //! client could choose ids so that they do, and make other streams forget.
@@ -80,6 +80,11 @@ impl IdempotencyWindow {
         Self::with_window(tail, REMEMBERED_IDS, BUCKETS)
     }
 
+    /// The same for pairs that were made with this seed.
+    pub(crate) fn seeded(tail: Position, seed: u64) -> Self {
+        IdempotencyWindow { seed, ..Self::after(tail) }
+    }
+
     fn with_window(tail: Position, window: u64, buckets: usize) -> Self {
         let ages = (2 * window).next_power_of_two();
         // A sweep passes by each bucket before what it set back is as old as
@@ -108,8 +113,13 @@ impl IdempotencyWindow {
 
     /// Takes in the next event; the one that is a window older leaves.
     pub(crate) fn push(&mut self, position: Position, stream: &[u8], id: EventId) {
+        self.push_pair(position, self.pair(stream, id));
+    }
+
+    /// The same for a pair that was made with this window's seed.
+    #[inline]
+    pub(crate) fn push_pair(&mut self, position: Position, pair: u128) {
         assert_eq!(position, self.tail.next(), "ids are remembered in the order of the log");
-        let pair = self.pair(stream, id);
         let hash = hash_of(pair, self.seed);
         let slot = self.slot_of(position.get());
         if !self.overflow.is_empty() {
@@ -169,7 +179,7 @@ impl IdempotencyWindow {
     }
 
     fn pair(&self, stream: &[u8], id: EventId) -> u128 {
-        id.uuid().as_u128() ^ xxh3_128_with_seed(stream, self.seed)
+        pair_of(stream, id, self.seed)
     }
 
     fn slot_of(&self, position: u64) -> usize {
@@ -278,6 +288,11 @@ impl IdempotencyWindow {
             *entry = if old >> at & 1 == 1 { expired } else { *entry };
         }
     }
+}
+
+/// Mixes an event's id with a hash of its stream's name.
+pub(crate) fn pair_of(stream: &[u8], id: EventId, seed: u64) -> u128 {
+    id.uuid().as_u128() ^ xxh3_128_with_seed(stream, seed)
 }
 
 /// For buckets, tags and the table. Ids of clients may count upwards, which a weaker

@@ -9,6 +9,7 @@
 //! | `meta` | `projection` ‖ id | an entry of their registry |
 //! | `meta` | `views from` | the log index from which on the views are whole, after a catch-up |
 //! | `meta` | `given back` | up to where this node has given space back, see [`crate::reclaim`] |
+//! | `meta` | `id seed`, `ids` ‖ slot | the idempotency window, see [`crate::saved_ids`] |
 //! | `records` | position | the record |
 //! | `heads` | kind ‖ name | the head of a list, see [`crate::heads`] |
 //! | `runs` | list ‖ last number | where a stretch of a list is, see [`crate::runs`] |
@@ -134,6 +135,10 @@ pub enum Key {
     Projection(Id),
     /// The log index from which on the views are whole. Differs between nodes.
     ViewsFrom,
+    /// The seed with which the ids of the idempotency window are hashed. Differs between nodes.
+    IdSeed,
+    /// A slot with saved ids of the idempotency window. Differs between nodes.
+    Ids(u16),
     /// A record.
     Record(Position),
     /// The head of a list.
@@ -155,6 +160,7 @@ const VIEW: u8 = 1;
 const FAILED: u8 = 2;
 
 const PROJECTION: &[u8] = b"projection";
+const IDS: &[u8] = b"ids";
 
 impl Key {
     /// The column that it is stored in.
@@ -166,6 +172,8 @@ impl Key {
             | Key::GivenBack
             | Key::Projections
             | Key::Projection(_)
+            | Key::IdSeed
+            | Key::Ids(_)
             | Key::ViewsFrom => Column::Meta,
             Key::Record(_) => Column::Records,
             Key::Head(..) => Column::Heads,
@@ -186,6 +194,8 @@ impl Key {
             Key::Projections => b"projections".to_vec(),
             Key::Projection(id) => [PROJECTION, &id.get().to_be_bytes()].concat(),
             Key::ViewsFrom => b"views from".to_vec(),
+            Key::IdSeed => b"id seed".to_vec(),
+            Key::Ids(slot) => [IDS, &slot.to_be_bytes()].concat(),
             Key::Record(position) | Key::Chain(position) => number(position.get()).to_vec(),
             Key::Head(kind, name) => {
                 let mut out = Vec::with_capacity(1 + name.len());
@@ -208,6 +218,8 @@ impl Key {
             Column::Meta if bytes == b"given back" => Key::GivenBack,
             Column::Meta if bytes == b"projections" => Key::Projections,
             Column::Meta if bytes == b"views from" => Key::ViewsFrom,
+            Column::Meta if bytes == b"id seed" => Key::IdSeed,
+            Column::Meta if bytes.starts_with(IDS) => Key::Ids(u16::from_be_bytes(bytes[IDS.len()..].try_into().ok()?)),
             Column::Meta if bytes.starts_with(PROJECTION) => {
                 Key::Projection(Id::new(u32::from_be_bytes(bytes[PROJECTION.len()..].try_into().ok()?)))
             }
@@ -246,6 +258,8 @@ impl fmt::Display for Key {
             Key::AppliedState => f.write_str("the applied state"),
             Key::Register(name) => write!(f, "the register {name:?}"),
             Key::GivenBack => f.write_str("the mark of how much space was given back"),
+            Key::IdSeed => f.write_str("the seed of the saved ids"),
+            Key::Ids(slot) => write!(f, "slot {slot} of the saved ids"),
             Key::Record(position) => write!(f, "the record at position {position}"),
             Key::Head(kind, name) => {
                 let name = String::from_utf8_lossy(name);

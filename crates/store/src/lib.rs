@@ -6,7 +6,7 @@
 //! Reading order: the handle ([`store`]); the stored data (`keys`, [`record`], [`chain`], `runs`,
 //! `heads`, [`views`], `applied_state`) and its storage (`delta`, `database`, `directory`, `state`,
 //! `open`);
-//! writing (`effects`, `idempotency_window`, `apply`, [`catch_up`]) and reclaiming space ([`reclaim`]);
+//! writing (`effects`, `idempotency_window`, `saved_ids`, `apply`, [`catch_up`]) and reclaiming space ([`reclaim`]);
 //! reading (`recent`, [`read`], `stream_snapshot`, `moments`, [`index`], `streams`, `list_watch`); and checking a directory
 //! offline ([`verify`]).
 //!
@@ -48,6 +48,7 @@ mod recent;
 pub mod reclaim;
 pub mod record;
 mod runs;
+mod saved_ids;
 mod state;
 pub mod statistics;
 pub mod store;

@@ -387,8 +387,7 @@ impl Record {
     }
 }
 
-/// The part of a record that the idempotency window and scavenges need. The content is not read: a
-/// store reads a million of these when it opens.
+/// The part of a record that the idempotency window and scavenges need. The content is not verified.
 pub(crate) struct Header<'a> {
     pub(crate) position: Position,
     pub(crate) revision: Revision,

@@ -36,8 +36,9 @@ use crate::list_watch::ListWatches;
 use crate::options::Options;
 use crate::read::Direction;
 use crate::recent::RecentRecords;
-use crate::record::{Corruption, Header, Record};
+use crate::record::{Corruption, Record};
 use crate::runs::{self, Entries, Run, Runs};
+use crate::saved_ids::{self, NewestIds};
 use crate::store::Mark;
 use crate::views;
 
@@ -81,6 +82,8 @@ struct Newest {
     /// True if the applied state's mark belongs to its totals. False in the middle of a catch-up.
     marked: bool,
     delta: Delta,
+    /// The ids of the newest events, for the idempotency window of the next start.
+    ids: NewestIds,
     /// True if something was committed since the delta settled.
     changed: bool,
     /// The number of times that all of the delta has settled.
@@ -95,7 +98,9 @@ struct Newest {
 #[derive(PartialEq, Eq)]
 enum Due {
     Nothing,
+    /// The runs, and the ids of the idempotency window.
     Runs,
+    Ids,
     All,
     /// All of it, and then a flush.
     Flush,
@@ -128,6 +133,7 @@ impl State {
         if level > known {
             return Err(OpenError::Rules { directory, level, known });
         }
+        let ids = NewestIds::load(&database, applied.totals.tail).map_err(unreadable)?;
         Ok(State {
             database,
             home: Home::new(directory),
@@ -143,6 +149,7 @@ impl State {
                 applied,
                 marked: true,
                 delta: Delta::default(),
+                ids,
                 changed: false,
                 settled: 0,
                 unflushed: 0,
@@ -200,7 +207,8 @@ impl State {
         match self.due() {
             Due::Flush => self.begin_flush(),
             Due::All => self.settle(),
-            Due::Runs => self.settle_runs(),
+            Due::Runs => self.settle_runs().and_then(|()| self.save_full_ids()),
+            Due::Ids => self.save_full_ids(),
             Due::Nothing => Ok(()),
         }
     }
@@ -231,6 +239,7 @@ impl State {
         for (projection, operations) in missed {
             *self.missed.write().entry(projection).or_default() += operations;
         }
+        self.newest.write().ids.add(&records);
         {
             let mut recent = self.recent.write();
             recent.push(records);
@@ -256,6 +265,8 @@ impl State {
             Due::All
         } else if newest.delta.has_many_runs() {
             Due::Runs
+        } else if newest.ids.has_full_chunk() {
+            Due::Ids
         } else {
             Due::Nothing
         }
@@ -272,6 +283,7 @@ impl State {
                 return Ok(());
             }
             newest.delta.put_runs(&columns, &mut batch);
+            newest.ids.put(&columns, &mut batch);
             for (key, head) in newest.delta.encoded_heads() {
                 batch.put_cf(&columns.heads, key, head);
             }
@@ -299,6 +311,7 @@ impl State {
         newest.changed = false;
         newest.unflushed += bytes;
         newest.settled += 1;
+        newest.ids.drop_full_chunks();
         if newest.marked {
             newest.settled_projections = newest.applied.totals.projections.clone();
         }
@@ -319,6 +332,24 @@ impl State {
         let mut newest = self.newest.write();
         newest.unflushed += bytes;
         newest.delta.clear_runs();
+        Ok(())
+    }
+
+    /// Writes the ids of the newest events if they fill a chunk. Nothing may be committed meanwhile.
+    fn save_full_ids(&self) -> Result<(), Error> {
+        let mut batch = WriteBatch::default();
+        {
+            let newest = self.newest.read();
+            if !newest.ids.has_full_chunk() {
+                return Ok(());
+            }
+            newest.ids.put(&self.database.columns(), &mut batch);
+        }
+        let bytes = batch.size_in_bytes();
+        self.database.write(batch)?;
+        let mut newest = self.newest.write();
+        newest.unflushed += bytes;
+        newest.ids.drop_full_chunks();
         Ok(())
     }
 
@@ -476,31 +507,10 @@ impl State {
         record_at(at, bytes.as_deref())
     }
 
-    /// The idempotency window, read from the last records.
+    /// Loads the idempotency window. The state must be settled, or just opened.
     pub(crate) fn read_remembered(&self) -> Result<IdempotencyWindow, Error> {
-        let tail = self.tail();
-        let begin = IdempotencyWindow::begins_after(tail);
-        let mut remembered = IdempotencyWindow::after(begin);
-        let from = keys::number(begin.next().get());
-        let to = keys::number(tail.next().get());
-        let mut records = self.database.scan(Column::Records, &from, &to, READAHEAD);
-        records.seek_to_first();
-        let mut at = begin;
-        while at < tail {
-            at = at.next();
-            let corrupt = |source| Error::corrupt(Key::Record(at), source);
-            let Some(bytes) = records.value() else {
-                records.status().map_err(crate::database::reading)?;
-                return Err(corrupt(Corruption::Missing));
-            };
-            let header = Header::read(bytes).map_err(corrupt)?;
-            if header.position != at {
-                return Err(corrupt(Corruption::Misplaced { found: header.position }));
-            }
-            remembered.push(at, header.stream, header.id);
-            records.next();
-        }
-        Ok(remembered)
+        let seed = self.newest.read().ids.seed();
+        saved_ids::load_window(&self.database, seed, self.tail())
     }
 }
 

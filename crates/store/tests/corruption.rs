@@ -71,23 +71,41 @@ fn a_flipped_bit_of_an_event_is_noticed_by_every_read_of_it() {
     assert!(store.record(Position::new(8)).expect("readable").is_some(), "its neighbours are well");
 }
 
+/// The key of the first chunk of the saved idempotency window.
+const FIRST_IDS: &[u8] = b"ids\0\0";
+
+/// Asserts that damage to the record at position 7 fails each read of it. It also fails the start if that
+/// has to rebuild the idempotency window from the records.
+fn assert_seventh_is_corrupt(data: &Path, reason: &Corruption) {
+    let at = Position::new(7);
+    let store = Store::open(data, small()).expect("a start reads no records");
+    let failure = store.record(at).expect_err("noticed");
+    assert!(is_corrupt(&failure, &Key::Record(at), reason), "{failure:?}");
+    drop(store);
+
+    change(data, "meta", FIRST_IDS, |_| None);
+    let rejected = Store::open(data, small()).map(|_| ()).expect_err("the idempotency window cannot be read");
+    assert!(
+        matches!(&rejected, OpenError::Unreadable { source: Error::Corrupt { key, .. }, .. } if *key == Key::Record(at)),
+        "{rejected:?}"
+    );
+}
+
 #[test]
-fn a_header_that_was_changed_keeps_the_store_from_opening() {
+fn a_header_that_was_changed_is_noticed() {
     let data = written();
     change(data.path(), "records", &7u64.to_be_bytes(), |mut value| {
         value[25] ^= 1;
         Some(value)
     });
-    let refused = Store::open(data.path(), small()).map(|_| ()).expect_err("the idempotency window cannot be read");
-    let OpenError::Unreadable { source, .. } = &refused else { panic!("{refused:?}") };
-    assert!(is_corrupt(source, &Key::Record(Position::new(7)), &Corruption::Header), "{refused:?}");
+    assert_seventh_is_corrupt(data.path(), &Corruption::Header);
 }
 
 #[test]
 fn a_record_that_is_gone_is_noticed() {
     let data = written();
     change(data.path(), "records", &7u64.to_be_bytes(), |_| None);
-    assert!(matches!(Store::open(data.path(), small()), Err(OpenError::Unreadable { .. })));
+    assert_seventh_is_corrupt(data.path(), &Corruption::Missing);
 }
 
 #[test]
@@ -99,10 +117,24 @@ fn a_record_in_the_place_of_another_is_noticed() {
         Some(value)
     });
     change(data.path(), "records", &7u64.to_be_bytes(), |_| Some(sixth));
-    let refused = Store::open(data.path(), small()).map(|_| ()).expect_err("noticed");
-    let OpenError::Unreadable { source, .. } = &refused else { panic!("{refused:?}") };
-    let misplaced = Corruption::Misplaced { found: Position::new(6) };
-    assert!(is_corrupt(source, &Key::Record(Position::new(7)), &misplaced), "{refused:?}");
+    assert_seventh_is_corrupt(data.path(), &Corruption::Misplaced { found: Position::new(6) });
+}
+
+#[test]
+fn retries_are_recognised_whatever_happened_to_the_saved_ids() {
+    let damages: [fn(&Path); 4] = [
+        |_| {},
+        |data| change(data, "meta", FIRST_IDS, flipped(10)),
+        |data| change(data, "meta", FIRST_IDS, |_| None),
+        |data| change(data, "meta", b"id seed", flipped(0)),
+    ];
+    for damage in damages {
+        let data = written();
+        damage(data.path());
+        let store = Store::open(data.path(), small()).expect("opens");
+        store.apply(mark(2), Some(filler("a-1", 1, 20))).expect("applied");
+        assert_eq!(store.tail(), Position::new(20), "the retry wrote nothing");
+    }
 }
 
 #[test]

@@ -55,6 +55,10 @@ fn dump(data: &Path, columns: &[&str]) -> String {
         let column = database.cf_handle(name).expect("a column");
         for item in database.iterator_cf(column, IteratorMode::Start) {
             let (key, value) = item.expect("readable");
+            // The saved idempotency window is a cache with a random seed, which no release depends on.
+            if *name == "meta" && (*key == *b"id seed" || key.starts_with(b"ids")) {
+                continue;
+            }
             out.push_str(&format!("{name} {} {}\n", hex(&key), hex(&value)));
         }
     }

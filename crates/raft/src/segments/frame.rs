@@ -31,7 +31,7 @@ use super::record::Encoded;
 pub(super) const BLOCK: usize = 4096;
 
 /// The unit in which writes are torn.
-const SECTOR: usize = 512;
+pub(super) const SECTOR: usize = 512;
 
 const MAGIC: [u8; 8] = *b"ANNLOG\x00\x02";
 const CHECKED: usize = 8 + 16 + 8 + 4;
@@ -81,6 +81,11 @@ fn header_crc(frame: &[u8], body: usize) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&frame[..CHECKED]), &frame[HEADER..HEADER + 4 * body.div_ceil(SECTOR)])
 }
 
+/// True if a sector of a body matches its checksum. `front` holds the frame's intact header.
+pub(super) fn is_intact_sector(front: &[u8], number: usize, sector: &[u8]) -> bool {
+    crc32c::crc32c(sector) == u32_at(front, HEADER + 4 * number)
+}
+
 /// An intact header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
@@ -93,15 +98,19 @@ impl Header {
     /// The header at the front of these bytes, if all of it is there and intact
     /// and of this file.
     pub(super) fn read(bytes: &[u8], salt: &Salt) -> Option<Header> {
-        if bytes.len() < HEADER || bytes[..8] != MAGIC || bytes[8..24] != *salt {
-            return None;
-        }
-        let (body, stored) = (u32_at(bytes, 32) as usize, u32_at(bytes, CHECKED));
+        let body = Header::claimed_body(bytes, salt)?;
+        let stored = u32_at(bytes, CHECKED);
         if bytes.len() < HEADER + 4 * body.div_ceil(SECTOR) || header_crc(bytes, body) != stored {
             return None;
         }
         let number = u64::from_le_bytes(bytes[24..32].try_into().expect("eight bytes"));
         Some(Header { number, body })
+    }
+
+    /// The length of the body according to a header of this file, which is not verified yet.
+    pub(super) fn claimed_body(bytes: &[u8], salt: &Salt) -> Option<usize> {
+        let is_of_file = bytes.len() >= HEADER && bytes[..8] == MAGIC && bytes[8..24] == *salt;
+        is_of_file.then(|| u32_at(bytes, 32) as usize)
     }
 
     /// The body's bytes within the frame.

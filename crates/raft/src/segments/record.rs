@@ -90,6 +90,18 @@ impl Encoded {
     }
 }
 
+/// Reads the header of a record. Returns true if it is an entry, and the length of its payload.
+///
+/// # Errors
+/// The header is incomplete.
+pub(super) fn peek(mut bytes: &[u8]) -> Result<(bool, usize), CodecError> {
+    if bytes.len() < HEADER {
+        return Err(CodecError::Truncated);
+    }
+    let kind = bytes.get_u8();
+    Ok((kind == ENTRY, bytes.get_u32_le() as usize))
+}
+
 /// Takes the next record off the front.
 ///
 /// # Errors

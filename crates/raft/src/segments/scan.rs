@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::frame::{self, End, Header};
 use super::record::{self, Record};
-use super::{EntryLocation, Index, Name, Values};
+use super::{EntryLocation, Index, Name, READ_FAILED, Values};
 use crate::codec;
 use crate::types::LogId;
 
@@ -57,9 +57,40 @@ pub(crate) enum ScanError {
     Damaged { path: PathBuf, why: String },
 }
 
+/// How much of the segments before the newest one is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Depth {
+    /// Everything.
+    Payloads,
+    /// Everything but the payloads of entries ([`super::skim`]).
+    Headers,
+}
+
+/// As [`scan`], but reads the payloads of entries only in the newest segment. So damage to an older
+/// payload is found when the entry is read, and then by the next call of this function.
+pub(crate) fn scan_for_start(directory: &Path) -> Result<Scan, ScanError> {
+    let marker = directory.join(READ_FAILED);
+    if marker.exists() {
+        let scan = scan(directory)?;
+        fs::remove_file(&marker).map_err(|source| ScanError::Io { path: marker, source })?;
+        return Ok(scan);
+    }
+
+    // A frame that skimming has missed leaves a gap before the newest segment. That segment is then
+    // reported as damaged or as a leftover, and only a complete scan can tell what happened.
+    match scan_to(directory, Depth::Headers) {
+        Ok(scan) if scan.leftovers.is_empty() && scan.torn.is_none() => Ok(scan),
+        Ok(_) | Err(_) => scan(directory),
+    }
+}
+
 /// Reads all frames in a directory. Nothing is written. The memory of one file is
 /// needed.
 pub(crate) fn scan(directory: &Path) -> Result<Scan, ScanError> {
+    scan_to(directory, Depth::Payloads)
+}
+
+fn scan_to(directory: &Path, depth: Depth) -> Result<Scan, ScanError> {
     let damaged = |path: &Path, why: String| ScanError::Damaged { path: path.to_owned(), why };
     let mut scan = Scan::default();
     let mut files = files(directory)?;
@@ -70,6 +101,11 @@ pub(crate) fn scan(directory: &Path) -> Result<Scan, ScanError> {
     let mut files = files.into_iter().peekable();
     while let Some((name, path)) = files.next() {
         let is_newest = files.peek().is_none();
+        if depth == Depth::Headers && !is_newest {
+            scan.skim(&name, &path, &mut next).map_err(|source| ScanError::Io { path: path.clone(), source })?;
+            scan.files.push((name, path));
+            continue;
+        }
         let content = fs::read(&path).map_err(|source| ScanError::Io { path: path.clone(), source })?;
         let content = Bytes::from(content);
         let mut offset = 0;
@@ -123,7 +159,7 @@ pub(crate) fn scan(directory: &Path) -> Result<Scan, ScanError> {
 /// The numbers that have to come next, where they are known.
 #[derive(Default)]
 pub(super) struct Next {
-    frame: Option<u64>,
+    pub(super) frame: Option<u64>,
     entry: Option<u64>,
 }
 
@@ -146,15 +182,8 @@ impl Scan {
             match &record {
                 Record::Entry(encoded) => {
                     let log_id = codec::entry_log_id(encoded).map_err(|error| error.to_string())?;
-                    let index = log_id.index();
-                    let after = following(index)?;
-                    if let Some(due) = next.entry.filter(|due| *due != index) {
-                        return Err(format!("entry {index} is where {due} belongs"));
-                    }
                     let end = start + len - body.len();
-                    self.index.push(index, EntryLocation::new(name.number, end - encoded.len(), encoded.len()));
-                    self.values.last = Some(log_id);
-                    next.entry = Some(after);
+                    self.add_entry(log_id, EntryLocation::new(name.number, end - encoded.len(), encoded.len()), next)?;
                 }
                 other => {
                     self.index.follow(other);
@@ -167,6 +196,19 @@ impl Scan {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Adds the next entry to the index.
+    pub(super) fn add_entry(&mut self, log_id: LogId, location: EntryLocation, next: &mut Next) -> Result<(), String> {
+        let index = log_id.index();
+        let after = following(index)?;
+        if let Some(due) = next.entry.filter(|due| *due != index) {
+            return Err(format!("entry {index} is where {due} belongs"));
+        }
+        self.index.push(index, location);
+        self.values.last = Some(log_id);
+        next.entry = Some(after);
         Ok(())
     }
 

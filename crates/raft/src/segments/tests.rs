@@ -28,7 +28,7 @@ fn record(entry: &Entry) -> Record {
 }
 
 fn open(directory: &Path) -> Writer {
-    Writer::open(directory, scan(directory).expect("reads")).expect("opens")
+    Writer::open(directory, scan_for_start(directory).expect("reads")).expect("opens")
 }
 
 fn names(directory: &Path) -> Vec<String> {
@@ -298,5 +298,39 @@ fn a_name_is_read_back() {
     assert_eq!(Name::parse(&name.to_string()), Some(name));
     for text in ["000004.log", "LOCK", "000000000017-xyz.log", ""] {
         assert_eq!(Name::parse(text), None);
+    }
+}
+
+#[test]
+fn a_start_skips_old_payloads_until_reading_one_has_failed() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (writer, next) = filled(directory.path(), 2);
+    drop(writer);
+    let oldest = directory.path().join(&names(directory.path())[0]);
+    change(&oldest, |content| content[500_000] ^= 1);
+
+    let segments = open(directory.path()).segments();
+    assert_eq!(read_all(&segments, 1, next).len() as u64, next - 1);
+    assert!(segments.read(0, 1, usize::MAX).is_err(), "the damaged entry is never returned");
+    note_failed_read(directory.path());
+    assert!(matches!(scan_for_start(directory.path()), Err(ScanError::Damaged { .. })));
+}
+
+#[test]
+fn a_start_finds_damage_to_the_structure_of_an_old_segment() {
+    let directory = tempfile::tempdir().expect("a directory");
+    drop(filled(directory.path(), 2));
+    let oldest = directory.path().join(&names(directory.path())[0]);
+    let intact = fs::read(&oldest).expect("reads");
+    let first_record = frame::front(frame::body_len(&[record(&entry(1, 0, 1_000_000)).encode()]));
+    let damages: [&dyn Fn(&mut Vec<u8>); 3] =
+        [&|content| content[30] ^= 1, &|content| content[first_record + 12] ^= 1, &|content| {
+            content.truncate(10_000_000)
+        }];
+    for damage in damages {
+        let mut content = intact.clone();
+        damage(&mut content);
+        fs::write(&oldest, content).expect("writes");
+        assert!(matches!(scan_for_start(directory.path()), Err(ScanError::Damaged { .. })));
     }
 }
