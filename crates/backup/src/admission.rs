@@ -7,9 +7,10 @@
 use std::collections::HashMap;
 
 use annals_core::import::Candidate;
-use annals_core::{Content, EventType, StreamName};
+use annals_core::{Content, EventType, StreamName, snapshot};
 
 use crate::error::Error;
+use crate::history::snapshot_parts;
 use crate::line::Traveller;
 
 /// The key in an event's metadata by which a server says that it cannot show them.
@@ -48,7 +49,7 @@ impl Renames {
         Ok(Renames(renames))
     }
 
-    /// The event as it is to be sent. The metadata of a renamed stream goes with it, and links
+    /// The event as it is to be sent. The metadata and snapshots of a renamed stream go with it, and links
     /// to it lead to its new name.
     ///
     /// # Errors
@@ -71,6 +72,10 @@ impl Renames {
         };
         if let Some(new) = self.0.get(name) {
             event.stream = format!("{marker}{new}");
+        } else if let Some((snapshots, covered)) = snapshot_parts(name)
+            && let Some(new) = self.0.get(covered)
+        {
+            event.stream = format!("{marker}{}{snapshots}@{new}", snapshot::PREFIX);
         } else if self.0.values().any(|new| new == name) {
             return Err("another stream is to get its name".to_owned());
         }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use annals_client::{Client, Cursor, Direction, Filter, Item, ReadOptions, Reading, Recorded, Source};
-use annals_core::Timestamp;
+use annals_core::{Timestamp, snapshot};
 
 use crate::error::Error;
 
@@ -31,9 +31,13 @@ pub struct EventSelection {
 }
 
 impl EventSelection {
-    /// True if events of a stream are selected. The metadata of a stream goes with it.
+    /// True if events of a stream are selected. The metadata and the snapshots of a stream go with it:
+    /// a snapshot can be all that is left of truncated events.
     pub fn includes(&self, stream: &str) -> bool {
         let described = stream.strip_prefix("$$").unwrap_or(stream);
+        if snapshot_parts(described).is_some_and(|(_, covered)| self.includes(covered)) {
+            return true;
+        }
         // Each cluster has its own of these, which nobody can write.
         let is_of_cluster = [annals_core::rules::STREAM, annals_core::projection::REGISTRY].contains(&described);
         if is_of_cluster || (described.starts_with('$') && !self.system) {
@@ -47,12 +51,18 @@ impl EventSelection {
 
     /// The filter for the server, so that it sends less; none if no stream is named.
     fn filter(&self) -> Option<Filter> {
-        let wanted: Vec<&str> = self.stream.iter().chain(&self.prefixes).map(String::as_str).collect();
+        let mut wanted: Vec<&str> = self.stream.iter().chain(&self.prefixes).map(String::as_str).collect();
         if wanted.is_empty() {
             return None;
         }
+        wanted.push(snapshot::PREFIX);
         Some(Filter::StreamPrefix(wanted.iter().flat_map(|name| [(*name).to_owned(), format!("$${name}")]).collect()))
     }
+}
+
+/// Splits the name of a snapshot stream into the name of the snapshots and the stream that they cover.
+pub(crate) fn snapshot_parts(stream: &str) -> Option<(&str, &str)> {
+    snapshot::split(stream.strip_prefix(snapshot::PREFIX)?)
 }
 
 /// Reads the selected events, and goes on where it was when the server fails.
@@ -148,5 +158,6 @@ mod tests {
         }
         let one = EventSelection { stream: Some("a".into()), ..EventSelection::default() };
         assert!(one.includes("a") && one.includes("$$a") && !one.includes("ab"));
+        assert!(one.includes("$snapshot-s@a") && one.includes("$$$snapshot-s@a") && !one.includes("$snapshot-s@ab"));
     }
 }

@@ -13,16 +13,18 @@
 //! Two rolling hashes are computed over what was sent, in the order in which it was
 //! answered, and over what the cluster shows of the same streams afterwards.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Recorded};
+use annals_core::snapshot;
 use annals_proto::annals::v1::{ImportAnswer, ImportBatch, import_batch};
+use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 
 use crate::admission::link_target;
 use crate::error::Error;
-use crate::history::{EventSelection, METADATA_TYPE, Reader, TOMBSTONE};
+use crate::history::{EventSelection, METADATA_TYPE, Reader, TOMBSTONE, snapshot_parts};
 use crate::line::{Rolling, Traveller};
 use crate::moved::Moved;
 
@@ -129,6 +131,9 @@ pub struct Import<'a> {
     /// Streams whose events have other revisions here than where they come from.
     moved: HashMap<String, Moved>,
     links: Links,
+    /// A snapshot that waits until the cluster has assigned revisions to all events before it.
+    waiting_snapshot: Option<Incoming>,
+    unusable_snapshots: u64,
     /// The error that ended the source early, if one did.
     stopped: Option<Error>,
     sent: Rolling,
@@ -148,6 +153,8 @@ impl<'a> Import<'a> {
             streams: HashMap::new(),
             moved,
             links: Links::default(),
+            waiting_snapshot: None,
+            unusable_snapshots: 0,
             stopped: None,
             sent: Rolling::new(false),
             sent_with_times: Rolling::new(true),
@@ -161,6 +168,12 @@ impl<'a> Import<'a> {
     /// Streams whose events have other revisions here: to be kept for [`Import::new`].
     pub fn moved(&self) -> &HashMap<String, Moved> {
         &self.moved
+    }
+
+    /// The number of snapshots that were imported without `$through`, so that loads do not use them: the
+    /// last event that they cover is not part of the import, or their stream had other events before.
+    pub fn unusable_snapshots(&self) -> u64 {
+        self.unusable_snapshots
     }
 
     /// Imports what comes. `tell` is called when events are durable, with the number of all so far
@@ -226,9 +239,13 @@ impl<'a> Import<'a> {
         let mut gathered: Vec<Incoming> = Vec::new();
         let mut bytes = 0;
         while !*is_done || !pending.is_empty() || !gathered.is_empty() {
+            if gathered.is_empty() && pending.is_empty() {
+                gathered.extend(self.waiting_snapshot.take());
+            }
+            let is_waiting = self.waiting_snapshot.is_some();
             let is_full = gathered.len() >= BATCH_EVENTS || bytes >= BATCH_BYTES;
             let has_room = pending.len() < WINDOW;
-            if has_room && !gathered.is_empty() && (is_full || *is_done || incoming.is_empty()) {
+            if has_room && !gathered.is_empty() && (is_full || is_waiting || *is_done || incoming.is_empty()) {
                 let batch = self.batch(std::mem::take(&mut gathered));
                 bytes = 0;
                 let _ = batches.send(batch.batch.clone()).await;
@@ -254,10 +271,13 @@ impl<'a> Import<'a> {
                         }
                     }
                 }
-                next = incoming.recv(), if !is_full && !*is_done => match next {
+                next = incoming.recv(), if !is_full && !is_waiting && !*is_done => match next {
                     Some(Err(error)) => {
                         self.stopped = Some(error);
                         *is_done = true;
+                    }
+                    Some(Ok(next)) if self.placing == Placing::Next && snapshot_parts(&next.event.stream).is_some() => {
+                        self.waiting_snapshot = Some(next);
                     }
                     Some(Ok(next)) => {
                         bytes += next.event.size();
@@ -279,6 +299,7 @@ impl<'a> Import<'a> {
         let mut batch = ImportBatch { sequence: self.sequence, events: Vec::with_capacity(events.len()) };
         for Incoming { event, .. } in &mut events {
             self.translate(event);
+            self.translate_snapshot(event);
             let is_tombstone = event.is_tombstone();
             let known = self.streams.entry(event.stream.clone()).or_default();
             let counted = (self.placing == Placing::FromTheBeginning && !is_tombstone).then_some(known.next);
@@ -317,6 +338,40 @@ impl<'a> Import<'a> {
         if let Some(changed) = lowered(&event.data, first_from) {
             event.data = changed.into();
         }
+    }
+
+    /// Translates the `$through` of a snapshot, which is a revision of the source. If the snapshot does not
+    /// fit its stream here, the key is renamed, so that the snapshot is kept but never used.
+    fn translate_snapshot(&mut self, event: &mut Traveller) {
+        let Some((_, covered)) = snapshot_parts(&event.stream) else { return };
+        let Some(there) = snapshot::through(&event.metadata).map(|through| through.get()) else { return };
+        let here = self.through_here(covered, there);
+        if here == Some(there) {
+            return;
+        }
+        let Ok(mut fields) = serde_json::from_slice::<BTreeMap<String, &RawValue>>(&event.metadata) else { return };
+        fields.remove("$through");
+        let key = if here.is_some() { "$through" } else { "$throughInSource" };
+        let revision = serde_json::value::to_raw_value(&here.unwrap_or(there)).expect("a number is JSON");
+        fields.insert(key.to_owned(), &revision);
+        let metadata = serde_json::to_vec(&fields).expect("parsed JSON can be written");
+        event.metadata = metadata.into();
+        self.unusable_snapshots += u64::from(here.is_none());
+    }
+
+    /// Returns the revision here of the last event that a snapshot covers, if the snapshot fits.
+    fn through_here(&self, covered: &str, there: u64) -> Option<u64> {
+        let progress = self.streams.get(covered);
+        let here = match self.moved.get(covered) {
+            Some(moved) => moved.here(there)?,
+            None => progress.map(|_| there)?,
+        };
+        let fits = match self.placing {
+            Placing::FromTheBeginning => here < progress?.next,
+            // A higher revision means that the stream had events before, which the snapshot lacks.
+            Placing::Next => here <= there,
+        };
+        fits.then_some(here)
     }
 
     /// Counts an event if it is a link to one that has another revision here.

@@ -25,10 +25,15 @@ impl Moved {
         gap.map_or(counted, |next| counted.min(next))
     }
 
+    /// The revision here of the event with this revision there. `None` if it is known to be left out.
+    pub(crate) fn here(&self, there: u64) -> Option<u64> {
+        let (counted, gap) = self.look_up(there);
+        gap.is_none_or(|next| counted < next).then_some(counted)
+    }
+
     /// True if the event of this revision has the same one here.
     pub(crate) fn keeps(&self, there: u64) -> bool {
-        let (counted, gap) = self.look_up(there);
-        counted == there && gap.is_none_or(|next| counted < next)
+        self.here(there) == Some(there)
     }
 
     /// The revision here as counted from the last gap before, and the first one after the next

@@ -202,6 +202,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     if let Some(skipped) = &skipped {
         skipped.reasons.iter().for_each(|reason| eprintln!("skipped {reason}"));
     }
+    if import.unusable_snapshots() > 0 {
+        eprintln!(
+            "warning: loads will ignore {} of the imported snapshots: the last event that they cover is not part of \
+             this import, or their stream had other events before it",
+            import.unusable_snapshots()
+        );
+    }
     let report = result?;
     let skipped = skipped.map_or(0, |skipped| skipped.events);
     tell(&report, resumed, skipped, arguments.connection.format())?;
