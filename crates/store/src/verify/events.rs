@@ -136,7 +136,13 @@ impl Walk<'_> {
         let mut next = Position::START.next();
         let (mut beyond, mut unreadable, mut complete) = (0, 0, true);
         loop {
-            let Some((key, value)) = records.item() else {
+            // A scan also fails if the first block of a later file is damaged. A look-up does not read that.
+            let next_key = keys::number(next.get());
+            let has_failed = records.status().is_err();
+            let looked_up =
+                if has_failed { self.database.get(Column::Records, &next_key).ok().flatten() } else { None };
+            let item = records.item().or(looked_up.as_deref().map(|value| (&next_key[..], value)));
+            let Some((key, value)) = item else {
                 let Err(error) = records.status() else { break };
                 complete = false;
                 self.chain = None;
