@@ -144,6 +144,39 @@ fn events_are_read_from_a_server_as_the_script_selects_them() {
     assert_eq!(tested("fromAll().when({ $any: (s, e) => e.eventType })", &[]).1, json!("A"));
 }
 
+#[test]
+fn a_dry_run_partitions_links_as_the_server_does() {
+    let node = Running::dev(1, &[]);
+    let directory = tempfile::tempdir().expect("a directory");
+    let script = directory.path().join("script.js");
+    let handlers = "{ A: (s, e) => [e.streamId, e.category, e.linkMetadata.$o] }";
+    fs::write(&script, format!("fromCategory('k').foreachStream().when({handlers})")).expect("written");
+
+    // The same events in the node and in a file.
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    runtime.block_on(async {
+        let client = annals_client::Client::from_connection_string(&node.url()).expect("valid");
+        for (stream, event_type, data) in [("src", "A", "{}"), ("k-a", "$>", "0@src"), ("k-b", "A", "{}")] {
+            let event = annals_client::NewEvent::new(event_type, event_type == "A", data);
+            client.append(stream, annals_client::Expected::Any, vec![event]).await.expect("appended");
+        }
+    });
+    let events = directory.path().join("events.ndjson");
+    fs::write(&events, node.run(&["export"]).exits(0).out).expect("written");
+
+    node.run(&["projection", "create", "p", "--file", text(&script)]).exits(0);
+    let expected = json!({ "k-a": ["src", "k", "k-a"], "k-b": ["k-b", "k", "k-b"] });
+    let dry_run = ["projection", "test", text(&script)];
+    let from_file = ["projection", "test", text(&script), "--events", text(&events)];
+    for command in [&["projection", "query", "p"][..], &dry_run, &from_file] {
+        let lines = node.run(&[command, &["-o", "json"]].concat()).exits(0).lines();
+        let states = lines.iter().filter(|line| line.get("state").is_some());
+        let states: Value =
+            states.map(|line| (line["partition"].as_str().expect("a name"), line["state"].clone())).collect();
+        assert_eq!(states, expected, "{command:?}");
+    }
+}
+
 /// A node with a script that counts events, as the projection `count`.
 struct Counting {
     node: Running,

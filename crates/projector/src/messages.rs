@@ -258,7 +258,7 @@ pub struct Event {
     /// Metadata.
     #[prost(bytes = "bytes", tag = "9")]
     pub metadata: Bytes,
-    /// The time of its creation: ticks of 100 ns since 1970.
+    /// The time at which it, or the link to it, was written: ticks of 100 ns since 1970.
     #[prost(uint64, tag = "10")]
     pub created_ticks: u64,
     /// The category through which it was read, if the source is categories.
@@ -267,6 +267,10 @@ pub struct Event {
     /// Metadata of the link through which it came, if it came through one.
     #[prost(bytes = "bytes", optional, tag = "12")]
     pub link_metadata: Option<Bytes>,
+    /// The stream of the category that holds the event or the link to it, if it was read through a
+    /// category. Scripts see it as `$o` in the link's metadata, and `foreachStream()` partitions by it.
+    #[prost(string, optional, tag = "13")]
+    pub category_stream: Option<String>,
 }
 
 /// Kinds of what a projection is told.

@@ -11,7 +11,6 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use crate::cpu_limit::thread_cpu_time;
@@ -477,17 +476,11 @@ fn is_json(data: &[u8]) -> bool {
     std::str::from_utf8(data).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
 }
 
-/// The partition of an event if each stream has its own: that of a stream's metadata is the stream's, and
-/// a link may name the original stream.
+/// Returns the partition of an event under `foreachStream()`. A link belongs to the stream that holds
+/// it, not to its target, and a stream's metadata belongs to that stream.
 fn stream_partition(event: &Event) -> String {
-    #[derive(Deserialize)]
-    struct LinkMetadata {
-        #[serde(rename = "$o")]
-        original: String,
-    }
-    let link = event.link_metadata.as_deref().and_then(|json| serde_json::from_slice::<LinkMetadata>(json).ok());
-    match link {
-        Some(link) => link.original,
+    match &event.category_stream {
+        Some(stream) => stream.clone(),
         None => event.stream.strip_prefix("$$").unwrap_or(&event.stream).to_owned(),
     }
 }

@@ -5,6 +5,7 @@
 //! used one fails afterwards; one that does not come back is for whoever can end the process.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -169,7 +170,7 @@ impl Script {
         }
         let data = String::from_utf8_lossy(&event.data);
         let metadata = String::from_utf8_lossy(&event.metadata);
-        let link_metadata = event.link_metadata.as_deref().map(String::from_utf8_lossy);
+        let link_metadata = link_metadata(event);
         let created = created::text(event.created_ticks);
         self.call::<()>(&self.functions.set_event, 0, 11, |arguments| {
             arguments.push_arg(event.stream.as_str())?;
@@ -311,6 +312,25 @@ impl Problem {
     pub(crate) fn new(kind: ProblemKind, text: impl Into<String>) -> Self {
         Problem { kind: kind.into(), text: text.into(), line: None, column: None }
     }
+}
+
+/// Returns the link metadata that a script sees. In KurrentDB every event of a category comes through
+/// a link whose `$o` names its stream, so that key is added, and replaces one that a writer supplied.
+fn link_metadata(event: &Event) -> Option<String> {
+    let written = event.link_metadata.as_deref();
+    let Some(stream) = &event.category_stream else {
+        return written.map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    };
+
+    let mut json = format!(r#"{{"$o":{}"#, serde_json::Value::from(stream.as_str()));
+    let fields: Option<BTreeMap<String, &RawValue>> = written.and_then(|bytes| serde_json::from_slice(bytes).ok());
+    for (key, value) in fields.unwrap_or_default() {
+        if key != "$o" {
+            json.push_str(&format!(",{}:{}", serde_json::Value::from(key), value.get()));
+        }
+    }
+    json.push('}');
+    Some(json)
 }
 
 fn new_context(host: &Rc<ScriptHost>) -> rquickjs::Result<Context> {

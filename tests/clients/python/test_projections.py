@@ -73,6 +73,9 @@ class Projection:
         events = [NewEvent(type=type, data=self.text(data).encode(), **fields) for type in types]
         self.position = self.client.append_events(to or self.s, events=events, current_version=ANY)
 
+    def link(self, target: str, **fields):
+        self.append("$>", data=target, content_type="application/octet-stream", **fields)
+
     def state(self, partition: str = ""):
         """The state with everything that was appended."""
         return self.client.get_projection_state(f"$atleast-{self.position}@{self.name}", partition=partition).value
@@ -255,6 +258,7 @@ def test_21_22_24_an_event_has_its_fields(p):
         **dict(streamId=p.s, sequenceNumber=0, eventType="A", eventId=str(event.id), position=p.position),
         **dict(isJson=True, data={"a": 1}, body={"a": 1}, bodyRaw='{"a":1}', same=True),
         **dict(metadata={"m": 2}, metadataRaw='{"m":2}', partition="", category=p.c),
+        **dict(linkMetadata={"$o": p.s}, linkMetadataRaw='{"$o":"%s"}' % p.s),
     }
     for body in ("text", ""):
         p.append("A", data=body, content_type="application/octet-stream")
@@ -276,6 +280,42 @@ def test_7_37_45_each_stream_has_its_state(p):
     p.append("A", "A", "A", to=p.t)
     p.create("fromCategories(['<C>', 'none']).foreachStream()" + COUNTING)
     assert [p.state(partition) for partition in (p.s, p.t, "", "nobody")] == [{"n": 2}, {"n": 3}, {}, {}]
+
+
+@cases(
+    "selector",
+    {
+        "one": "fromCategory('<C>')",
+        "several": "fromCategories(['none', '<C>'])",
+        "whole-log": "fromCategories(['<C>', ...Array(40).keys().map(n => 'none' + n)])",
+    },
+)
+def test_a_link_belongs_to_the_partition_of_the_stream_that_holds_it(p, client, selector):
+    # It begins with one stream, so that it need not read what other scenarios have written.
+    p.create(COUNT)
+    p.update(
+        selector + ".foreachStream().when({$init: () => ({seen: []}), $deleted(s) { s.seen.push('deleted') },"
+        "A(s, e) { s.seen.push([e.streamId, e.partition, e.category, e.linkMetadata]) }})"
+    )
+    p.append("A", to=p.out)
+    p.link("0@<OUT>")
+    p.link("0@<OUT>", to=p.t, metadata=json.dumps({"$o": p.s, "by": 1}).encode())
+    assert p.state(p.s) == {"seen": [[p.out, p.s, p.c, {"$o": p.s}]]}
+    assert p.state(p.t) == {"seen": [[p.out, p.t, p.c, {"$o": p.t, "by": 1}]]}
+    assert p.state(p.out) == {}
+    client.delete_stream(p.s, current_version=ANY)
+    p.append("A", to=p.t)
+    assert p.state(p.s)["seen"][1:] == ["deleted"]
+
+
+def test_a_linked_event_has_the_time_and_the_position_of_its_link(p):
+    p.append("A", to=p.out)
+    time.sleep(0.002)
+    p.link("0@<OUT>")
+    p.create("fromStream('<S>').when({A: (s, e) => ({created: e.created, position: e.position})})")
+    seen, [link] = p.state(), p.read(p.s)
+    assert abs((datetime.fromisoformat(seen["created"][:26] + "+00:00") - link.recorded_at).total_seconds()) < 1e-5
+    assert seen["position"] == p.position
 
 
 def test_38_39_a_script_chooses_partitions(p):

@@ -22,8 +22,8 @@ fn each_stream_may_have_its_own_state() {
 #[test]
 fn metadata_and_links_belong_to_the_original_stream() {
     let mut caller = Caller::new("fromAll().foreachStream().when({ $any: (s, e) => { s.p = e.partition } })");
-    let link_metadata = Some(Bytes::from_static(br#"{"$o":"original"}"#));
-    let linked = Event { link_metadata, ..event("elsewhere", "A", "{}") };
+    let link_metadata = Some(Bytes::from_static(br#"{"$o":"forged"}"#));
+    let linked = Event { link_metadata, category_stream: Some("original".to_owned()), ..event("elsewhere", "A", "{}") };
     let folded = caller.fold(&[event("$$s", "$metadata", "{}"), linked]);
     let partitions: Vec<_> = folded.outcomes.iter().map(|outcome| outcome.partition.as_str()).collect();
     assert_eq!(partitions, ["s", "original"]);

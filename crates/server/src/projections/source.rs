@@ -108,6 +108,13 @@ impl SourceFilter {
         stream.category().is_some_and(|own| self.source.categories.iter().any(|category| category == own))
     }
 
+    /// True if the script reads this stream through its category, by `fromCategory` or by naming `$ce-…`.
+    fn reads_through_category(&self, stream: &StreamName) -> bool {
+        let Some(category) = stream.category() else { return false };
+        let names_index = self.source.streams.iter().any(|name| name.strip_prefix("$ce-") == Some(category));
+        names_index || self.has_category_of(stream)
+    }
+
     /// Returns the event as the script gets it; none if it is not for the script.
     fn choose(&self, resolved: &ResolvedEvent<&Record>) -> Option<Event> {
         // Links to nothing are passed over.
@@ -133,10 +140,10 @@ impl SourceFilter {
             }
         }
         // The log, and the lists that tell of deletions, have events of all categories.
-        if let RecordedEvent::Written(original) = resolved.original()
-            && !source.categories.is_empty()
-            && !self.has_category_of(&original.stream_name())
-        {
+        let original = resolved.original();
+        let original_stream = original.stream();
+        let is_in_category = self.has_category_of(&original_stream);
+        if !source.categories.is_empty() && !is_in_category {
             return None;
         }
         let is_wanted = source.all_events || source.event_types.iter().any(|own| own == event_type);
@@ -144,7 +151,10 @@ impl SourceFilter {
         if !is_wanted || !is_data {
             return None;
         }
-        let category = || record.stream_name().category().map(str::to_owned);
+
+        // A link determines where and when the event appears in the source. The target supplies the rest.
+        let category = if is_in_category { original_stream.category() } else { None };
+        let category_stream = self.reads_through_category(&original_stream).then(|| original_stream.to_string());
         let link = match &resolved.link {
             Some(RecordedEvent::Written(link)) => Some(custom_metadata(link).into_owned().into()),
             Some(RecordedEvent::Withheld(_) | RecordedEvent::Entry(_)) | None => None,
@@ -152,10 +162,11 @@ impl SourceFilter {
         let event = event(record, EventKind::Recorded);
         Some(Event {
             metadata: if self.is_inline { record.metadata() } else { event.metadata },
-            category: if source.categories.is_empty() { None } else { category() },
+            category: category.map(str::to_owned),
+            category_stream,
             link_metadata: link,
-            // The place of a link is the place in the source.
-            position: resolved.original().position().get(),
+            position: original.position().get(),
+            created_ticks: original.created().ticks(),
             ..event
         })
     }
@@ -188,6 +199,7 @@ fn event(record: &Record, kind: EventKind) -> Event {
         created_ticks: record.created().ticks(),
         category: None,
         link_metadata: None,
+        category_stream: None,
     }
 }
 

@@ -94,7 +94,12 @@ fn event(Resolved { event, link }: Resolved) -> Option<Event> {
     if event.stream.starts_with("$$") && link.as_ref().is_some_and(|link| link.stream.starts_with(BY_CATEGORY)) {
         return None;
     }
-    let created = event.created.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let original = link.as_ref().unwrap_or(&event);
+    let created = original.created.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let category_stream = match &link {
+        Some(link) if link.stream.starts_with(BY_CATEGORY) => Some(indexed_stream(link, &event)),
+        Some(_) | None => None,
+    };
     Some(Event {
         kind: EventKind::Recorded.into(),
         is_json: event.is_json(),
@@ -109,12 +114,27 @@ fn event(Resolved { event, link }: Resolved) -> Option<Event> {
         metadata: event.metadata,
         category: None,
         link_metadata: link.map(|link| link.metadata),
+        category_stream,
     })
+}
+
+/// Returns the stream that an entry of a category stands for. The entry names it in `$o` if the stream
+/// holds a link to the event and not the event itself.
+fn indexed_stream(entry: &Recorded, target: &Recorded) -> String {
+    #[derive(Deserialize)]
+    struct EntryMetadata {
+        #[serde(rename = "$o")]
+        stream: String,
+    }
+    match serde_json::from_slice::<EntryMetadata>(&entry.metadata) {
+        Ok(metadata) => metadata.stream,
+        Err(_) => target.stream.clone(),
+    }
 }
 
 /// Returns the event as the script gets it; none if it is not handed over.
 fn choose(source: &Source, event: Event) -> Option<Event> {
-    let own_category = category(&event.stream).map(str::to_owned);
+    let own_category = category(event.category_stream.as_ref().unwrap_or(&event.stream)).map(str::to_owned);
     if source.handles_deletions
         && let Some((stream, kind)) = deletion(&event)
     {
@@ -160,6 +180,7 @@ fn category(stream: &str) -> Option<&str> {
 /// A line is no event. The message has its number.
 pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Vec<Event>, Failure> {
     let mut lengths = HashMap::new();
+    let mut earlier: HashMap<String, Event> = HashMap::new();
     let mut events = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
         if line.trim().is_empty() {
@@ -167,14 +188,42 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
         }
         let event = of_line(line, number, &mut lengths);
         let event = event.map_err(|error| Failure::usage(format!("line {number}: {error}")))?;
-        if is_read(source, &event) {
-            events.extend(choose(source, event));
+        earlier.insert(format!("{}@{}", event.revision, event.stream), event.clone());
+        if is_read(source, &event)
+            && let Some(resolved) = resolve(source, event, &earlier)
+        {
+            events.extend(choose(source, resolved));
         }
         if events.len() == limit {
             break;
         }
     }
     Ok(events)
+}
+
+/// Follows a link in a file as a server would. `earlier` has the preceding events by `revision@stream`.
+/// Returns `None` if the target is not among them.
+fn resolve(source: &Source, original: Event, earlier: &HashMap<String, Event>) -> Option<Event> {
+    if source.all {
+        return Some(original);
+    }
+    let is_in_read_category = category(&original.stream).is_some_and(|own| {
+        let names_index = source.streams.iter().any(|name| name.strip_prefix(BY_CATEGORY) == Some(own));
+        names_index || source.categories.iter().any(|name| name == own)
+    });
+    let category_stream = is_in_read_category.then(|| original.stream.clone());
+    if original.r#type != LINK {
+        return Some(Event { category_stream, ..original });
+    }
+
+    let target = earlier.get(std::str::from_utf8(&original.data).ok()?)?;
+    Some(Event {
+        position: original.position,
+        created_ticks: original.created_ticks,
+        link_metadata: Some(original.metadata),
+        category_stream,
+        ..target.clone()
+    })
 }
 
 /// Parses a line of `annals export`. What the log would give an event is made up if it is missing, so
@@ -210,10 +259,11 @@ fn of_line(line: &str, number: u64, lengths: &mut HashMap<String, u64>) -> Resul
         metadata: event.metadata,
         category: None,
         link_metadata: None,
+        category_stream: None,
     })
 }
 
-/// True if a script reads the stream or the index that has the event. Links in a file are not followed.
+/// True if a script reads the stream or the index that has the event.
 fn is_read(source: &Source, event: &Event) -> bool {
     if source.all || (source.handles_deletions && deletion(event).is_some()) {
         return true;
@@ -224,6 +274,5 @@ fn is_read(source: &Source, event: &Event) -> bool {
         (None, Some(event_type)) => event.r#type == event_type,
         (None, None) => event.stream == *name,
     };
-    let is_listed = source.streams.iter().any(is_stream) || source.categories.iter().any(|name| is_category(name));
-    is_listed && event.r#type != LINK
+    source.streams.iter().any(is_stream) || source.categories.iter().any(|name| is_category(name))
 }
