@@ -444,7 +444,7 @@ impl Both {
             written.push(((*to).to_owned(), "Emitted", "{}".to_owned()));
         }
         for of in &random.results {
-            step.partitions.push(Partition::new(*of).expect("short"));
+            step.partitions.push((Partition::new(*of).expect("short"), Bytes::from_static(b"{}")));
             written.push((format!("$projections-{}-partitions", random.of), "$partition", (*of).to_owned()));
         }
         for of in &random.results {

@@ -387,7 +387,7 @@ pub struct Emitted {
     #[prost(bytes = "bytes", tag = "4")]
     pub data: Bytes,
     /// A JSON object with what the script gave, `$causedBy` and `$correlationId`. What only the server
-    /// knows (`$v`, the place of the cause and `$hops`) is not in it, whatever the script gave, and
+    /// knows (`$v`, the place of the cause, the lineage) is not in it, whatever the script gave, and
     /// belongs in front: `{` is followed by a key always.
     #[prost(bytes = "bytes", tag = "5")]
     pub metadata: Bytes,

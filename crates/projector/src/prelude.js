@@ -401,7 +401,7 @@
   let mayEmit = false;
 
   // Written by the host or by the server.
-  const reservedMetadata = new Set(["$v", "$c", "$p", "$s", "$hops", "$causedBy"]);
+  const reservedMetadata = new Set(["$v", "$c", "$p", "$s", "$origin", "$via", "$deadLetter", "$causedBy"]);
 
   // The metadata that a script gives, as fields of a JSON object, each with a comma after it.
   function writeFields(given) {

@@ -15,6 +15,7 @@ mod feed;
 mod folder;
 mod host;
 mod inline;
+pub(crate) mod lineage;
 mod owner;
 pub(crate) mod placement;
 pub(crate) mod progress;

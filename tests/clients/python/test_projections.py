@@ -107,6 +107,15 @@ class Projection:
 
 @pytest.fixture
 def p(client):
+    yield from temporary_projection(client)
+
+
+@pytest.fixture
+def q(client):
+    yield from temporary_projection(client)
+
+
+def temporary_projection(client):
     projection = Projection(client)
     yield projection
     try:
@@ -427,6 +436,77 @@ def test_a_projection_that_feeds_itself_is_stopped(p, client, statements):
     p.append("A")
     p.emitting(statements)
     assert "feeds itself" in p.fault() and len(client.get_stream(p.s)) == 101
+
+
+TWICE = "emit('<S>', 'A', e.data); emit('<T>', 'A', e.data)"
+
+
+@cases(
+    "statements",
+    {
+        "emit": TWICE,
+        "links": "linkTo('<S>', e); linkTo('<T>', e)",
+        "forged-lineage": "for (const to of ['<S>', '<T>']) emit(to, 'A', {}, {$via: [], $origin: e.position})",
+    },
+)
+def test_a_loop_that_fans_out_is_stopped_early(p, client, statements):
+    p.append("A")
+    p.emitting(statements)
+    assert "in a loop" in p.fault()
+    # Three rounds precede the loop, which may write 1,000 events.
+    assert len(client.get_stream(p.s)) + len(client.get_stream(p.t)) == 1 + 2 + 4 + 8 + 1000
+
+
+def test_two_projections_that_each_emit_one_event_are_stopped_early(p, q, client):
+    q.c, q.s = p.c, p.t
+    for projection in (p, q):
+        projection.emitting("emit('<S>', 'A', {})")
+    p.append("A")
+    assert "feeds itself" in p.fault() and "feeds itself" in q.fault()
+    assert len(client.get_stream(p.s)) + len(client.get_stream(p.t)) < 4000
+
+
+def test_a_loop_is_limited_in_bytes(p, client):
+    p.append("A")
+    p.emitting("emit('<S>', 'A', ['x'.repeat(1 << 20)])")
+    assert "16 MiB in a loop" in p.fault()
+    assert client.get_current_version(p.s) == 3 + 15
+
+
+@cases(
+    "stream, tail",
+    {
+        "results": ("result", ".outputState()"),
+        "partitions": ("partitions", ".outputState()"),
+        "tracked-streams": ("emitted", ""),
+    },
+)
+def test_a_loop_through_the_streams_of_a_projection_is_stopped(p, stream, tail):
+    body = "s.n = 1" if tail else "emit('<OUT>' + e.position, 'B', {})"
+    selector = f"fromStreams('<S>', '$projections-{p.name}-{stream}').partitionBy(e => e.position)"
+    p.append("A")
+    p.create(selector + ".when({$any(s, e) { %s }})" % body + tail, emit_enabled=True, track_emitted_streams=True)
+    assert "feeds itself" in p.fault()
+
+
+def test_a_pipeline_may_fan_out_and_a_short_loop_may_end(p):
+    p.append("A")
+    p.create(
+        """fromCategory('<C>').when({
+            $init: () => ({done: 0}),
+            A() { for (let i = 0; i < 1200; i++) emit('<T>', 'Part', {}); emit('<T>', 'Count', {n: 50}) },
+            Part() { emit('<T>', 'Done', {}) },
+            Count(s, e) { emit('<T>', e.data.n ? 'Count' : 'Done', {n: e.data.n - 1}) },
+            Done(s) { s.done++ }})""",
+        emit_enabled=True,
+    )
+    eventually(p.as_it_is, {"done": 1201})
+
+
+def test_an_application_that_copies_metadata_starts_a_new_chain(p):
+    p.append("A", metadata=json.dumps({"$origin": 1, "$via": [1] * 100}).encode())
+    p.emitting("emit('<OUT>', 'B', {})")
+    assert json.loads(p.read()[0].metadata)["$origin"] == p.position
 
 
 # --- results

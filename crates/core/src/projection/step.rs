@@ -12,13 +12,13 @@ use super::{
     inline,
 };
 use crate::command::{put_bytes, put_event, put_len, read_event, read_stream};
-use crate::decide::{Decision, Heads, Placed, Placing, own_event, refusal, state_of, violation};
+use crate::decide::{Decision, Heads, Placed, Placing, own_id, refusal, state_of, violation};
 use crate::event::{Content, Event, EventType};
 use crate::head::State;
 use crate::rules::Level;
 use crate::seeded::{self, Bug};
 use crate::wire::{DecodeError, Input};
-use crate::{Append, Expected, Outcome, Position, Revision, Role, StreamName, Target};
+use crate::{Append, Expected, Outcome, Position, Properties, Revision, Role, StreamName, Target};
 
 /// The type of the events that name new partitions.
 const PARTITION: &str = "$partition";
@@ -50,8 +50,8 @@ pub struct Step {
     pub views: Vec<(Partition, Option<View>)>,
     /// The events that the script has emitted, in the order in which they get their positions.
     pub emitted: Vec<(StreamName, Event)>,
-    /// New partitions, for [`Name::partitions`].
-    pub partitions: Vec<Partition>,
+    /// New partitions, for [`Name::partitions`], each with the metadata of the event that names it.
+    pub partitions: Vec<(Partition, Bytes)>,
     /// Results that are events.
     pub results: Vec<ResultEvent>,
     /// True if the result streams have the results of this generation from now on.
@@ -89,7 +89,7 @@ pub struct ResultEvent {
     /// The event.
     pub event: Event,
     /// The stream that gets a link to it: [`Name::results`], unless the script names another one.
-    /// None for the root.
+    /// None for the root. The link has the same metadata as the event.
     pub link: Option<StreamName>,
 }
 
@@ -105,10 +105,10 @@ struct WrittenStream {
 /// An event that a step writes.
 enum PlannedEvent {
     Given(Event),
-    /// Names a new partition.
-    Partition(Partition),
-    /// A link to the event before it.
-    Link,
+    /// Names a new partition, with this metadata.
+    Partition(Partition, Bytes),
+    /// A link to the event before it, with this metadata.
+    Link(Bytes),
 }
 
 /// The events of a step, in the order of their positions.
@@ -182,14 +182,14 @@ impl Step {
             plan.add(stream.clone(), false, PlannedEvent::Given(event.clone()));
         }
         let told = name.partitions();
-        for partition in &self.partitions {
-            plan.add(told.clone(), true, PlannedEvent::Partition(partition.clone()));
+        for (partition, metadata) in &self.partitions {
+            plan.add(told.clone(), true, PlannedEvent::Partition(partition.clone(), metadata.clone()));
         }
         for ResultEvent { partition, stream, event, link } in &self.results {
             let is_own = name.results_of(partition).as_ref() == Some(stream);
             plan.add(stream.clone(), is_own, PlannedEvent::Given(event.clone()));
             if let Some(link) = link {
-                plan.add(link.clone(), *link == name.results(), PlannedEvent::Link);
+                plan.add(link.clone(), *link == name.results(), PlannedEvent::Link(event.metadata().clone()));
             }
         }
         for (stream, event) in &self.notes {
@@ -227,8 +227,9 @@ impl Step {
             put_event(out, event);
         }
         put_len(out, self.partitions.len());
-        for partition in &self.partitions {
+        for (partition, metadata) in &self.partitions {
             put_bytes(out, partition.as_bytes());
+            put_bytes(out, metadata);
         }
         put_len(out, self.results.len());
         for ResultEvent { partition, stream, event, link } in &self.results {
@@ -265,7 +266,8 @@ impl Step {
         let views =
             self.views.iter().map(|(partition, own)| 5 + partition.as_str().len() + own.as_ref().map_or(0, view));
         let emitted = self.emitted.iter().map(|(stream, event)| 37 + stream.as_str().len() + event.size());
-        let partitions = self.partitions.iter().map(|partition| 4 + partition.as_str().len());
+        let partitions =
+            self.partitions.iter().map(|(partition, metadata)| 8 + partition.as_str().len() + metadata.len());
         let results = self.results.iter().map(|result| {
             let link = result.link.as_ref().map_or(0, |link| link.as_str().len());
             45 + result.partition.as_str().len() + result.stream.as_str().len() + link + result.event.size()
@@ -294,8 +296,8 @@ impl Step {
         for _ in 0..input.count(37)? {
             step.emitted.push((read_stream(input)?, read_event(input)?));
         }
-        for _ in 0..input.count(4)? {
-            step.partitions.push(read_partition(input)?);
+        for _ in 0..input.count(8)? {
+            step.partitions.push((read_partition(input)?, input.bytes()?));
         }
         for _ in 0..input.count(45)? {
             let (partition, stream) = (read_partition(input)?, read_stream(input)?);
@@ -404,13 +406,17 @@ fn place<H: Heads>(heads: &H, step: &Step, name: &Name) -> Result<Result<Vec<Pla
     let mut last = None;
     for (index, entry) in &plan.events {
         let stream = &plan.streams[*index as usize].stream;
-        let own = |event_type, data| own_event(stream, place.next_position(), event_type, Content::Binary, data);
+        let own = |event_type: &'static str, data: Bytes, metadata: &Bytes| {
+            let id = own_id(stream.as_str(), place.next_position());
+            let event_type = EventType::new(event_type).expect("our own types are valid");
+            Event::new(id, event_type, Content::Binary, Properties::Opaque, metadata.clone(), data)
+        };
         let event = match entry {
             PlannedEvent::Given(event) => event.clone(),
-            PlannedEvent::Partition(partition) => own(PARTITION, partition.as_bytes().clone()),
-            PlannedEvent::Link => {
+            PlannedEvent::Partition(partition, metadata) => own(PARTITION, partition.as_bytes().clone(), metadata),
+            PlannedEvent::Link(metadata) => {
                 let (revision, linked): &(Revision, &StreamName) = last.as_ref().expect("a link follows its result");
-                own(EventType::LINK, format!("{revision}@{linked}").into())
+                own(EventType::LINK, format!("{revision}@{linked}").into(), metadata)
             }
         };
         if stream.is_metastream() {

@@ -31,7 +31,7 @@ fn an_emitted_event_says_what_caused_it() {
 
 #[test]
 fn a_correlation_of_the_script_wins_and_a_cause_does_not() {
-    let metadata = "{ $causedBy: 'me', $correlationId: 'mine', $v: 1, $c: 2, $hops: 0 }";
+    let metadata = "{ $causedBy: 'me', $correlationId: 'mine', $v: 1, $c: 2, $origin: 0, $via: [], $deadLetter: true }";
     let emitted = emitted(&format!("emit('out', 'B', {{}}, {metadata})"), correlated());
     assert_eq!(text(&emitted[0].metadata), format!(r#"{{"$correlationId":"mine","$causedBy":"{CAUSE}"}}"#));
 }

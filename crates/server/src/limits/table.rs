@@ -476,9 +476,11 @@ fn consumers() -> Vec<Limit> {
 }
 
 fn projections() -> Vec<Limit> {
-    use crate::projections::{awaited, definition, engines, query};
+    use crate::projections::{awaited, definition, engines, lineage, query};
     use annals_core::projection::{FAILED_PARTITIONS_MAX, PROJECTIONS_MAX, inline};
     let (exhausted, invalid) = ("RESOURCE_EXHAUSTED", "INVALID_ARGUMENT");
+    let fails = "the event fails";
+    let volume = |volume: lineage::Volume| format!("{}, with {}", count(volume.events), bytes(volume.bytes));
     vec![
         limit("projections", count(PROJECTIONS_MAX as u64), None, "apply", exhausted),
         limit(
@@ -495,6 +497,21 @@ fn projections() -> Vec<Limit> {
             None,
             "the runner",
             "the projection is faulted",
+        ),
+        limit("events in a row that projections cause", count(lineage::CHAIN_MAX as u64), None, "the runner", fails),
+        limit(
+            "events that a projection emits for one appended event, in reaction to events of projections",
+            volume(lineage::INDIRECT_MAX),
+            None,
+            "the runner",
+            fails,
+        ),
+        limit(
+            "events that a projection writes for one appended event, in a loop",
+            volume(lineage::LOOP_MAX),
+            None,
+            "the runner",
+            fails,
         ),
         limit("projections that a call waits for", count(awaited::NAMES_MAX as u64), None, "the request", invalid),
         limit("queries on a node", count(engines::QUERIES_MAX as u64), None, "the request", exhausted),

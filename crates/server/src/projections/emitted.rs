@@ -3,15 +3,15 @@
 //! Anybody may write to them. So both happen only to a stream that shows nothing but events of this
 //! projection, which their ids tell.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 use std::time::SystemTime;
 
 use annals_core::projection::{OwnStream, Projection, Step, cause_of};
 use annals_core::{Revision, State, StreamName};
 use annals_store::{Direction, PageLimit, Record, Store};
-use bytes::Bytes;
 
+use super::lineage::Lineage;
 use super::step;
 use crate::status::Failure;
 
@@ -46,6 +46,8 @@ pub(super) fn prepare(
     streams: &BTreeSet<StreamName>,
     step: &mut Step,
 ) -> Result<(), Failure> {
+    // A note shares the lineage of an event that caused it, because a projection can read these notes too.
+    let emitted: HashMap<_, _> = step.emitted.iter().map(|(stream, event)| (stream, event.metadata())).collect();
     for stream in streams {
         let newest = store.head(stream)?.last.map(|last| store.record_at(stream, last)).transpose()?.flatten();
         let was_emitted_in = |epochs| newest.as_ref().is_some_and(|record| is_own(projection, epochs, record));
@@ -54,8 +56,12 @@ pub(super) fn prepare(
         {
             step.truncated.push((stream.clone(), last.next()));
         }
-        if tracks && !was_emitted_in(0..projection.epoch + 1) {
-            step.notes.push((OwnStream::EmittedStreams, step::note(TRACKED, stream.as_bytes().clone(), Bytes::new())));
+        if tracks
+            && !was_emitted_in(0..projection.epoch + 1)
+            && let Some(metadata) = emitted.get(stream)
+        {
+            let note = step::note(TRACKED, stream.as_bytes().clone(), Lineage::fields_in(metadata));
+            step.notes.push((OwnStream::EmittedStreams, note));
         }
     }
     Ok(())

@@ -4,6 +4,7 @@ use annals_core::projection::{Mode, OwnStream, Projection, Reason, RunStatus};
 use annals_core::{Event, EventType, Position};
 use annals_projector::messages::{self, OnError, Partitions, Source};
 
+use super::lineage::{Charges, Ledger, Lineage, WriteKind};
 use super::step;
 use crate::config::{Config, ProjectionsOnError};
 
@@ -42,15 +43,34 @@ fn position_line(at: Position) -> String {
     format!("\nEvent Position: C:{at}/P:{at}\n")
 }
 
-/// Returns the link by which an event that failed can be found later. None if failures have caused each
-/// other too often: a projection may read these links.
+/// Returns the link by which a failed event can be found later, and charges it to the ledger.
+///
+/// Projections can read these links and fail on them. To end such a loop, a failed dead letter gets no
+/// further one beyond the limits. Any other event gets one in any case, so no failure goes unrecorded.
 pub(super) fn dead_letter(
+    projection: &Projection,
+    ledger: &mut Ledger,
     event: &messages::Event,
     partition: Option<&str>,
     reason: &Reason,
 ) -> Option<(OwnStream, Event)> {
-    let (hops, position, reason) = (step::hops_after(event).ok()?, event.position, reason.as_str());
-    let metadata = serde_json::json!({ "partition": partition, "position": position, "reason": reason, "$hops": hops });
+    let lineage = Lineage::of(event);
+    let metadata = format!(
+        r#"{{"partition":{},"position":{},"reason":{},"$deadLetter":true,{}}}"#,
+        serde_json::Value::from(partition),
+        event.position,
+        serde_json::Value::from(reason.as_str()),
+        lineage.next_fields(projection.id),
+    );
     let target = format!("{}@{}", event.revision, event.stream);
-    Some((OwnStream::Failures, step::note(EventType::LINK, target.into(), metadata.to_string().into())))
+    let link = step::note(EventType::LINK, target.into(), metadata.into());
+
+    // If the step is not committed, the runner starts again with a new ledger.
+    let mut charges = Charges::default();
+    match ledger.charge(&mut charges, projection.id, &lineage, WriteKind::Bookkeeping, link.size()) {
+        Ok(()) => ledger.commit(charges),
+        Err(_) if lineage.is_dead_letter => return None,
+        Err(_) => {}
+    }
+    Some((OwnStream::Failures, link))
 }

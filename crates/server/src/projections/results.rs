@@ -10,6 +10,7 @@ use annals_core::projection::{Partition, Projection, Step, View};
 use annals_projector::messages::Source;
 use annals_store::{Direction, PageLimit, Store};
 
+use super::lineage::Lineage;
 use super::states::NULL;
 use super::step;
 use crate::status::Failure;
@@ -59,10 +60,11 @@ pub(super) fn compare(
     };
     // A shared state has no result, and the root's stream has links where there are partitions.
     let has_partitions = source.partitions() != annals_projector::messages::Partitions::None;
+    let metadata = step::placed(projection, step.after, &Lineage::starting_at(step.after.get()), b"{}");
     for (partition, view) in views.into_iter().filter(|(partition, _)| !(has_partitions && partition.is_root())) {
         let json = view.map(|view| view.result.unwrap_or(view.state)).filter(|json| json != NULL);
         // One that cannot be written fails the partition's next event, which names the reason.
-        let Ok(result) = step::result(projection, source, partition, (step::random_id(), step.after, 0), json) else {
+        let Ok(result) = step::result(projection, source, partition, step::random_id(), metadata.clone(), json) else {
             continue;
         };
         let head = store.head(&result.stream)?;
@@ -71,7 +73,7 @@ pub(super) fn compare(
             continue;
         }
         if head.last.is_none() && has_partitions {
-            step.partitions.push(result.partition.clone());
+            step.partitions.push((result.partition.clone(), metadata.clone()));
         }
         step.results.push(result);
     }

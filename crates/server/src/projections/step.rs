@@ -6,13 +6,10 @@ use annals_core::seeded::{self, Bug};
 use annals_core::{Content, Event, EventId, EventType, Position, Properties, StreamName};
 use annals_projector::messages::{self, Emitted, Folded, Handling, Source};
 use bytes::{BufMut, Bytes, BytesMut};
-use serde::Deserialize;
 use uuid::Uuid;
 
+use super::lineage::{Charges, Ledger, Lineage, WriteKind};
 use super::states::view_of;
-
-/// Events that projections may cause one after the other. Beyond it, one reads what it emits.
-const HOPS_MAX: u32 = 100;
 
 const RESULT: &str = "Result";
 const RESULT_REMOVED: &str = "ResultRemoved";
@@ -42,66 +39,115 @@ pub(super) fn is_quiet(projection: &Projection, generation: &Generation, cause: 
     cause <= generation.quiet_through || (generation.number != projection.live.number && !seeded::is(Bug::S42))
 }
 
-/// Builds the step for some events, all but the checkpoint to which it leads.
+/// Builds the step for some events, all but the checkpoint to which it leads. Also returns the charges
+/// for the ledger, which count once the step is committed.
 pub(super) fn build(
     projection: &Projection,
     generation: &Generation,
     source: &Source,
+    ledger: &Ledger,
     events: &[messages::Event],
     mut folded: Folded,
-) -> Result<Step, NotBuilt> {
-    let mut step = empty(projection, generation);
-    let result_of = |partition, cause: &messages::Event, json| {
-        let at = Position::new(cause.position);
-        let id = emitted_id(projection.id, projection.epoch, at, RESULT_NUMBER);
-        result(projection, source, partition, (id, at, hops_after(cause)?), json)
-    };
+) -> Result<(Step, Charges), NotBuilt> {
+    let step = empty(projection, generation);
+    let mut builder = StepBuilder { projection, source, ledger, charges: Charges::default(), step };
+
+    // Add what each event has caused, in the order of the events.
     for (index, (event, outcome)) in events.iter().zip(folded.outcomes).enumerate() {
-        let (cause, wrong) = (Position::new(event.position), |why| NotBuilt { index, why });
-        step.events += u32::from(outcome.handling() == Handling::Folded);
-        if is_quiet(projection, generation, cause) {
-            continue;
-        }
-        if source.produces_results && outcome.is_new_partition && !outcome.partition.is_empty() {
-            step.partitions.push(partition(&outcome.partition).map_err(wrong)?);
-        }
-        for (number, emitted) in (0..RESULT_NUMBER).zip(outcome.emitted) {
-            step.emitted.push(emitted_event(projection, event, number, emitted).map_err(wrong)?);
-        }
-        if let Some(result) = outcome.result {
-            let partition = partition(&outcome.partition).map_err(wrong)?;
-            step.results.push(result_of(partition, event, result.json).map_err(wrong)?);
+        builder.step.events += u32::from(outcome.handling() == Handling::Folded);
+        if !is_quiet(projection, generation, Position::new(event.position)) {
+            builder.add_outcome(event, outcome).map_err(|why| NotBuilt { index, why })?;
         }
     }
-    // The same order for any number of engines.
+
+    // Add the states at the end of the batch, in the same order for any number of engines.
     folded.changes.sort_by_key(|change| change.last_event);
     for change in folded.changes {
         let index = (change.last_event as usize).min(events.len() - 1);
-        let (cause, wrong) = (Position::new(events[index].position), |why| NotBuilt { index, why });
-        let partition = partition(&change.partition).map_err(wrong)?;
-        step.views.push((partition.clone(), view_of(source, &change)));
+        let cause = &events[index];
+        let not_built = |why| NotBuilt { index, why };
+        let partition = partition(&change.partition).map_err(not_built)?;
+        builder.step.views.push((partition.clone(), view_of(source, &change)));
         if let Some(result) = change.result
             && !source.every_result
-            && !is_quiet(projection, generation, cause)
+            && !is_quiet(projection, generation, Position::new(cause.position))
         {
-            step.results.push(result_of(partition, &events[index], result.json).map_err(wrong)?);
+            builder.add_result(cause, &Lineage::of(cause), partition, result.json).map_err(not_built)?;
         }
     }
-    Ok(step)
+    Ok((builder.step, builder.charges))
+}
+
+/// A step under construction. Every event that it adds is charged to the ledger first.
+struct StepBuilder<'a> {
+    projection: &'a Projection,
+    source: &'a Source,
+    ledger: &'a Ledger,
+    charges: Charges,
+    step: Step,
+}
+
+impl StepBuilder<'_> {
+    fn add_outcome(&mut self, cause: &messages::Event, outcome: messages::Outcome) -> Result<(), String> {
+        let adds_partition = self.source.produces_results && outcome.is_new_partition && !outcome.partition.is_empty();
+        if !adds_partition && outcome.emitted.is_empty() && outcome.result.is_none() {
+            return Ok(());
+        }
+
+        let lineage = Lineage::of(cause);
+        let position = Position::new(cause.position);
+        if adds_partition {
+            let metadata = placed(self.projection, position, &lineage, b"{}");
+            self.charge(&lineage, WriteKind::Bookkeeping, outcome.partition.len() + metadata.len())?;
+            self.step.partitions.push((partition(&outcome.partition)?, metadata));
+        }
+        for (number, emitted) in (0..RESULT_NUMBER).zip(outcome.emitted) {
+            let (stream, event) = emitted_event(self.projection, position, &lineage, number, emitted)?;
+            self.charge(&lineage, WriteKind::Emitted, event.size())?;
+            self.step.emitted.push((stream, event));
+        }
+        if let Some(result) = outcome.result {
+            self.add_result(cause, &lineage, partition(&outcome.partition)?, result.json)?;
+        }
+        Ok(())
+    }
+
+    fn add_result(
+        &mut self,
+        cause: &messages::Event,
+        lineage: &Lineage,
+        partition: Partition,
+        json: Option<Bytes>,
+    ) -> Result<(), String> {
+        let position = Position::new(cause.position);
+        let id = emitted_id(self.projection.id, self.projection.epoch, position, RESULT_NUMBER);
+        let metadata = placed(self.projection, position, lineage, b"{}");
+        let result = result(self.projection, self.source, partition, id, metadata, json)?;
+        self.charge(lineage, WriteKind::Bookkeeping, result.event.size())?;
+        if result.link.is_some() {
+            self.charge(lineage, WriteKind::Bookkeeping, result.event.metadata().len())?;
+        }
+        self.step.results.push(result);
+        Ok(())
+    }
+
+    fn charge(&mut self, cause: &Lineage, kind: WriteKind, bytes: usize) -> Result<(), String> {
+        let charged = self.ledger.charge(&mut self.charges, self.projection.id, cause, kind, bytes);
+        charged.map_err(|runaway| runaway.to_string())
+    }
 }
 
 fn emitted_event(
     projection: &Projection,
-    cause: &messages::Event,
+    cause: Position,
+    lineage: &Lineage,
     number: u16,
     emitted: Emitted,
 ) -> Result<(StreamName, Event), String> {
-    let hops = hops_after(cause)?;
-    let cause = Position::new(cause.position);
     let id = emitted_id(projection.id, projection.epoch, cause, number);
     let event_type = EventType::new(emitted.r#type).map_err(|error| error.to_string())?;
     let content = if emitted.is_json { Content::Json } else { Content::Binary };
-    let metadata = placed(projection, cause, hops, &emitted.metadata);
+    let metadata = placed(projection, cause, lineage, &emitted.metadata);
     let event = Event::new(id, event_type, content, Properties::Opaque, metadata, emitted.data);
     Ok((writable(&emitted.stream)?, readable(event)?))
 }
@@ -141,7 +187,8 @@ pub(super) fn result(
     projection: &Projection,
     source: &Source,
     partition: Partition,
-    (id, cause, hops): (EventId, Position, u32),
+    id: EventId,
+    metadata: Bytes,
     json: Option<Bytes>,
 ) -> Result<ResultEvent, String> {
     let root = match &source.result_stream {
@@ -160,21 +207,18 @@ pub(super) fn result(
         None => (RESULT_REMOVED, Bytes::new()),
     };
     let event_type = EventType::new(event_type).expect("our own types are valid");
-    let metadata = placed(projection, cause, hops, b"{}");
     let event = Event::new(id, event_type, Content::Json, Properties::Opaque, metadata, data);
     let link = (!partition.is_root()).then_some(root);
     Ok(ResultEvent { partition, stream, event: readable(event)?, link })
 }
 
-/// Returns the metadata of an emitted event with what only the server knows: the version of the
-/// projection, the place of the cause, and how many events in a row were caused by projections.
-fn placed(projection: &Projection, cause: Position, hops: u32, metadata: &[u8]) -> Bytes {
-    let mut out = BytesMut::with_capacity(metadata.len() + 96);
-    let (id, epoch, version) = (projection.id, projection.epoch, projection.version);
-    out.put_slice(format!(r#"{{"$v":"{id}:{epoch}:{version}:1","$c":{cause},"$p":{cause}"#).as_bytes());
-    if hops > 0 {
-        out.put_slice(format!(r#","$hops":{hops}"#).as_bytes());
-    }
+/// Returns the metadata of a written event with what only the server knows: the version of the
+/// projection, the position of the cause, and the lineage. `metadata` is a JSON object with the rest.
+pub(super) fn placed(projection: &Projection, cause: Position, lineage: &Lineage, metadata: &[u8]) -> Bytes {
+    let mut out = BytesMut::with_capacity(metadata.len() + 128);
+    let Projection { id, epoch, version, .. } = projection;
+    out.put_slice(format!(r#"{{"$v":"{id}:{epoch}:{version}:1","$c":{cause},"$p":{cause},"#).as_bytes());
+    out.put_slice(lineage.next_fields(*id).as_bytes());
     match metadata {
         b"{}" | b"" => out.put_u8(b'}'),
         object => {
@@ -183,27 +227,4 @@ fn placed(projection: &Projection, cause: Position, hops: u32, metadata: &[u8]) 
         }
     }
     out.freeze()
-}
-
-/// Returns the number of events in a row that projections have caused, with one that this event causes.
-pub(super) fn hops_after(cause: &messages::Event) -> Result<u32, String> {
-    let before = hops(cause.link_metadata.as_deref().unwrap_or_default()).max(hops(&cause.metadata));
-    if before >= HOPS_MAX {
-        return Err(format!("a projection feeds itself: {HOPS_MAX} events in a row were caused by projections"));
-    }
-    Ok(before + 1)
-}
-
-/// Returns how many events before this one were caused by projections, in a row.
-fn hops(metadata: &[u8]) -> u32 {
-    #[derive(Deserialize)]
-    struct Caused {
-        #[serde(rename = "$hops", default)]
-        hops: u32,
-    }
-    // Most events were not caused by one.
-    if !metadata.windows(7).any(|part| part == b"\"$hops\"") {
-        return 0;
-    }
-    serde_json::from_slice(metadata).map_or(0, |Caused { hops }| hops)
 }

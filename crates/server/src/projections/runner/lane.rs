@@ -13,6 +13,7 @@ use crate::projections::definition::Definition;
 use crate::projections::emitted::{self, RecentTargets};
 use crate::projections::feed::Feed;
 use crate::projections::folder::{Folder, NotFolded};
+use crate::projections::lineage::Ledger;
 use crate::projections::states::StateSource;
 use crate::projections::step::{self, NotBuilt};
 use crate::projections::{failures, owner};
@@ -30,6 +31,7 @@ pub(super) struct Lane {
     pub(super) feed: Feed,
     /// The partitions that stand before the checkpoint.
     pub(super) failures: BTreeMap<Partition, FailedPartition>,
+    pub(super) ledger: Ledger,
     targets: RecentTargets,
     /// Events that were read since the last step.
     passed: usize,
@@ -61,7 +63,16 @@ impl Lane {
         let folder = Folder::new(define, context.projections.shared(id), log.stats().clone()).await;
         let folder = folder.map_err(|error| interruption(number, error))?;
         let feed = Feed::open(context, &definition, log.generation(number).checkpoint.position).await?;
-        Ok(Lane { number, definition, folder, feed, failures, targets: RecentTargets::default(), passed: 0 })
+        Ok(Lane {
+            number,
+            definition,
+            folder,
+            feed,
+            failures,
+            ledger: Ledger::default(),
+            targets: RecentTargets::default(),
+            passed: 0,
+        })
     }
 
     /// Folds the next batch, if there is one up to a position. Returns the number of its events.
@@ -108,14 +119,17 @@ impl Lane {
                 Err(other) => return Err(interruption(self.number, other)),
             };
             let done = folded.outcomes.len();
-            let built =
-                step::build(log.projection(), log.generation(self.number), self.folder.source(), events, folded);
+            let generation = log.generation(self.number);
+            let built = step::build(log.projection(), generation, self.folder.source(), &self.ledger, events, folded);
             let (fewer, why) = match built {
                 Err(NotBuilt { index, why }) => (index, why),
-                Ok(mut step) => {
+                Ok((mut step, charges)) => {
                     finish(&mut step, feed.through(done));
                     match self.try_commit(log, step).await {
-                        Ok(Ok(())) => return Ok(BatchFate::Done(done)),
+                        Ok(Ok(())) => {
+                            self.ledger.commit(charges);
+                            return Ok(BatchFate::Done(done));
+                        }
                         // Halves find the event whose effects the log refuses.
                         Ok(Err(why)) => (done / 2, why),
                         Err(Interruption::Failed(_)) if seeded::is(Bug::S36) => continue,
@@ -140,7 +154,8 @@ impl Lane {
         let (mut step, reason) =
             (Step { through: self.feed.through(1), ..log.empty_step(self.number) }, Reason::new(why));
         if !step::is_quiet(&projection, log.generation(self.number), Position::new(event.position)) {
-            step.notes.extend(failures::dead_letter(&event, partition.as_ref().map(Partition::as_str), &reason));
+            let name = partition.as_ref().map(Partition::as_str);
+            step.notes.extend(failures::dead_letter(&projection, &mut self.ledger, &event, name, &reason));
         }
         match (on_error, partition) {
             // It stands at an earlier event, and comes to this one when it is retried.

@@ -69,7 +69,8 @@ impl Retrying {
         let (event, through) = (&self.feed.events()[0], self.feed.through(0));
         let known = lane.partition_of(event).await?;
         let mut step = log.empty_step(lane.number);
-        step.notes.extend(failures::dead_letter(event, known.as_ref().map(Partition::as_str), &reason));
+        let name = known.as_ref().map(Partition::as_str);
+        step.notes.extend(failures::dead_letter(log.projection(), &mut lane.ledger, event, name, &reason));
         let failure = if lane.folder.source().on_error() == OnError::Skip {
             FailedPartition { through: through.next(), reason, failed_with: None }
         } else {

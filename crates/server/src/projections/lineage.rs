@@ -1,0 +1,248 @@
+//! Limits on the events that projections write in reaction to each other.
+//!
+//! A projection can read what it, or another projection, has written. Without limits, one appended
+//! event could then fill the disk. Every event that a projection writes therefore carries its
+//! [`Lineage`] in its metadata: `$origin`, the position of the appended event that started the chain, and
+//! `$via`, the projections that the chain has passed. Each runner keeps a [`Ledger`] of what it has
+//! written for each origin.
+//!
+//! # Invariants
+//! - A chain has at most [`CHAIN_MAX`] events. This follows from the metadata alone, so it survives
+//!   restarts.
+//! - For one origin, a projection writes at most [`INDIRECT_MAX`] in reaction to events of projections,
+//!   and at most [`LOOP_MAX`] once the chain keeps returning to it. The ledger counts real writes, so it
+//!   makes no difference whether one handler emits many events or many projections emit one each.
+//! - The ledger is in memory. A runner that starts again grants each origin a new quota.
+//! - Reactions to appended events are not counted here. The engine limits those for each event.
+
+use std::collections::HashMap;
+use std::fmt::Write as _;
+
+use annals_core::projection::{Id, STREAMS};
+use annals_projector::messages::Event;
+use bytes::Bytes;
+use serde::Deserialize;
+use uuid::Uuid;
+
+/// The longest chain of events in which projections have caused each by the one before.
+pub(crate) const CHAIN_MAX: usize = 100;
+
+/// Events that a projection may emit for one origin in reaction to events of projections. Large enough
+/// for a later stage of a pipeline to emit several events for each of the 10,000 that one handler may.
+pub(crate) const INDIRECT_MAX: Volume = Volume { events: 50_000, bytes: 64 << 20 };
+
+/// Events of any kind that a projection may write for one origin in a loop. Large enough for a chain of
+/// [`CHAIN_MAX`] with some side effects in each round.
+pub(crate) const LOOP_MAX: Volume = Volume { events: 1_000, bytes: 16 << 20 };
+
+/// A chain is a loop once it has passed the same projection this often. A script that splits an event
+/// and then handles the parts stays below it.
+const LOOP_VISITS: usize = 3;
+
+/// Origins in a ledger, at about 50 bytes each. Beyond it, the half that has written least is dropped.
+const ORIGINS_MAX: usize = 50_000;
+
+/// An amount of written events.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Volume {
+    /// Their number.
+    pub(crate) events: u64,
+    /// The total size of their types, data and metadata.
+    pub(crate) bytes: u64,
+}
+
+impl Volume {
+    /// Adds one event. Returns false if the sum exceeds the limit.
+    fn add_within(&mut self, bytes: usize, limit: Volume) -> bool {
+        self.events += 1;
+        self.bytes += bytes as u64;
+        self.events <= limit.events && self.bytes <= limit.bytes
+    }
+}
+
+/// The chain of causes that has led to an event.
+#[derive(Clone, Debug, Deserialize)]
+pub(super) struct Lineage {
+    /// The position of the appended event at the start of the chain.
+    #[serde(rename = "$origin")]
+    origin: u64,
+    /// The ids of the projections that wrote the events of the chain, oldest first. Empty for an
+    /// appended event.
+    #[serde(rename = "$via")]
+    via: Vec<u32>,
+    /// True if the event is a link in a `-failed` stream.
+    #[serde(rename = "$deadLetter", default)]
+    pub(super) is_dead_letter: bool,
+}
+
+impl Lineage {
+    /// Returns the lineage of an event that starts a chain.
+    pub(super) fn starting_at(origin: u64) -> Lineage {
+        Lineage { origin, via: Vec::new(), is_dead_letter: false }
+    }
+
+    /// Returns the lineage of a source event. If the event came through a link, the link counts.
+    pub(super) fn of(event: &Event) -> Lineage {
+        const KEY: &[u8] = b"\"$via\"";
+        let metadata = event.link_metadata.as_ref().unwrap_or(&event.metadata);
+        if !metadata.windows(KEY.len()).any(|part| part == KEY) {
+            return Lineage::starting_at(event.position);
+        }
+
+        // Applications often copy metadata from the event that they react to. Their events start a new
+        // chain, and their ids tell them apart: projections make UUIDs of version 8.
+        let has_derived_id = Uuid::try_parse(&event.id).is_ok_and(|id| id.get_version_num() == 8);
+        let is_derived = has_derived_id || event.link_metadata.is_some() || event.stream.starts_with(STREAMS);
+        match serde_json::from_slice::<Lineage>(metadata) {
+            Ok(mut lineage) if is_derived => {
+                lineage.via.truncate(CHAIN_MAX);
+                lineage
+            }
+            Ok(_) | Err(_) => Lineage::starting_at(event.position),
+        }
+    }
+
+    /// Returns a JSON object with only the lineage from the metadata of an event that a projection writes.
+    pub(super) fn fields_in(metadata: &[u8]) -> Bytes {
+        let Ok(Lineage { origin, via, .. }) = serde_json::from_slice(metadata) else { return Bytes::new() };
+        serde_json::json!({ "$origin": origin, "$via": via }).to_string().into()
+    }
+
+    /// Returns the JSON members, without braces, for an event that `writer` writes in reaction to this one.
+    pub(super) fn next_fields(&self, writer: Id) -> String {
+        let mut fields = format!(r#""$origin":{},"$via":["#, self.origin);
+        for id in &self.via {
+            write!(fields, "{id},").expect("writing to a string cannot fail");
+        }
+        write!(fields, "{writer}]").expect("writing to a string cannot fail");
+        fields
+    }
+}
+
+/// The reason for which a projection writes an event.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WriteKind {
+    /// The script has emitted or linked it.
+    Emitted,
+    /// A result, a new partition or a dead letter. One cause has at most one of each, so these can
+    /// multiply only in a loop.
+    Bookkeeping,
+}
+
+/// A write that exceeds a limit. The event that causes it fails.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Runaway {
+    #[error("a projection feeds itself: {CHAIN_MAX} events in a row were caused by projections")]
+    Chain,
+    #[error(
+        "a projection feeds itself: the event at position {origin} has made it write more than {} events or {} MiB in a loop",
+        LOOP_MAX.events,
+        LOOP_MAX.bytes >> 20
+    )]
+    Loop { origin: u64 },
+    #[error(
+        "a projection feeds itself or is fed by others: the event at position {origin} has made it emit more than {} \
+         events or {} MiB in reaction to events of projections",
+        INDIRECT_MAX.events,
+        INDIRECT_MAX.bytes >> 20
+    )]
+    Indirect { origin: u64 },
+}
+
+/// The writes of one projection for one origin. Ordered by how close they are to a runaway.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct OriginUsage {
+    in_loop: Volume,
+    indirect: Volume,
+}
+
+/// The committed writes of one projection, by origin.
+#[derive(Default)]
+pub(super) struct Ledger(HashMap<u64, OriginUsage>);
+
+/// The totals that a ledger will have if a step is committed, for the origins that the step touches.
+#[derive(Default)]
+pub(super) struct Charges(HashMap<u64, OriginUsage>);
+
+impl Ledger {
+    /// Adds to `charges` one event of this size, which `writer` wants to write in reaction to `cause`.
+    ///
+    /// # Errors
+    /// [`Runaway`]: the event must not be written.
+    pub(super) fn charge(
+        &self,
+        charges: &mut Charges,
+        writer: Id,
+        cause: &Lineage,
+        kind: WriteKind,
+        bytes: usize,
+    ) -> Result<(), Runaway> {
+        if cause.via.len() >= CHAIN_MAX {
+            return Err(Runaway::Chain);
+        }
+        let visits = cause.via.iter().filter(|id| **id == writer.get()).count();
+        let is_loop = visits >= LOOP_VISITS;
+        let is_indirect = kind == WriteKind::Emitted && !cause.via.is_empty();
+        if !is_loop && !is_indirect {
+            return Ok(());
+        }
+
+        let origin = cause.origin;
+        let committed = self.0.get(&origin).copied().unwrap_or_default();
+        let usage = charges.0.entry(origin).or_insert(committed);
+        if is_loop && !usage.in_loop.add_within(bytes, LOOP_MAX) {
+            return Err(Runaway::Loop { origin });
+        }
+        if is_indirect && !usage.indirect.add_within(bytes, INDIRECT_MAX) {
+            return Err(Runaway::Indirect { origin });
+        }
+        Ok(())
+    }
+
+    /// Records the charges of a step that was committed.
+    pub(super) fn commit(&mut self, charges: Charges) {
+        self.0.extend(charges.0);
+        if self.0.len() <= ORIGINS_MAX {
+            return;
+        }
+
+        // Keep the origins that have written most, so that harmless ones cannot push out a runaway.
+        let mut by_usage: Vec<(OriginUsage, u64)> = self.0.drain().map(|(origin, usage)| (usage, origin)).collect();
+        by_usage.sort_unstable();
+        let heaviest = by_usage.into_iter().rev().take(ORIGINS_MAX / 2);
+        self.0.extend(heaviest.map(|(usage, origin)| (origin, usage)));
+        debug_assert!(self.0.len() <= ORIGINS_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WRITER: Id = Id::new(7);
+
+    fn lineage(origin: u64, via: &[u32]) -> Lineage {
+        Lineage { origin, via: via.to_vec(), is_dead_letter: false }
+    }
+
+    #[test]
+    fn a_runaway_is_remembered_among_many_harmless_origins() {
+        let mut ledger = Ledger::default();
+        let looping = lineage(1, &[7; LOOP_VISITS]);
+        let mut charges = Charges::default();
+        for _ in 0..LOOP_MAX.events {
+            ledger.charge(&mut charges, WRITER, &looping, WriteKind::Emitted, 1).expect("within the limit");
+        }
+        ledger.commit(charges);
+
+        let mut charges = Charges::default();
+        for origin in 2..2 * ORIGINS_MAX as u64 {
+            ledger.charge(&mut charges, WRITER, &lineage(origin, &[3]), WriteKind::Emitted, 1).expect("harmless");
+        }
+        ledger.commit(charges);
+
+        assert!(ledger.0.len() <= ORIGINS_MAX);
+        let charged = ledger.charge(&mut Charges::default(), WRITER, &looping, WriteKind::Bookkeeping, 1);
+        assert_eq!(charged, Err(Runaway::Loop { origin: 1 }));
+    }
+}
