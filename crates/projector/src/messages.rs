@@ -97,6 +97,10 @@ pub struct Define {
     /// Bytes of a partition's state and result together; 16 MiB if not given.
     #[prost(uint64, optional, tag = "8")]
     pub state_bytes_max: Option<u64>,
+    /// True to write and parse the state for every event. That is slower and must give the same output, so
+    /// tests use it as the reference.
+    #[prost(bool, tag = "9")]
+    pub serializes_every_state: bool,
 }
 
 /// A description of what a script reads and makes.

@@ -7,18 +7,19 @@
 // A state is what its JSON says: a handler gets what `parse` makes of what `stringify` wrote after
 // the event before it. Two kinds of states stay objects, in `live`, and behave as if they had been
 // written and parsed: *flat* ones, which are small and have only plain values, and large ones, which are
-// *watched*.
+// *watched*. The choice depends only on the values that a script produces, never on its source text.
 (function (host, settings) {
   "use strict";
 
   // Taken now, so that a script that replaces them changes nothing here.
   const { parse, stringify } = JSON;
-  const { defineProperty, getPrototypeOf, keys } = Object;
+  const { defineProperty, getPrototypeOf, hasOwn, keys } = Object;
   const { isArray } = Array;
-  const { construct } = Reflect;
+  const { construct, get: reflectGet, set: reflectSet, deleteProperty: reflectDelete } = Reflect;
   const PlainPromise = Promise;
   const ViewProxy = Proxy;
   const objectPrototype = Object.prototype;
+  const arrayPrototype = Array.prototype;
   const global = globalThis;
 
   // ---- What scripts cannot have
@@ -100,7 +101,6 @@
     folds: false,
   };
   const handlers = new Map();
-  const namingHandlers = new Set();
   const createdHandlers = [];
   const transforms = [];
   let anyHandler;
@@ -145,7 +145,6 @@
 
   function addHandler(name, handler) {
     expectFunction(handler, name);
-    if (onlyNamesFields(handler)) namingHandlers.add(handler);
     switch (name) {
       case "$init": init = handler; break;
       case "$initShared": initShared = handler; source.bi_state = true; break;
@@ -363,38 +362,6 @@
     return event;
   }
 
-  // Own getters are a third of what an event costs. A handler that only names fields of its event, and never
-  // lists it or passes it on, cannot tell them from those of a class.
-  class NamedEvent {
-    #parsed;
-    constructor(partition, parsed) {
-      this.#parsed = parsed;
-      this.streamId = current.streamId;
-      this.sequenceNumber = current.sequenceNumber;
-      this.eventType = current.eventType;
-      this.partition = partition;
-      this.created = current.created;
-      this.position = current.position;
-    }
-    get data() {
-      const parsed = this.#parsed;
-      return parsed.data === UNREAD ? (parsed.data = parse(parsed.bodyRaw)) : parsed.data;
-    }
-    get body() {
-      return this.data;
-    }
-  }
-
-  // True if each word of a handler's text that is its second parameter is followed by a field of `NamedEvent`.
-  // In doubt it says no.
-  function onlyNamesFields(handler) {
-    const text = String(handler);
-    const head = /^(?:\w+\s*=>|[\w$ ]*\(\s*\w*\s*(?:,\s*(\w+)\s*)?\))/.exec(text);
-    if (!settings.keepObjects || head === null || /arguments|delete|native code|\\u/.test(text)) return false;
-    const field = "\\.(?:streamId|sequenceNumber|eventType|partition|created|position|data|body)(?![\\w$])";
-    return head[1] === undefined || !new RegExp(`\\b${head[1]}\\b(?!${field})`).test(text.slice(head[0].length));
-  }
-
   // ---- Emitting
 
   // True while handlers run.
@@ -485,18 +452,22 @@
   const WATCHED_LENGTH_MIN = 500;
   const WATCHED_LENGTH_MAX = 4000000;
 
-  // True if an object and its JSON cannot be told apart, at one look.
-  function isFlat(state) {
-    if (!settings.keepObjects || typeof state !== "object" || state === null) return false;
-    if (getPrototypeOf(state) !== objectPrototype) return false;
+  // Returns what writing and parsing would make of a small object with only plain values, or undefined
+  // for any other state. Like JSON, the copy evaluates getters and is neither frozen nor a proxy.
+  function flatCopy(state) {
+    if (!settings.keepObjects || typeof state !== "object" || state === null) return undefined;
+    if (getPrototypeOf(state) !== objectPrototype || state.toJSON !== undefined) return undefined;
+    const copy = {};
     let length = 0;
-    for (const name in state) {
+    for (const name of keys(state)) {
+      // Assigning to an inherited name, such as `__proto__`, might not create a property.
+      if (name in objectPrototype) return undefined;
       const value = state[name];
       length += name.length;
       switch (typeof value) {
         case "number":
-          // Not NaN, infinite or -0, which JSON does not know.
-          if (value - value !== 0 || (value === 0 && 1 / value < 0)) return false;
+          // JSON has no NaN, infinity or -0.
+          if (value - value !== 0 || (value === 0 && 1 / value < 0)) return undefined;
           break;
         case "string":
           length += value.length;
@@ -504,48 +475,76 @@
         case "boolean":
           break;
         default:
-          if (value !== null) return false;
+          if (value !== null) return undefined;
       }
+      if (length > FLAT_LENGTH_MAX) return undefined;
+      copy[name] = value;
     }
-    return length <= FLAT_LENGTH_MAX;
+    return copy;
   }
 
-  // To write and parse a large state for each event would take longer than the event. So its handler gets
-  // a view that notes what is written through it. Afterwards only that is made what its JSON says.
+  // Writing and parsing a large state would take longer than the event. So its handler gets a view, a
+  // proxy that records plain assignments and deletions, and only those are converted afterwards.
+  //
+  // Any other operation on a view *exposes* its object: the view passes everything through from then on,
+  // and the whole state is written after this event.
 
-  // What was written: an object, a name, the next object, and so on.
+  // The recorded writes of this event: an object, a name, the next object, and so on.
   let written = [];
-  // True if something was written that this list cannot express.
-  let isUntold = false;
-  // The views of this event, by object.
+  // The views of this event by object, and the reverse.
   const views = new Map();
+  const originals = new Map();
   // Objects that the handler made and put into the state. It finds them as they are, a `Date` as a `Date`:
   // they are written and parsed as a whole.
   const added = new Set();
-  const isNew = (object) => added.size > 0 && added.has(object);
-  const ORIGINAL = Symbol("original");
+  const exposed = new Set();
 
   function view(object) {
     let known = views.get(object);
     if (known === undefined) {
       known = new ViewProxy(object, watching);
       views.set(object, known);
+      originals.set(known, object);
     }
     return known;
   }
 
+  // Stops recording writes to an object. Its children are replaced by their views, so that they keep
+  // their identity: a proxy must return the very value that a frozen object holds.
+  function expose(object) {
+    if (exposed.has(object)) return;
+    exposed.add(object);
+    for (const name of keys(object)) {
+      const child = object[name];
+      if (typeof child === "object" && child !== null && !added.has(child)) object[name] = view(child);
+    }
+  }
+
+  const isIndex = (name) => typeof name === "string" && String(name >>> 0) === name;
+
+  // True if `settle` can convert this assignment without looking at the rest of the object.
+  function isPlainWrite(object, name, value) {
+    if (typeof name !== "string" || name === "toJSON") return false;
+    if (!isArray(object)) return !(name in objectPrototype);
+    // An array must get neither a gap nor a property that is not an element.
+    if (name === "length") return typeof value === "number" && value <= object.length;
+    return isIndex(name) && name <= object.length;
+  }
+
   const watching = {
-    get(object, name) {
-      if (name === ORIGINAL) return object;
-      const value = object[name];
-      return typeof value === "object" && value !== null && !isNew(value) ? view(value) : value;
+    get(object, name, receiver) {
+      const value = reflectGet(object, name, receiver);
+      if (typeof value !== "object" || value === null) return value;
+      return exposed.has(object) || added.has(value) || !hasOwn(object, name) ? value : view(value);
     },
-    set(object, name, value) {
-      // A list that gets a gap, or a property that is no element.
-      if (isArray(object) && !(name === "length" ? value <= object.length : name <= object.length)) isUntold = true;
+    set(object, name, value, receiver) {
+      if (exposed.has(object) || receiver !== views.get(object) || !isPlainWrite(object, name, value)) {
+        expose(object);
+        return reflectSet(object, name, value, receiver);
+      }
       written.push(object, name);
       if (typeof value === "object" && value !== null) {
-        const original = value[ORIGINAL];
+        const original = originals.get(value);
         if (original === undefined) added.add(value);
         object[name] = original ?? value;
       } else {
@@ -554,42 +553,75 @@
       return true;
     },
     deleteProperty(object, name) {
-      written.push(object, name);
-      return delete object[name];
+      if (typeof name === "string") written.push(object, name);
+      return reflectDelete(object, name);
     },
   };
+  for (const trap of ["defineProperty", "preventExtensions", "setPrototypeOf"]) {
+    const operation = Reflect[trap];
+    watching[trap] = (object, ...rest) => {
+      expose(object);
+      return operation(object, ...rest);
+    };
+  }
 
-  // Makes what was written what its JSON says. Returns by how much the text has grown, about.
+  // A property descriptor would reveal a child without its view. A trap could prevent that, but it would
+  // also run for each key in `Object.keys`. These are the only functions that return descriptors.
+  for (const [owner, name] of [
+    [Object, "getOwnPropertyDescriptor"],
+    [Object, "getOwnPropertyDescriptors"],
+    [Reflect, "getOwnPropertyDescriptor"],
+  ]) {
+    const builtin = owner[name];
+    owner[name] = (target, key) => {
+      for (const object of [...views.keys()]) expose(object);
+      return builtin(target, key);
+    };
+  }
+
+  // Converts the recorded writes to what their JSON says. Returns by about how much the JSON has grown, or
+  // Infinity if the whole state has to be written.
   function settle() {
-    if (written.length === 0) {
-      views.clear();
-      return 0;
+    if (views.size === 0) return 0;
+    if (exposed.size > 0 || arrayPrototype.toJSON !== undefined) return Infinity;
+    let growth = 0;
+    try {
+      for (let at = 0; at < written.length; at += 2) growth += settleProperty(written[at], written[at + 1]);
+    } catch {
+      // The value may not be part of the state any more. If it is, writing the state fails again.
+      return Infinity;
     }
-    let growth = isUntold ? Infinity : 0;
-    for (let at = 0; at < written.length; at += 2) {
-      const object = written[at];
-      const name = written[at + 1];
-      const value = object[name];
-      growth += name.length + 4;
-      if (typeof value === "string") {
-        growth += value.length;
-      } else if (typeof value !== "number" || value - value !== 0 || value === 0) {
-        const text = stringify(value);
-        if (text !== undefined) {
-          object[name] = parse(text);
-          growth += text.length;
-        } else if (!isArray(object)) {
-          delete object[name];
-        } else if (name < object.length) {
-          object[name] = null;
-        }
-      }
-    }
-    written = [];
-    isUntold = false;
-    views.clear();
-    added.clear();
     return growth;
+  }
+
+  // Converts one written property. Returns about the length of its JSON.
+  function settleProperty(object, name) {
+    const value = hasOwn(object, name) ? object[name] : undefined;
+    const overhead = name.length + 4;
+    if (typeof value === "string") return overhead + value.length;
+    if (typeof value === "number" && value - value === 0 && value !== 0) return overhead;
+
+    const text = stringify(value);
+    if (text !== undefined) {
+      object[name] = parse(text);
+      return overhead + text.length;
+    }
+    if (!isArray(object)) {
+      delete object[name];
+    } else if (isIndex(name) && name < object.length) {
+      object[name] = null;
+    }
+    return overhead;
+  }
+
+  // Forgets the views of an event, once its states are kept.
+  function releaseViews() {
+    if (views.size === 0) return;
+    written = [];
+    views.clear();
+    originals.clear();
+    added.clear();
+    exposed.clear();
   }
 
   function write(state) {
@@ -619,18 +651,22 @@
 
   // Returns the JSON of a state after an event, or undefined if it stays an object.
   function keep(slot, given, returned, growth) {
-    if (returned === undefined || returned === given) {
-      if (margins[slot] !== undefined) {
-        margins[slot] -= growth;
-        if (margins[slot] >= 0) return undefined;
-      } else if (isFlat(given)) {
-        live[slot] = given;
-        return undefined;
-      }
+    const state = returned === undefined ? given : returned;
+    if (margins[slot] !== undefined && state === given) {
+      margins[slot] -= growth;
+      if (margins[slot] >= 0) return undefined;
+      const original = live[slot];
+      forgetLive(slot);
+      return write(original);
     }
+    margins[slot] = undefined;
+    live[slot] = flatCopy(state);
+    return live[slot] === undefined ? write(state) : undefined;
+  }
+
+  function forgetLive(slot) {
     live[slot] = undefined;
     margins[slot] = undefined;
-    return write(returned === undefined ? given : returned);
   }
 
   const firstState = () => (source.bi_state ? [begin(init), begin(initShared)] : begin(init));
@@ -644,7 +680,7 @@
     if (!source.folds) return makeEvent(partition, parsed).data;
     const handler = handlers.get(current.eventType) ?? anyHandler;
     if (handler === undefined) return undefined;
-    return handler(state, namingHandlers.has(handler) ? new NamedEvent(partition, parsed) : makeEvent(partition, parsed));
+    return handler(state, makeEvent(partition, parsed));
   }
 
   // ---- What the host calls
@@ -675,7 +711,9 @@
     fold(slot, origin, text, partition, index) {
       const state = load(slot, origin, text, firstState);
       const returned = handle(state, origin > TEXT, partition, index);
-      return keep(slot, state, returned, settle());
+      const json = keep(slot, state, returned, settle());
+      releaseViews();
+      return json;
     },
 
     // The same with a shared state, for both.
@@ -686,23 +724,24 @@
       const returned = handle(state, origin > TEXT, partition, index) ?? state;
       if (!isArray(returned)) throw new TypeError("a handler with shared state must return [state, shared state]");
       const growth = settle();
-      return [keep(slot, own, returned[0], growth), keep(sharedSlot, shared, returned[1], growth)];
+      const both = [keep(slot, own, returned[0], growth), keep(sharedSlot, shared, returned[1], growth)];
+      releaseViews();
+      return both;
     },
 
     foldDeletion(slot, origin, text, partition, isSoft) {
       const state = load(slot, origin, text, firstState);
       mayEmit = true;
       deletedHandler(state, null, partition, isSoft);
-      return keep(slot, state, undefined, settle());
+      const json = keep(slot, state, undefined, settle());
+      releaseViews();
+      return json;
     },
 
     // The JSON of a state that lives in its slot.
     writeLive: (slot) => write(live[slot]),
 
-    forgetLive(slot) {
-      live[slot] = undefined;
-      margins[slot] = undefined;
-    },
+    forgetLive,
 
     // The JSON of the result, or undefined if there is none.
     result(text, sharedText) {

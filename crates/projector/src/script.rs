@@ -40,25 +40,6 @@ const LOG_LINE_BYTES_MAX: usize = 4096;
 const PRELUDE: &str = include_str!("prelude.js");
 const SCRIPT_FILE: &str = "projection.js";
 
-/// Words with which a script could make an object that is not what it looks like. `prelude.js` then
-/// keeps no state as an object.
-const UNUSUAL_WORDS: [&str; 14] = [
-    "get ",
-    "set ",
-    "defineProp",
-    "__define",
-    "__proto__",
-    "setPrototypeOf",
-    "prototype",
-    "freeze",
-    "seal",
-    "preventExt",
-    "Symbol",
-    "Proxy",
-    "Descriptor",
-    "toJSON",
-];
-
 /// The state that a handler is given. The numbers are those of `prelude.js`.
 #[derive(Clone, Copy)]
 pub(crate) enum Origin<'a> {
@@ -346,12 +327,12 @@ fn new_context(host: &Rc<ScriptHost>) -> rquickjs::Result<Context> {
 fn define<'js>(ctx: &Ctx<'js>, host: &Rc<ScriptHost>, definition: &Define) -> rquickjs::Result<(Functions, String)> {
     let settings = Object::new(ctx.clone())?;
     settings.set("deterministic", definition.deterministic)?;
-    settings.set("keepObjects", !UNUSUAL_WORDS.iter().any(|word| definition.script.contains(word)))?;
+    settings.set("keepObjects", !definition.serializes_every_state)?;
     let prelude = PRELUDE;
     // S46 of the fault suite: any object in a state counts as a plain value.
     #[cfg(feature = "seeded-bugs")]
     let prelude = match std::env::var("SEEDED_BUG").as_deref() {
-        Ok("S46") => prelude.replace("if (value !== null) return false;", "").replace("!settings.keepObjects", "false"),
+        Ok("S46") => prelude.replace("if (value !== null) return undefined;", ""),
         _ => prelude.to_owned(),
     };
     let prelude: Function = ctx.eval_with_options(prelude, options("prelude.js"))?;

@@ -250,6 +250,18 @@ def test_a_state_is_what_handlers_make_also_over_restarts(p, handlers, bodies, s
     assert p.state() == state
 
 
+@pytest.mark.parametrize("padding", [0, 600])
+@pytest.mark.parametrize("comment", ["", "// budget "])
+def test_the_spelling_of_a_script_does_not_change_its_state(p, comment, padding):
+    p.append("A", "A", "A", "A")
+    p.create(
+        "fromStream('<S>').when({$init: () => ({n: 0, pad: 'x'.repeat(%d)})," % padding
+        + "A(s) { s.n++; if (s.n == 2) Object['fre' + 'eze'](s) }})"
+        + comment
+    )
+    assert p.state()["n"] == 4
+
+
 def test_19_any_gets_the_other_types(p):
     p.append("A", "B")
     p.create("fromStream('<S>').when({$any(s, e) { s.any = e.eventType }, A(s, e) { s.own = e.eventType }})")

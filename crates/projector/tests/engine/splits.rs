@@ -1,12 +1,12 @@
 //! Any split of a source into batches gives the same states, emitted events and order.
 
-use annals_projector::messages::{Event, Outcome};
+use annals_projector::messages::{Define, Event, Outcome};
 use proptest::prelude::*;
 
 use crate::caller::{Caller, event};
 
 /// Scripts whose states are not plain, or are shared, or come from `partitionBy`.
-const SCRIPTS: [&str; 10] = [
+const SCRIPTS: [&str; 13] = [
     // Plain values that JSON does not know.
     "fromAll().foreachStream().when({ $init: () => ({ sum: 0, zero: 0 }),
         A: (s, e) => { s.sum += e.data.n; }, B: (s, e) => { s.sum += e.data.missing; },
@@ -63,6 +63,43 @@ const SCRIPTS: [&str; 10] = [
         C: s => [s[1], s[0]] })",
     "fromAll().foreachStream().when({ $created: (s, e) => { s.created = e.position; emit('out', 'Created', {}); },
         A: s => { Object.freeze(s); }, B: s => { s.n = (s.n || 0) + 1; }, C: s => ({ get n() { return 5; } }) })",
+    // Small states that look plain and are not.
+    "const hidden = Symbol.for('hidden');
+     fromAll().when({
+        A: (s, e) => { s.n = (s.n || 0) + 1; s.seen = [s[hidden], s.quiet, Object.isFrozen(s), s.twice].join(); s[hidden] = 1; },
+        B: (s, e) => {
+            if (e.data.n === 0) Object.defineProperty(s, 'quiet', { value: 1 });
+            if (e.data.n === 1) Object.defineProperty(s, 'twice', { get() { return this.n * 2; }, enumerable: true });
+            if (e.data.n === 2) Object.defineProperty(s, 'toJSON', { value: () => ({ n: 100 }) });
+            if (e.data.n === 3) Object['fre' + 'eze'](s);
+            if (e.data.n === 4) return new Proxy(s, { set: () => true });
+        },
+        C: s => JSON.parse('{\"__proto__\":1,\"constructor\":2}') })",
+    // Everything but a plain assignment, on a watched state.
+    "fromAll().when({ $init: () => ({ pad: 'x'.repeat(600), a: { list: [{ n: 0 }] }, seen: [] }),
+        A: (s, e) => {
+            s.seen = [Object.isFrozen(s.a), s.a.inherited, typeof s.a.at, s.a[Symbol.for('k')], s.a.sum, s.a.list['01']];
+            s.a.list[0].n++; s.a.own = e.position; s.same = s.a.__proto__ === Object.prototype;
+        },
+        B: (s, e) => {
+            const list = s.a.list;
+            if (e.data.n === 0) { Object['fre' + 'eze'](s.a); s.a.own = 0; list[0].n = new Date(0).getTime(); }
+            if (e.data.n === 1) Object.defineProperty(s.a, 'sum', { get() { return this.list[0].n; }, enumerable: true });
+            if (e.data.n === 2) s.a.__proto__ = { inherited: 1 };
+            if (e.data.n === 3) Object.getOwnPropertyDescriptor(s, 'a').value.at = new Date(0);
+            if (e.data.n === 4) s.a[Symbol.for('k')] = 1;
+            s.identical = list === s.a.list;
+        },
+        C: (s, e) => {
+            if (e.data.n === 0) s.a.list[0].toJSON = () => ({ n: 7 });
+            if (e.data.n === 1) Object.create(s.a).own = 'child';
+            if (e.data.n === 2) s.a.list['01'] = 1;
+            if (e.data.n === 3) { const gone = s.a.list.pop(); gone.self = gone; s.a.list.push({ n: 1 }); }
+            if (e.data.n === 4) new Proxy(s.a, {}).at = new Date(1);
+        } })",
+    "fromAll().when({ $init: () => ({ pad: 'x'.repeat(600), other: {} }), $any: s => {
+        Array.prototype.toJSON = function () { return { length: this.length }; };
+        s.was = s.list; s.list = [1]; } })",
 ];
 
 fn log() -> impl Strategy<Value = Vec<Event>> {
@@ -78,7 +115,7 @@ fn log() -> impl Strategy<Value = Vec<Event>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(192))]
     #[test]
     fn any_split_into_batches_gives_the_same(
         script in prop::sample::select(&SCRIPTS[..]),
@@ -102,8 +139,9 @@ proptest! {
         prop_assert_eq!(&outcomes, &expected);
         prop_assert_eq!(&split.stored, &together.stored);
 
-        // The engine keeps no state as an object if a script has one of some words.
-        let mut written = Caller::new(&format!("{script} // Symbol"));
+        // The reference keeps no state as an object.
+        let reference = Define { emit_enabled: true, serializes_every_state: true, ..Define::default() };
+        let mut written = Caller::with(Define { script: script.to_owned(), ..reference });
         prop_assert_eq!(written.fold(&events).outcomes, expected);
         prop_assert_eq!(written.stored, together.stored);
     }
