@@ -19,7 +19,8 @@
 //! - Folding is repeatable: the same events from the same states give the same, however they are split
 //!   into batches. Scripts break that if they keep something in global variables, or ask for the time or
 //!   for chance, unless the projection is [deterministic](messages::Define::deterministic).
-//! - A state is what its JSON says. A `Date` in it is text for the next event.
+//! - A state is what its JSON says. A `Date` in it is text for the next event. Only NaN and the
+//!   infinities are kept beyond that ([`plain_json`]). A state of `null` removes its partition.
 //! - After a failed event nothing of its batch counts, and no state is cached.
 //! - A script is bounded in CPU time for each call, in memory, and in what it may emit.
 //!
@@ -37,3 +38,4 @@ mod script;
 mod states;
 
 pub use engine::{Engine, FoldError};
+pub use states::plain_json;

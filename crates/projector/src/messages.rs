@@ -149,7 +149,7 @@ pub struct Source {
     /// The stream for a partition's results, if the script names one; `{0}` is the partition.
     #[prost(string, optional, tag = "14")]
     pub partition_result_stream: Option<String>,
-    /// True if the script has handlers. Otherwise the state is the body of the last event.
+    /// True if the script has handlers for events or deletions. Otherwise the state is the body of the last event.
     #[prost(bool, tag = "15")]
     pub folds: bool,
     /// The treatment of an event that fails.
@@ -403,7 +403,7 @@ pub struct Change {
     /// The partition.
     #[prost(string, tag = "1")]
     pub partition: String,
-    /// Its state as JSON.
+    /// Its state as JSON. Empty if a handler has removed the partition.
     #[prost(bytes = "bytes", tag = "2")]
     pub state: Bytes,
     /// Its new result, if the projection produces results and it has changed. Also there if each change

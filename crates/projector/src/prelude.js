@@ -13,14 +13,55 @@
 
   // Taken now, so that a script that replaces them changes nothing here.
   const { parse, stringify } = JSON;
-  const { defineProperty, getPrototypeOf, hasOwn, keys } = Object;
+  const { create, defineProperty, getOwnPropertyDescriptor, getPrototypeOf, hasOwn, keys } = Object;
   const { isArray } = Array;
+  const { Map, Set } = globalThis;
   const { construct, get: reflectGet, set: reflectSet, deleteProperty: reflectDelete } = Reflect;
+  const MachineDate = Date;
   const PlainPromise = Promise;
   const ViewProxy = Proxy;
   const objectPrototype = Object.prototype;
   const arrayPrototype = Array.prototype;
   const global = globalThis;
+
+  const isObject = (value) => typeof value === "object" && value !== null;
+
+  // ---- JSON
+
+  // Replaces each half of a surrogate pair with U+FFFD, because most JSON parsers reject it. `stringify`
+  // escapes only unpaired surrogates. Escaped backslashes are matched so that they are skipped.
+  function wellFormed(json) {
+    if (json === undefined || !json.includes("\\ud")) return json;
+    return json.replace(/\\(?:\\|ud[89a-f][0-9a-f]{2})/g, (escape) => (escape.length === 2 ? escape : "\ufffd"));
+  }
+
+  // Returns the JSON of a value that leaves the engine, or undefined if it has none.
+  const toJson = (value) => wellFormed(stringify(value));
+
+  // JSON has no NaN or infinity, but `{ min: Infinity }` has to survive until an event changes it. A
+  // stored state has `null` for them, followed by one to three tabs. To other parsers that is `null`.
+  const NON_FINITE = ["Infinity", "-Infinity", "NaN"];
+  // Marks such a number while it passes through `stringify` or `parse` as a string. No well-formed
+  // string begins with it.
+  const NUMBER_MARK = "\udfff";
+
+  function encodeState(state) {
+    const plain = stringify(state);
+    if (plain === undefined || !plain.includes("null")) return wellFormed(plain);
+    const marked = stringify(state, (_, value) => {
+      if (typeof value === "number" && value - value !== 0) return NUMBER_MARK + value;
+      return typeof value === "string" ? value.toWellFormed() : value;
+    });
+    if (marked === plain) return wellFormed(plain);
+    const asNull = (_, number) => `null${"\t".repeat(NON_FINITE.indexOf(number) + 1)}`;
+    return wellFormed(marked.replace(/"\\udfff(-?Infinity|NaN)"(?!:)/g, asNull));
+  }
+
+  function decodeState(json) {
+    if (!json.includes("\t")) return parse(json);
+    const marked = json.replace(/null(\t+)/g, (_, tabs) => `"\\udfff${NON_FINITE[tabs.length - 1]}"`);
+    return parse(marked, (_, value) => (typeof value === "string" && value[0] === NUMBER_MARK ? +value.slice(1) : value));
+  }
 
   // ---- What scripts cannot have
 
@@ -54,7 +95,6 @@
   }
 
   if (settings.deterministic) {
-    const MachineDate = Date;
     const EventDate = function Date(...parts) {
       if (new.target === undefined) return new MachineDate(time).toString();
       return construct(MachineDate, parts.length === 0 ? [time] : parts, new.target);
@@ -123,10 +163,13 @@
     outputTo: [],
   };
 
+  // All definition calls return this object, so a script may keep it in a variable between calls.
+  const builder = {};
+
   function after(call) {
-    const next = {};
-    for (const name of following[call]) next[name] = steps[name];
-    return next;
+    for (const name of keys(builder)) delete builder[name];
+    for (const name of following[call]) builder[name] = steps[name];
+    return builder;
   }
 
   function expectFunction(value, what) {
@@ -164,9 +207,10 @@
 
   const steps = {
     when(given) {
-      if (typeof given !== "object" || given === null) throw new TypeError("when: object expected");
-      for (const name of keys(given)) addHandler(name, given[name]);
-      source.folds = true;
+      // As in KurrentDB, anything that is not a function is ignored.
+      for (const name of isObject(given) ? keys(given) : []) {
+        if (typeof given[name] === "function") addHandler(name, given[name]);
+      }
       return after("when");
     },
     foreachStream() {
@@ -215,8 +259,7 @@
 
   const definitionFunctions = {
     options(given) {
-      if (typeof given !== "object" || given === null) throw new TypeError("options: object expected");
-      for (const name of keys(given)) {
+      for (const name of isObject(given) ? keys(given) : []) {
         const lower = name.toLowerCase();
         if (!Object.hasOwn(knownOptions, lower)) throw new Error(`Unrecognized option: ${name}`);
         const [type, set] = knownOptions[lower];
@@ -246,11 +289,9 @@
     },
     on_event(type, handler) {
       addHandler(expectText(type, "eventName"), handler);
-      source.folds = true;
     },
     on_any(handler) {
       addHandler("$any", handler);
-      source.folds = true;
     },
   };
 
@@ -278,21 +319,25 @@
       if (source.engines > 1) throw new Error(`More than one engine ${needs}`);
     }
     source.event_types = [...handlers.keys()];
+    source.folds = handlers.size > 0 || createdHandlers.length > 0 || anyHandler !== undefined || source.handles_deletions;
     // With `$created` alone the first event of each partition has to be seen, whatever its type.
     source.all_events =
       !source.folds || anyHandler !== undefined || (handlers.size === 0 && createdHandlers.length > 0);
 
-    for (const name of keys(definitionFunctions)) delete global[name];
+    // A script may have its own variable or function with one of these names.
+    for (const name of keys(definitionFunctions)) {
+      if (global[name] === definitionFunctions[name]) delete global[name];
+    }
     for (const name of keys(handlerFunctions)) global[name] = handlerFunctions[name];
-    return stringify(source);
+    return toJson(source);
   }
 
   // ---- The event
 
   const UNREAD = {};
   const current = {
-    streamId: "", sequenceNumber: 0, eventType: "", eventId: "", isJson: false, bodyRaw: "", metadataRaw: "",
-    category: null, created: "", position: 0, linkMetadataRaw: undefined,
+    streamId: "", sequenceNumber: 0, eventType: "", eventId: "", isJson: false, bodyRaw: null, metadataRaw: null,
+    category: null, created: "", position: 0, linkMetadataRaw: null,
   };
   // Of the events of this batch that `partitionBy` has seen: what was parsed of them.
   let looked = [];
@@ -306,27 +351,30 @@
     current.eventType = eventType;
     current.eventId = eventId;
     current.isJson = isJson;
-    current.bodyRaw = bodyRaw;
-    current.metadataRaw = metadataRaw;
+    // As in KurrentDB, what is empty or missing is null.
+    current.bodyRaw = bodyRaw || null;
+    current.metadataRaw = metadataRaw || null;
     current.category = category === undefined ? null : category;
     current.created = created;
     current.position = position;
-    current.linkMetadataRaw = linkMetadataRaw;
+    current.linkMetadataRaw = linkMetadataRaw || null;
   }
 
   function unparsed() {
     return {
       data: current.isJson ? UNREAD : undefined,
       bodyRaw: current.bodyRaw,
-      metadata: current.metadataRaw === "" ? undefined : UNREAD,
+      metadata: UNREAD,
       metadataRaw: current.metadataRaw,
+      linkMetadata: UNREAD,
+      linkMetadataRaw: current.linkMetadataRaw,
     };
   }
 
   // An object literal of its own for each call: properties that a script can list, parsed when first
-  // looked at, and nothing that the next handler could find changed.
+  // looked at, and nothing that the next handler could find changed. `parse(null)` is null.
   function makeEvent(partition, parsed) {
-    const event = {
+    return {
       streamId: current.streamId,
       sequenceNumber: current.sequenceNumber,
       eventType: current.eventType,
@@ -343,28 +391,21 @@
         return parsed.metadata === UNREAD ? (parsed.metadata = parse(parsed.metadataRaw)) : parsed.metadata;
       },
       metadataRaw: parsed.metadataRaw,
-      linkMetadata: undefined,
-      linkMetadataRaw: undefined,
+      get linkMetadata() {
+        if (parsed.linkMetadata === UNREAD) parsed.linkMetadata = parse(parsed.linkMetadataRaw);
+        return parsed.linkMetadata;
+      },
+      linkMetadataRaw: parsed.linkMetadataRaw,
       partition,
       category: current.category,
       created: current.created,
       position: current.position,
     };
-    const link = current.linkMetadataRaw;
-    if (link !== undefined) {
-      let metadata = link === "" ? undefined : UNREAD;
-      event.linkMetadataRaw = link;
-      defineProperty(event, "linkMetadata", {
-        get: () => (metadata === UNREAD ? (metadata = parse(link)) : metadata),
-        enumerable: true,
-      });
-    }
-    return event;
   }
 
   // ---- Emitting
 
-  // True while handlers run.
+  // True while handlers run, including `$init`.
   let mayEmit = false;
 
   // Written by the host or by the server.
@@ -374,8 +415,8 @@
   function writeFields(given) {
     let fields = "";
     for (const name of keys(given)) {
-      const value = reservedMetadata.has(name) ? undefined : stringify(given[name]);
-      if (value !== undefined) fields += `${stringify(name)}:${value},`;
+      const value = reservedMetadata.has(name) ? undefined : toJson(given[name]);
+      if (value !== undefined) fields += `${toJson(name)}:${value},`;
     }
     return fields;
   }
@@ -383,7 +424,7 @@
   function expectName(value, what) {
     if (typeof value !== "string") throw new TypeError(`${what}: string expected`);
     if (value.trim() === "") throw new TypeError(`${what}: must not be blank`);
-    return value;
+    return value.toWellFormed();
   }
 
   function expectObject(value, what) {
@@ -404,24 +445,22 @@
   const handlerFunctions = {
     emit(streamId, eventName, eventBody, metadata) {
       if (arguments.length < 3) throw new TypeError("emit: invalid number of parameters");
-      expectName(streamId, "streamId");
-      expectName(eventName, "eventName");
-      expectObject(eventBody, "eventBody");
-      send(streamId, eventName, true, stringify(eventBody), metadata);
+      const stream = expectName(streamId, "streamId");
+      const type = expectName(eventName, "eventName");
+      send(stream, type, true, toJson(expectObject(eventBody, "eventBody")), metadata);
     },
     linkTo(streamId, event, metadata) {
       if (arguments.length !== 2 && arguments.length !== 3) throw new TypeError("linkTo: wrong number of parameters");
-      expectName(streamId, "streamId");
+      const stream = expectName(streamId, "streamId");
       const { sequenceNumber, streamId: linked } = expectObject(event, "event");
       if (typeof sequenceNumber !== "number" || typeof linked !== "string") {
         throw new TypeError(`Invalid link to event ${sequenceNumber}@${linked}`);
       }
-      send(streamId, "$>", false, `${sequenceNumber}@${linked}`, metadata);
+      send(stream, "$>", false, `${sequenceNumber}@${linked.toWellFormed()}`, metadata);
     },
     linkStreamTo(streamId, linkedStreamId, metadata) {
-      expectName(streamId, "streamId");
-      expectName(linkedStreamId, "linkedStreamId");
-      send(streamId, "$@", false, linkedStreamId, metadata);
+      const stream = expectName(streamId, "streamId");
+      send(stream, "$@", false, expectName(linkedStreamId, "linkedStreamId"), metadata);
     },
     copyTo() {},
   };
@@ -461,15 +500,16 @@
     let length = 0;
     for (const name of keys(state)) {
       // Assigning to an inherited name, such as `__proto__`, might not create a property.
-      if (name in objectPrototype) return undefined;
+      if (name in objectPrototype || !name.isWellFormed()) return undefined;
       const value = state[name];
       length += name.length;
       switch (typeof value) {
         case "number":
-          // JSON has no NaN, infinity or -0.
-          if (value - value !== 0 || (value === 0 && 1 / value < 0)) return undefined;
+          // JSON has no -0.
+          if (value === 0 && 1 / value < 0) return undefined;
           break;
         case "string":
+          if (!value.isWellFormed()) return undefined;
           length += value.length;
           break;
         case "boolean":
@@ -524,7 +564,7 @@
 
   // True if `settle` can convert this assignment without looking at the rest of the object.
   function isPlainWrite(object, name, value) {
-    if (typeof name !== "string" || name === "toJSON") return false;
+    if (typeof name !== "string" || name === "toJSON" || !name.isWellFormed()) return false;
     if (!isArray(object)) return !(name in objectPrototype);
     // An array must get neither a gap nor a property that is not an element.
     if (name === "length") return typeof value === "number" && value <= object.length;
@@ -598,12 +638,12 @@
   function settleProperty(object, name) {
     const value = hasOwn(object, name) ? object[name] : undefined;
     const overhead = name.length + 4;
-    if (typeof value === "string") return overhead + value.length;
-    if (typeof value === "number" && value - value === 0 && value !== 0) return overhead;
+    if (typeof value === "string" && value.isWellFormed()) return overhead + value.length;
+    if (typeof value === "number" && value !== 0) return overhead;
 
-    const text = stringify(value);
+    const text = encodeState(value);
     if (text !== undefined) {
-      object[name] = parse(text);
+      object[name] = decodeState(text);
       return overhead + text.length;
     }
     if (!isArray(object)) {
@@ -624,23 +664,66 @@
     exposed.clear();
   }
 
+  // Returns the JSON of a state. The host removes a partition whose state is `null`.
   function write(state) {
     if (state instanceof PlainPromise) throw new TypeError("a handler must not be asynchronous");
-    const text = stringify(state);
-    return text === undefined ? "null" : text;
+    return encodeState(state) ?? "null";
   }
 
-  // Copied, because a script may return the same object each time.
+  // Returns the first state of a partition. It reaches the first handler without passing through JSON.
   function begin(initialize) {
-    const first = initialize === undefined ? undefined : initialize();
-    return first === undefined ? {} : parse(write(first));
+    return initialize === undefined ? {} : deepCopy(initialize(), new Map());
+  }
+
+  // Copies what `$init` returns, because a script may return the same object for each partition. Instances
+  // of other classes are not copied: they may have private fields.
+  function deepCopy(value, copies) {
+    if (!isObject(value)) return value;
+    if (copies.has(value)) return copies.get(value);
+    const remember = (copy) => {
+      copies.set(value, copy);
+      return copy;
+    };
+
+    const prototype = getPrototypeOf(value);
+    switch (prototype) {
+      case MachineDate.prototype:
+        return remember(new MachineDate(value.getTime()));
+      case Set.prototype: {
+        const copy = remember(new Set());
+        for (const item of value) copy.add(deepCopy(item, copies));
+        return copy;
+      }
+      case Map.prototype: {
+        const copy = remember(new Map());
+        for (const [key, item] of value) copy.set(deepCopy(key, copies), deepCopy(item, copies));
+        return copy;
+      }
+      case arrayPrototype:
+      case objectPrototype:
+      case null: {
+        const copy = remember(isArray(value) ? new Array(value.length) : create(prototype));
+        for (const name of keys(value)) {
+          const property = getOwnPropertyDescriptor(value, name);
+          property.configurable = true;
+          if (hasOwn(property, "value")) {
+            property.value = deepCopy(property.value, copies);
+            property.writable = true;
+          }
+          defineProperty(copy, name, property);
+        }
+        return copy;
+      }
+      default:
+        return value;
+    }
   }
 
   // The state for a handler; `first` makes that of a new partition.
   function load(slot, origin, text, first) {
     if (origin === LIVE) return margins[slot] === undefined ? live[slot] : view(live[slot]);
     if (origin !== TEXT) return first();
-    const state = parse(text);
+    const state = decodeState(text);
     const { length } = text;
     const isWatched = settings.keepObjects && length >= WATCHED_LENGTH_MIN && length <= WATCHED_LENGTH_MAX;
     if (!isWatched || typeof state !== "object") return state;
@@ -674,7 +757,6 @@
   const firstSharedState = () => begin(initShared);
 
   function handle(state, isNew, partition, index) {
-    mayEmit = true;
     if (isNew) for (const created of createdHandlers) created(state, makeEvent(partition, unparsed()));
     const parsed = looked[index] ?? unparsed();
     if (!source.folds) return makeEvent(partition, parsed).data;
@@ -700,7 +782,7 @@
       looked[index] = parsed;
       const chosen = choosePartition(makeEvent("", parsed));
       if (typeof chosen === "number") return String(chosen);
-      return typeof chosen === "string" ? chosen : undefined;
+      return typeof chosen === "string" ? chosen.toWellFormed() : undefined;
     },
 
     forgetEvents() {
@@ -709,6 +791,7 @@
 
     // Folds the event. Returns the JSON of the state, or undefined if it stays an object.
     fold(slot, origin, text, partition, index) {
+      mayEmit = true;
       const state = load(slot, origin, text, firstState);
       const returned = handle(state, origin > TEXT, partition, index);
       const json = keep(slot, state, returned, settle());
@@ -718,10 +801,13 @@
 
     // The same with a shared state, for both.
     foldShared(slot, origin, text, sharedSlot, sharedOrigin, sharedText, partition, index) {
+      mayEmit = true;
       const own = load(slot, origin, text, firstOwnState);
       const shared = load(sharedSlot, sharedOrigin, sharedText, firstSharedState);
       const state = [own, shared];
-      const returned = handle(state, origin > TEXT, partition, index) ?? state;
+      let returned = handle(state, origin > TEXT, partition, index);
+      if (returned === undefined) returned = state;
+      if (returned === null) returned = [null, state[1]];
       if (!isArray(returned)) throw new TypeError("a handler with shared state must return [state, shared state]");
       const growth = settle();
       const both = [keep(slot, own, returned[0], growth), keep(sharedSlot, shared, returned[1], growth)];
@@ -730,10 +816,12 @@
     },
 
     foldDeletion(slot, origin, text, partition, isSoft) {
-      const state = load(slot, origin, text, firstState);
       mayEmit = true;
-      deletedHandler(state, null, partition, isSoft);
-      const json = keep(slot, state, undefined, settle());
+      const state = load(slot, origin, text, firstState);
+      const returned = deletedHandler(state, null, partition, isSoft);
+      // `s => s.deleted = true` works in KurrentDB, so a primitive does not replace an object.
+      const isIncidental = isObject(state) && typeof returned !== "object";
+      const json = keep(slot, state, isIncidental ? undefined : returned, settle());
       releaseViews();
       return json;
     },
@@ -746,7 +834,7 @@
     // The JSON of the result, or undefined if there is none.
     result(text, sharedText) {
       mayEmit = false;
-      let state = sharedText === undefined ? parse(text) : [parse(text), parse(sharedText)];
+      let state = sharedText === undefined ? decodeState(text) : [decodeState(text), decodeState(sharedText)];
       for (const { isFilter, apply } of transforms) {
         const returned = apply(state);
         if (isFilter) {
@@ -756,7 +844,8 @@
         }
         if (state === undefined || state === null) return undefined;
       }
-      return write(state);
+      if (state instanceof PlainPromise) throw new TypeError("a transformation must not be asynchronous");
+      return toJson(state);
     },
   };
 })

@@ -20,7 +20,7 @@ use crate::messages::{
     Problem, ProblemKind, Source, StoredState,
 };
 use crate::script::Script;
-use crate::states::{StateForm, States, text};
+use crate::states::{StateForm, States, text, untransformed_result};
 
 /// Bytes of a partition's state and result together.
 const STATE_BYTES_MAX: u64 = 16 << 20;
@@ -371,7 +371,11 @@ impl<E, L: FnMut(&[String]) -> Result<Vec<StoredState>, E>> Folding<'_, L> {
             (None, StateForm::Json(json)) => json.len(),
             (None, StateForm::Live | StateForm::None) => entry.counted_bytes.max(LIVE_STATE_BYTES),
         };
-        entry.state = state.map_or(StateForm::Live, |json| StateForm::Json(Bytes::from(json)));
+        entry.state = match state {
+            None => StateForm::Live,
+            Some(json) if json == "null" => StateForm::None,
+            Some(json) => StateForm::Json(Bytes::from(json)),
+        };
         self.output_bytes = self.output_bytes + bytes as u64 - entry.counted_bytes as u64;
         entry.counted_bytes = bytes;
         if entry.last_event.is_none() {
@@ -418,8 +422,9 @@ impl<E, L: FnMut(&[String]) -> Result<Vec<StoredState>, E>> Folding<'_, L> {
     }
 
     fn result(&self, slot: usize, state: &Bytes) -> Result<Option<Bytes>, Problem> {
-        if !self.projection.source.transforms_state {
-            return Ok(Some(state.clone()).filter(|json| **json != *b"null"));
+        let is_removed = matches!(self.projection.states.entry(slot).state, StateForm::None);
+        if is_removed || !self.projection.source.transforms_state {
+            return Ok(untransformed_result(state));
         }
         let shared = self.projection.has_shared_state().then(|| self.state_json(self.slot(SHARED))).transpose()?;
         let result = self.script.result(text(state), shared.as_ref().map(text))?;
@@ -460,9 +465,11 @@ impl<E, L: FnMut(&[String]) -> Result<Vec<StoredState>, E>> Folding<'_, L> {
         let entry = self.projection.states.entry(slot);
         let has_new_result = has_result && entry.result != entry.stored_result;
         let result = has_new_result.then(|| PartitionResult { json: entry.result.clone() });
-        let has_changed = entry.stored.as_ref() != Some(&state) || result.is_some();
+        let state = if matches!(entry.state, StateForm::None) { None } else { Some(state) };
+        let has_changed = entry.stored != state || result.is_some();
         let transformed = entry.result.clone().filter(|_| self.projection.source.transforms_state);
         self.projection.states.store(slot, state.clone());
+        let state = state.unwrap_or_default();
         Ok(has_changed.then(|| Change { partition: partition.to_owned(), state, result, last_event, transformed }))
     }
 }

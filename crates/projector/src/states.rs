@@ -21,7 +21,7 @@ const KEPT_PERCENT: usize = 90;
 
 /// The state that the next event is folded into.
 pub(crate) enum StateForm {
-    /// The partition is new.
+    /// The partition is new, or a handler has removed it.
     None,
     /// The script keeps it.
     Live,
@@ -42,6 +42,23 @@ impl StateForm {
 /// The text of JSON that a script wrote, or that was checked when it came in.
 pub(crate) fn text(json: &Bytes) -> &str {
     std::str::from_utf8(json).expect("JSON of a state is checked when it comes in")
+}
+
+/// Returns a stored state as plain JSON.
+///
+/// A stored state has `null` followed by tabs for NaN and the infinities, so that the next handler gets
+/// the number back. Any JSON parser reads that as `null`. This function drops the tabs, which cannot
+/// occur anywhere else, for output that is compared or printed byte for byte.
+pub fn plain_json(state: &Bytes) -> Bytes {
+    if !state.contains(&b'\t') {
+        return state.clone();
+    }
+    state.iter().copied().filter(|byte| *byte != b'\t').collect()
+}
+
+/// Returns the result of a state that is not transformed; `None` if it is `null`.
+pub(crate) fn untransformed_result(state: &Bytes) -> Option<Bytes> {
+    Some(plain_json(state)).filter(|json| **json != *b"null")
 }
 
 /// A cached partition.
@@ -89,7 +106,7 @@ impl States {
     pub(crate) fn insert(&mut self, stored: StoredState, result_is_state: bool) {
         let StoredState { partition, state, result } = stored;
         self.remove(&partition);
-        let result = if result_is_state { state.clone().filter(|json| **json != *b"null") } else { result };
+        let result = if result_is_state { state.as_ref().and_then(untransformed_result) } else { result };
         let entry = CachedState {
             partition: partition.clone(),
             state: state.clone().map_or(StateForm::None, StateForm::Json),
@@ -131,11 +148,11 @@ impl States {
         entry
     }
 
-    /// Remembers what the caller has from now on.
-    pub(crate) fn store(&mut self, slot: usize, state: Bytes) {
+    /// Remembers what the caller has from now on: no state if the partition was removed.
+    pub(crate) fn store(&mut self, slot: usize, state: Option<Bytes>) {
         let entry = self.slots[slot].as_mut().expect("a slot is in use as long as its partition is known");
         let before = entry.bytes();
-        entry.stored = Some(state);
+        entry.stored = state;
         entry.stored_result.clone_from(&entry.result);
         entry.last_event = None;
         entry.counted_bytes = 0;

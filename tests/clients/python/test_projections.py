@@ -231,7 +231,35 @@ def test_a_script_with_an_error_is_refused(p, script, text):
         27: ("$created(s, e) { e.data.a = 2 }, A(s, e) { e.data = 3; return e.data }", ['{"a":1}'], {"a": 1}),
         28: ("A: (s, e) => s.e ? {a: s.e.data, b: {...e}.bodyRaw} : {e}", ["1", "2"], {"a": 1, "b": "2"}),
         "30-32": ("A(s, e) { s[e.data] = 1 }", ['"a"', '"b"'], {"a": 1, "b": 1}),
-        31: ("A: (s, e) => e.data ? {was: s} : null", ["0", "1"], {"was": None}),
+        31: ("$init: () => ({n: 1}), A: (s, e) => e.data ? {was: s} : null", ["0", "1"], {"was": {"n": 1}}),
+        "infinity-in-init": (
+            "$init: () => ({v: Infinity}), A(s, e) { s.v = Math.min(s.v, e.data) }",
+            ["7", "5"],
+            {"v": 5},
+        ),
+        "infinity-outlives-an-event": (
+            "$init: () => ({v: [-Infinity]}), A(s, e) { if (e.data) s.v[0] = Math.max(s.v[0], e.data) }",
+            ["0", "-7", "-9"],
+            {"v": [-7]},
+        ),
+        "nan-stays": ("$init: () => ({sum: 0}), A(s, e) { s.sum += e.data.n }", ["{}", '{"n":2}'], {"sum": None}),
+        "objects-in-init": (
+            "$init: () => ({d: new Date(5), s: new Set([1]), u: undefined}), A: s => [s.d.getTime(), s.s.size, 'u' in s]",
+            ["0"],
+            [5, 1, True],
+        ),
+        "half-a-surrogate-pair": (
+            "A(s, e) { s.v = e.data.slice(0, 3); s[s.v] = ['\\\\ud83d', e.data] }",
+            ['"ab😀"'],
+            {"v": "ab\ufffd", "ab\ufffd": ["\\ud83d", "ab😀"]},
+        ),
+        "no-metadata": (
+            "A: (s, e) => [e.metadata, e.metadataRaw, e.linkMetadata, e.linkMetadataRaw, JSON.parse(e.metadataRaw)]"
+            ".map(String)",
+            ["0"],
+            ["null"] * 5,
+        ),
+        "members-that-are-no-functions": ("$init: {}, limit: 5, B: null, A: () => ({n: 1})", ["0"], {"n": 1}),
         33: ("A: (s, e) => ['x', s.length, [s], {s}][e.sequenceNumber]", ["0"] * 4, {"s": [1]}),
         34: (
             "A: s => s.when ? {was: '' + s.when} : {when: new Date(0)}",
@@ -262,6 +290,23 @@ def test_the_spelling_of_a_script_does_not_change_its_state(p, comment, padding)
     assert p.state()["n"] == 4
 
 
+@cases(
+    "script",
+    {
+        "when": "fromStream('<S>').when()",
+        "empty-when": "fromStream('<S>').when({})",
+        "only-init": "fromStream('<S>').when({$init: () => ({})})",
+        "options": "options(); fromStream('<S>')",
+        "builder-in-a-variable": "var p = fromStream('<S>'); p.when({A: (s, e) => e.data}); p.transformBy(s => s)",
+        "own-options": "function options() { return {a: 1} } fromStream('<S>').when({A: () => options()})",
+    },
+)
+def test_definitions_that_kurrentdb_accepts_are_accepted(p, script):
+    p.append("A", data='{"a":1}')
+    p.create(script)
+    assert p.state() == {"a": 1}
+
+
 def test_19_any_gets_the_other_types(p):
     p.append("A", "B")
     p.create("fromStream('<S>').when({$any(s, e) { s.any = e.eventType }, A(s, e) { s.own = e.eventType }})")
@@ -284,7 +329,7 @@ def test_21_22_24_an_event_has_its_fields(p):
     for body in ("text", ""):
         p.append("A", data=body, content_type="application/octet-stream")
         seen = p.state()
-        assert (seen["isJson"], seen["bodyRaw"], "data" in seen) == (False, body, False)
+        assert (seen["isJson"], seen["bodyRaw"], "data" in seen) == (False, body or None, False)
 
 
 def test_29_metadata_that_is_no_json_fails_only_who_looks(p):
@@ -371,6 +416,34 @@ def test_41_42_deletions_are_told(p, client):
     assert [p.state(stream) for stream in (p.s, p.t, p.out)] == [{"n": 2, "soft": True}, {"n": 1, "soft": False}, {}]
 
 
+@cases(
+    "handler, deleted, recreated",
+    {
+        "replaces": ("() => ({n: 10})", {"n": 10}, {"n": 11}),
+        "removes": ("() => null", {}, {"n": 1}),
+        "assigns": ("s => s.n = 20", {"n": 20}, {"n": 21}),
+    },
+)
+def test_the_value_that_deleted_returns_counts(p, client, handler, deleted, recreated):
+    p.create("fromCategory('<C>').foreachStream()" + COUNTING.replace("A:", f"$deleted: {handler}, A:"))
+    p.append("A", "A")
+    p.state()
+    client.delete_stream(p.s, current_version=ANY)
+    p.append("A", to=p.t)
+    assert p.state(p.s) == deleted
+    p.append("A")
+    assert p.state(p.s) == recreated
+
+
+def test_null_removes_a_partition_and_its_result(p):
+    handlers = COUNTING.replace("A:", "$created(s) { s.n += 10 }, Gone: () => null, A:")
+    p.create("fromCategory('<C>').foreachStream()" + handlers + ".transformBy(s => [s.n])")
+    for type, state in [("A", {"n": 11}), ("Gone", {}), ("A", {"n": 11})]:
+        p.append(type)
+        assert p.state(p.s) == state
+    assert [event.type for event in p.results(f"-{p.s}")] == ["Result", "ResultRemoved", "Result"]
+
+
 def test_43_partitions_share_a_state(p):
     p.create(
         "fromCategory('<C>').foreachStream().when({$init: () => ({n: 0}), $initShared: () => ({n: 0}), A(s) { s[0].n++; s[1].n++ }})"
@@ -414,6 +487,26 @@ def test_an_event_fails_with_its_reason(p, statements, text):
     p.append("A")
     p.emitting(statements)
     assert text in p.fault()
+
+
+def test_init_may_emit(p):
+    p.append("A", "A")
+    handlers = "{$init() { emit('<OUT>', 'Init', {}); return {} }, A() { emit('<OUT>', 'B', {}) }}"
+    p.create("fromStream('<S>').when(%s)" % handlers, emit_enabled=True)
+    assert [event.type for event in p.read()] == ["Init", "B", "B"]
+
+
+def test_half_a_surrogate_pair_is_replaced_wherever_it_leaves_the_script(p):
+    p.append("A", data='"a😀"')
+    p.create(
+        "fromStream('<S>').partitionBy(e => e.data.slice(0, 2)).when({A(s, e) { const half = e.data.slice(0, 2);"
+        "emit('<OUT>' + half, half, [half], {[half]: half}) }}).transformBy(() => ['\\ud83d'])",
+        emit_enabled=True,
+    )
+    half = "a\ufffd"
+    [event] = p.read(p.out + half)
+    assert (event.type, json.loads(event.data), json.loads(event.metadata)[half]) == (half, [half], half)
+    assert data(p.results(f"-{half}")) == [["\ufffd"]]
 
 
 def test_52_emitting_has_to_be_enabled(p):

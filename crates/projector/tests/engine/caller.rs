@@ -56,6 +56,10 @@ impl Caller {
             Err(error) => panic!("{error}"),
         };
         for change in &folded.changes {
+            if change.state.is_empty() {
+                self.stored.remove(&change.partition);
+                continue;
+            }
             let stored = self.stored.entry(change.partition.clone()).or_default();
             stored.partition.clone_from(&change.partition);
             stored.state = Some(change.state.clone());

@@ -62,7 +62,7 @@ fn contradictions_are_refused() {
             "fromAll().foreachStream().when({ $deleted() {}, $initShared: () => 0 })",
             "Cannot handle deletes in bi-state projections",
         ),
-        ("fromAll().when({ A: 1 })", "A: function expected"),
+        ("fromAll(); on_event('A', 1)", "A: function expected"),
         ("fromStream(7)", "fromStream: string expected"),
     ] {
         let refusal = refusal(script);

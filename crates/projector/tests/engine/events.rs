@@ -67,7 +67,7 @@ fn an_event_that_is_not_json_is_handed_over_as_text() {
     let binary = Event { is_json: false, ..event("s", "A", "{1") };
     assert_eq!(see("[e.isJson, e.data === undefined, e.bodyRaw]", binary), r#"[false,true,"{1"]"#);
     let empty = Event { is_json: false, ..event("s", "A", "") };
-    assert_eq!(see("[e.bodyRaw]", empty), r#"[""]"#);
+    assert_eq!(see("[e.bodyRaw]", empty), "[null]");
 }
 
 #[test]

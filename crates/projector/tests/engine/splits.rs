@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use crate::caller::{Caller, event};
 
 /// Scripts whose states are not plain, or are shared, or come from `partitionBy`.
-const SCRIPTS: [&str; 13] = [
+const SCRIPTS: [&str; 15] = [
     // Plain values that JSON does not know.
     "fromAll().foreachStream().when({ $init: () => ({ sum: 0, zero: 0 }),
         A: (s, e) => { s.sum += e.data.n; }, B: (s, e) => { s.sum += e.data.missing; },
@@ -63,6 +63,15 @@ const SCRIPTS: [&str; 13] = [
         C: s => [s[1], s[0]] })",
     "fromAll().foreachStream().when({ $created: (s, e) => { s.created = e.position; emit('out', 'Created', {}); },
         A: s => { Object.freeze(s); }, B: s => { s.n = (s.n || 0) + 1; }, C: s => ({ get n() { return 5; } }) })",
+    // Numbers that JSON lacks, and halves of surrogate pairs, in a small and in a watched state.
+    r"fromAll().foreachStream().when({
+        $init: () => ({ min: Infinity, max: -Infinity, text: '' }),
+        $created: (s, e) => { if (e.streamId == 'a') s.pad = 'x'.repeat(600); },
+        A: (s, e) => { s.min = Math.min(s.min, e.data.n); emit('out', 'S', [String(s.max), String(s.nan), escape(s.text)]); },
+        B: (s, e) => { s.text += e.data.n % 2 ? '\ud83d' : '\ude00'; s.nan = NaN; s.names = Object.keys(s).map(escape).join(); },
+        C: (s, e) => { s[e.data.n ? '\udfffNaN' : 'k'] = e.data.n % 2 ? '\udfffNaN' : [1 / 0, '\\ud83d null\t']; } })",
+    "fromAll().foreachStream().when({ $init: () => { emit('out', 'Init', {}); return { n: 0 }; },
+        A: s => { s.n++; }, B: s => { s.n += 2; }, C: () => null }).transformBy(s => s.n)",
     // Small states that look plain and are not.
     "const hidden = Symbol.for('hidden');
      fromAll().when({

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use annals_core::Revision;
 use annals_core::projection::{Partition, Projection, Step, View};
 use annals_projector::messages::Source;
+use annals_projector::plain_json;
 use annals_store::{Direction, PageLimit, Store};
 
 use super::lineage::Lineage;
@@ -62,7 +63,7 @@ pub(super) fn compare(
     let has_partitions = source.partitions() != annals_projector::messages::Partitions::None;
     let metadata = step::placed(projection, step.after, &Lineage::starting_at(step.after.get()), b"{}");
     for (partition, view) in views.into_iter().filter(|(partition, _)| !(has_partitions && partition.is_root())) {
-        let json = view.map(|view| view.result.unwrap_or(view.state)).filter(|json| json != NULL);
+        let json = view.map(|view| view.result.unwrap_or_else(|| plain_json(&view.state))).filter(|json| json != NULL);
         // One that cannot be written fails the partition's next event, which names the reason.
         let Ok(result) = step::result(projection, source, partition, step::random_id(), metadata.clone(), json) else {
             continue;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use annals_client::Client;
 use annals_projector::messages::{Emitted, Event, EventKind, Source, StoredState};
+use annals_projector::plain_json;
 use anyhow::Context as _;
 use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
@@ -173,7 +174,7 @@ fn described(source: &Source, event: Event, effects: FoldEffects) -> std::io::Re
 fn partition_state(source: &Source, stored: &StoredState) -> std::io::Result<PartitionState> {
     let json = |json: &Option<bytes::Bytes>| {
         Ok::<_, serde_json::Error>(match json {
-            Some(json) => serde_json::from_slice(json)?,
+            Some(json) => serde_json::from_slice(&plain_json(json))?,
             None => RawValue::NULL.to_owned(),
         })
     };
@@ -229,7 +230,7 @@ fn print(source: &Source, event: &Event, effects: &FoldEffects) -> std::io::Resu
 }
 
 fn text(json: &Option<bytes::Bytes>) -> String {
-    json.as_ref().map_or_else(|| "none".to_owned(), |json| String::from_utf8_lossy(json).into_owned())
+    json.as_ref().map_or_else(|| "none".to_owned(), |json| String::from_utf8_lossy(&plain_json(json)).into_owned())
 }
 
 /// Returns a state as text: all of it if it is new, else the fields that changed.

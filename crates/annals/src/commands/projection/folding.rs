@@ -95,6 +95,10 @@ impl Folding {
             Some(PartitionResult { json }) => json,
             None => before.result.clone(),
         };
+        if state.is_empty() {
+            self.states.remove(&partition);
+            return (before, none(&partition));
+        }
         let after = StoredState { partition: partition.clone(), state: Some(state), result };
         self.states.insert(partition, after.clone());
         (before, after)

@@ -155,7 +155,7 @@ async fn partitions(context: &Shared, request: Request<PartitionsRequest>) -> Re
 }
 
 fn state(partition: String, View { state, result }: View, as_of: Position) -> PartitionState {
-    PartitionState { partition, state, result, as_of: as_of.get() }
+    PartitionState { partition, state: annals_projector::plain_json(&state), result, as_of: as_of.get() }
 }
 
 async fn wait(context: &Shared, request: Request<WaitRequest>) -> Result<WaitReply, Failure> {
