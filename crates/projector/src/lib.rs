@@ -38,4 +38,5 @@ mod script;
 mod states;
 
 pub use engine::{Engine, FoldError};
+pub use script::causation_metadata;
 pub use states::plain_json;

@@ -211,6 +211,9 @@ pub struct Fold {
     /// The part of the partitions that this engine folds. Events of all others are reported as held.
     #[prost(message, optional, tag = "7")]
     pub shard: Option<Shard>,
+    /// True to report each change of a result in this batch, as with [`Source::every_result`].
+    #[prost(bool, tag = "8")]
+    pub every_result: bool,
 }
 
 /// Partitions that catch up with the others.
@@ -341,6 +344,9 @@ pub struct Folded {
     /// Microseconds of CPU time that the batch took.
     #[prost(uint64, tag = "5")]
     pub cpu_micros: u64,
+    /// True if each change of a result is in the [`Outcome`] of its event.
+    #[prost(bool, tag = "6")]
+    pub has_every_result: bool,
 }
 
 /// What became of one event.
@@ -358,7 +364,7 @@ pub struct Outcome {
     /// Events that it caused, in order.
     #[prost(message, repeated, tag = "4")]
     pub emitted: Vec<Emitted>,
-    /// The new result, if each is wanted ([`Source::every_result`]) and this event changed it.
+    /// The new result, if each is wanted ([`Folded::has_every_result`]) and this event changed it.
     #[prost(message, optional, tag = "5")]
     pub result: Option<PartitionResult>,
 }

@@ -83,6 +83,7 @@ impl Projection {
             }
         };
         let cpu_time = thread_cpu_time();
+        let has_every_result = self.source.every_result || fold.every_result;
         let batch = Folding {
             projection: self,
             script: &script,
@@ -92,7 +93,7 @@ impl Projection {
             begun: Instant::now(),
             output_bytes: 0,
             touched: Vec::new(),
-            folded: Folded::default(),
+            folded: Folded { has_every_result, ..Folded::default() },
         };
         let mut folded = match batch.run() {
             Ok(folded) => folded,
@@ -123,13 +124,6 @@ impl Projection {
     /// True if partitions share a state beside their own. Without partitions, both are one state.
     fn has_shared_state(&self) -> bool {
         self.source.bi_state && self.source.partitions() != Partitions::None
-    }
-
-    /// True if results are computed after each event and not at the end of a batch: because each is wanted,
-    /// or because they depend on the shared state, which is another one by then.
-    fn has_result_for_each_event(&self) -> bool {
-        let depends_on_shared_state = self.has_shared_state() && self.source.transforms_state;
-        self.source.produces_results && (self.source.every_result || depends_on_shared_state)
     }
 
     fn check_state(&self, partition: &str, state: &[u8], result: &[u8]) -> Result<(), Problem> {
@@ -206,6 +200,14 @@ impl<E, L: FnMut(&[String]) -> Result<Vec<StoredState>, E>> Folding<'_, L> {
             self.script.forget_events().map_err(|problem| failed(first, None, problem))?;
         }
         Ok(())
+    }
+
+    /// True if results are computed after each event and not at the end of a batch: because each is wanted,
+    /// or because they depend on the shared state, which is another one by then.
+    fn has_result_for_each_event(&self) -> bool {
+        let source = &self.projection.source;
+        let depends_on_shared_state = self.projection.has_shared_state() && source.transforms_state;
+        source.produces_results && (self.folded.has_every_result || depends_on_shared_state)
     }
 
     /// True if the batch has to end before its next event.
@@ -397,7 +399,7 @@ impl<E, L: FnMut(&[String]) -> Result<Vec<StoredState>, E>> Folding<'_, L> {
 
     /// The result of a partition after an event, if it has changed and each is wanted.
     fn result_after_event(&mut self, slot: usize) -> Result<Option<PartitionResult>, Problem> {
-        if !self.projection.has_result_for_each_event() {
+        if !self.has_result_for_each_event() {
             return Ok(None);
         }
         let state = self.state_json(slot)?;
@@ -405,7 +407,7 @@ impl<E, L: FnMut(&[String]) -> Result<Vec<StoredState>, E>> Folding<'_, L> {
         let entry = self.projection.states.use_entry(slot);
         let has_changed = entry.result != result;
         entry.result.clone_from(&result);
-        if !(has_changed && self.projection.source.every_result) {
+        if !(has_changed && self.folded.has_every_result) {
             return Ok(None);
         }
         self.output_bytes += result.as_ref().map_or(0, Bytes::len) as u64;
@@ -458,7 +460,7 @@ impl<E, L: FnMut(&[String]) -> Result<Vec<StoredState>, E>> Folding<'_, L> {
         }
         let is_shared = partition == SHARED && self.projection.has_shared_state();
         let has_result = self.projection.source.produces_results && !is_shared;
-        if has_result && !self.projection.has_result_for_each_event() {
+        if has_result && !self.has_result_for_each_event() {
             let result = self.result(slot, &state)?;
             self.projection.states.use_entry(slot).result = result;
         }

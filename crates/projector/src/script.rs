@@ -411,6 +411,11 @@ impl Cause {
     }
 }
 
+/// Returns a JSON object with `$causedBy` and `$correlationId`, for an event that this one has caused.
+pub fn causation_metadata(cause: &Event) -> String {
+    Cause { id: cause.id.clone(), metadata: cause.metadata.clone() }.complete("", false)
+}
+
 impl ScriptHost {
     fn emit(&self, event: Emitted) -> Result<(), String> {
         let mut outbox = self.outbox.borrow_mut();

@@ -418,7 +418,9 @@ pub(crate) fn indexes_of(
     if record.event_type() != EventType::LINK {
         with(ListKind::EventType, record.event_type())?;
     }
-    if let Some(correlation) = correlation_of(record) {
+    if let Some(correlation) = correlation_of(record)
+        && !is_projection_result(record)
+    {
         with(ListKind::Correlation, &correlation)?;
     }
     if record.revision() == Revision::FIRST && !stream.is_system() {
@@ -441,6 +443,12 @@ pub(crate) fn indexes_of(
         }
     }
     Ok(())
+}
+
+/// True if a projection wrote this record to one of its own streams. A result has the correlation id of
+/// its cause, but readers of `$bc-…` expect only the events of their application, as in KurrentDB.
+fn is_projection_result(record: &Record) -> bool {
+    record.stream().starts_with(annals_core::projection::STREAMS) && record.id().uuid().get_version_num() == 8
 }
 
 /// The rules level that begins behind a record, if it raises that.

@@ -649,6 +649,45 @@ def test_64_65_partitions_have_result_streams(p):
     assert data(p.read(f"{p.out}-{p.s}")) == data(p.read(resolve_links=True)) == [{"n": 2}]
 
 
+def test_results_name_their_causes(p, client):
+    p.create("fromCategory('<C>').foreachStream()" + COUNTING + ".outputState()")
+    p.append("A", "B", "A", metadata=json.dumps({"$correlationId": p.name}).encode())
+    first, _, third = events = p.read(p.s)
+    for results in (p.results(f"-{p.s}"), p.results()):
+        metadata = [json.loads(result.metadata) for result in results]
+        assert [(own["$causedBy"], own["$correlationId"]) for own in metadata] == [
+            (str(first.id), p.name),
+            (str(third.id), p.name),
+        ]
+    assert [event.id for event in client.get_stream(f"$bc-{p.name}", resolve_links=True)] == [e.id for e in events]
+
+
+@cases("tail", {"default-names": "", "own-names": ".outputTo('<OUT>', '<OUT>-{0}')"})
+def test_a_reset_truncates_result_streams(p, client, tail):
+    root, of = (p.out, p.out + "-%s") if tail else (f"$projections-{p.name}-result", f"$projections-{p.name}-%s-result")
+    p.create("fromCategory('<C>').foreachStream()" + COUNTING + ".outputState()" + tail)
+    p.append("A")
+    p.append("A", to=p.t)
+    p.state()
+    client.delete_stream(p.t, current_version=ANY)
+    for resets in (1, 2):
+        client.reset_projection(p.name)
+        assert [(e.stream_position, e.data) for e in p.read(of % p.s)] == [(resets, b'{"n":1}')]
+        assert data(p.read(root, resolve_links=True)) == [{"n": 1}]
+        assert not p.read(of % p.t)
+        assert [event.data.decode() for event in p.read(f"$projections-{p.name}-partitions")] == [p.s]
+        p.restart()
+
+
+def test_a_reset_keeps_a_result_stream_that_others_wrote_to(p, client):
+    p.append("Theirs", to=p.out)
+    p.append("A")
+    p.create(COUNT + ".outputState().outputTo('<OUT>')")
+    p.state()
+    client.reset_projection(p.name)
+    assert [event.type for event in p.read()] == ["Theirs", "Result", "Result"]
+
+
 def test_66_catching_up_writes_few_results_unless_all_are_wanted(p):
     p.append(*["A"] * 2000)
     p.create(COUNT + ".outputState()")

@@ -17,6 +17,9 @@ use crate::status::Failure;
 
 const PAGE: PageLimit = PageLimit { records: 4_000, bytes: 4 * 1024 * 1024 };
 
+/// A last page with at most this many events is new input, not a backlog.
+const CAUGHT_UP_EVENTS_MAX: usize = 100;
+
 /// The end of a read that has none.
 pub(super) const NO_END: Position = Position::new(u64::MAX);
 
@@ -99,6 +102,11 @@ impl Feed {
         if self.events().is_empty() {
             (self.page.events, self.taken) = (Vec::new(), 0);
         }
+    }
+
+    /// True if the present page is short and reaches the end of the source.
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.page.at_end && self.page.events.len() <= CAUGHT_UP_EVENTS_MAX
     }
 
     /// True if everything is done that was there when the last page was read.

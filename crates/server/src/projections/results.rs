@@ -1,8 +1,10 @@
-//! Bringing result streams up to date after a generation was built without writing them.
+//! Bringing result streams up to date after a generation was built without writing them, and truncating
+//! them after a reset.
 //!
 //! Each view is compared with the newest event of its result stream, and so is each partition that ever
 //! had a result: it may have no view now. Only what differs is written, so a new runner can begin anew.
 
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use annals_core::Revision;
@@ -13,7 +15,7 @@ use annals_store::{Direction, PageLimit, Store};
 
 use super::lineage::Lineage;
 use super::states::NULL;
-use super::step;
+use super::{emitted, step};
 use crate::status::Failure;
 
 const PAGE: PageLimit = PageLimit { records: 500, bytes: 1024 * 1024 };
@@ -77,6 +79,43 @@ pub(super) fn compare(
             step.partitions.push((result.partition.clone(), metadata.clone()));
         }
         step.results.push(result);
+    }
+    Ok((step, next))
+}
+
+/// Returns a step that truncates the result streams of one page of the partitions from before a reset,
+/// and the revision at which the next page begins. The list of partitions is truncated last, so a runner
+/// that is interrupted starts again and misses nothing. Blocking.
+pub(super) fn truncate(
+    store: &Store,
+    projection: &Projection,
+    source: &Source,
+    from: Revision,
+) -> Result<(Step, Option<Revision>), Failure> {
+    let list = projection.name.partitions();
+    let mut streams = BTreeSet::new();
+    let mut next = None;
+
+    // Partitions that get no new result must not keep their old one, so all known partitions are visited.
+    if from > Revision::FIRST || emitted::reset_point(store, projection, &list)?.is_some() {
+        let view = store.view(&list, SystemTime::now().into())?;
+        let page = store.read_stream(&view, from.max(view.first_visible), Direction::Forward, PAGE)?;
+        let names = page.records.iter().filter_map(|record| std::str::from_utf8(record.data_slice()).ok());
+        for partition in names.filter_map(|name| Partition::new(name).ok()) {
+            streams.extend(step::result_stream(projection, source, &partition).ok());
+        }
+        next = page.next;
+    }
+    if next.is_none() {
+        streams.extend(step::result_stream(projection, source, &Partition::root()).ok());
+        streams.insert(list);
+    }
+
+    let mut step = step::empty(projection, &projection.live);
+    for stream in streams {
+        if let Some(before) = emitted::reset_point(store, projection, &stream)? {
+            step.truncated.push((stream, before));
+        }
     }
     Ok((step, next))
 }

@@ -21,8 +21,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_core::Position;
 use annals_core::projection::{Change, Ending, Mode, Projection, RunStatus, Step, inline};
+use annals_core::{Position, Revision};
 use futures::future::OptionFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -95,6 +95,22 @@ async fn serve(log: &mut Proposals) -> Result<Infallible, Interruption> {
     }
 }
 
+/// Truncates the result streams that still show what was written before a reset.
+async fn truncate_results(log: &mut Proposals, lane: &mut Lane) -> Result<(), Interruption> {
+    let mut next = Some(Revision::FIRST);
+    while let Some(from) = next {
+        let store = log.context().node.store().clone();
+        let projection = log.projection().clone();
+        let source = lane.folder.source().clone();
+        let (step, following) = blocking(move || results::truncate(&store, &projection, &source, from)).await?;
+        if !step.truncated.is_empty() {
+            lane.commit(log, step).await?;
+        }
+        next = following;
+    }
+    Ok(())
+}
+
 /// The work on the generation whose views are shown.
 struct LiveGeneration {
     lane: Lane,
@@ -105,9 +121,12 @@ struct LiveGeneration {
 }
 
 impl LiveGeneration {
-    async fn begin(log: &Proposals) -> Result<LiveGeneration, Interruption> {
+    async fn begin(log: &mut Proposals) -> Result<LiveGeneration, Interruption> {
         let (projection, store) = (log.projection().clone(), log.context().node.store().clone());
-        let lane = Lane::begin(log, projection.live.number, projection.definition).await?;
+        let mut lane = Lane::begin(log, projection.live.number, projection.definition).await?;
+        if projection.epoch > 0 && lane.folder.source().produces_results {
+            truncate_results(log, &mut lane).await?;
+        }
         let end = match projection.mode {
             Mode::Continuous => NO_END,
             Mode::OneTime | Mode::Transient => {

@@ -4,6 +4,7 @@ use annals_core::limits::MESSAGE_BYTES_MAX;
 use annals_core::projection::{Generation, Partition, Projection, ResultEvent, Step, emitted_id};
 use annals_core::seeded::{self, Bug};
 use annals_core::{Content, Event, EventId, EventType, Position, Properties, StreamName};
+use annals_projector::causation_metadata;
 use annals_projector::messages::{self, Emitted, Folded, Handling, Source};
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -11,8 +12,8 @@ use uuid::Uuid;
 use super::lineage::{Charges, Ledger, Lineage, WriteKind};
 use super::states::view_of;
 
-const RESULT: &str = "Result";
-const RESULT_REMOVED: &str = "ResultRemoved";
+pub(super) const RESULT: &str = "Result";
+pub(super) const RESULT_REMOVED: &str = "ResultRemoved";
 
 /// The number of a result among the events with one cause. A script emits fewer.
 const RESULT_NUMBER: u16 = u16::MAX;
@@ -69,7 +70,7 @@ pub(super) fn build(
         let partition = partition(&change.partition).map_err(not_built)?;
         builder.step.views.push((partition.clone(), view_of(source, &change)));
         if let Some(result) = change.result
-            && !source.every_result
+            && !folded.has_every_result
             && !is_quiet(projection, generation, Position::new(cause.position))
         {
             builder.add_result(cause, &Lineage::of(cause), partition, result.json).map_err(not_built)?;
@@ -121,7 +122,7 @@ impl StepBuilder<'_> {
     ) -> Result<(), String> {
         let position = Position::new(cause.position);
         let id = emitted_id(self.projection.id, self.projection.epoch, position, RESULT_NUMBER);
-        let metadata = placed(self.projection, position, lineage, b"{}");
+        let metadata = placed(self.projection, position, lineage, causation_metadata(cause).as_bytes());
         let result = result(self.projection, self.source, partition, id, metadata, json)?;
         self.charge(lineage, WriteKind::Bookkeeping, result.event.size())?;
         if result.link.is_some() {
@@ -182,6 +183,26 @@ fn writable(name: &str) -> Result<StreamName, String> {
     Ok(stream)
 }
 
+/// Returns the stream for the results of a partition. The root's also gets links to those of all others.
+pub(super) fn result_stream(
+    projection: &Projection,
+    source: &Source,
+    partition: &Partition,
+) -> Result<StreamName, String> {
+    let named = if partition.is_root() {
+        source.result_stream.clone()
+    } else {
+        source.partition_result_stream.as_ref().map(|pattern| pattern.replace("{0}", partition.as_str()))
+    };
+    match named {
+        Some(name) => writable(&name),
+        None => projection
+            .name
+            .results_of(partition)
+            .ok_or_else(|| "the name of its partition fits into no stream".to_owned()),
+    }
+}
+
 /// Returns the event that tells a result, or that a partition has none any more.
 pub(super) fn result(
     projection: &Projection,
@@ -191,17 +212,8 @@ pub(super) fn result(
     metadata: Bytes,
     json: Option<Bytes>,
 ) -> Result<ResultEvent, String> {
-    let root = match &source.result_stream {
-        Some(name) => writable(name)?,
-        None => projection.name.results(),
-    };
-    let stream = match (&source.partition_result_stream, partition.is_root()) {
-        (_, true) => root.clone(),
-        (Some(pattern), false) => writable(&pattern.replace("{0}", partition.as_str()))?,
-        (None, false) => {
-            projection.name.results_of(&partition).ok_or("the name of its partition fits into no stream")?
-        }
-    };
+    let root = result_stream(projection, source, &Partition::root())?;
+    let stream = result_stream(projection, source, &partition)?;
     let (event_type, data) = match json {
         Some(json) => (RESULT, json),
         None => (RESULT_REMOVED, Bytes::new()),

@@ -90,7 +90,7 @@ impl Lane {
             return Ok(0);
         }
         let blocked = self.failures.keys().map(|partition| partition.as_str().to_owned()).collect();
-        let scope = Fold { blocked, ..Fold::default() };
+        let scope = Fold { blocked, every_result: self.feed.is_caught_up(), ..Fold::default() };
         let done = match self.fold(log, None, events_max, &scope, |step, through| step.through = through).await? {
             BatchFate::Done(events) => events,
             BatchFate::Failed(why) => self.pass_failed(log, &why).await.map(|()| 1)?,
