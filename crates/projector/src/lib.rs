@@ -38,5 +38,5 @@ mod script;
 mod states;
 
 pub use engine::{Engine, FoldError};
-pub use script::causation_metadata;
+pub use script::{EMPTY_SCRIPT, causation_metadata};
 pub use states::plain_json;

@@ -511,6 +511,8 @@ pub enum ProblemKind {
     Partition = 4,
     /// It emitted too much, or emitted though that is not enabled.
     Emitting = 5,
+    /// It defines neither a source nor a handler.
+    Empty = 6,
 }
 
 impl std::fmt::Display for Problem {

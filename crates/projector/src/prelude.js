@@ -296,8 +296,10 @@
   };
 
   // Checks what the script described, and makes it ready to fold. Returns the source as JSON.
+  // Returns undefined for an empty script: one with neither a source nor a handler.
   function finishDefinition() {
     const named = source.streams.length > 0 || source.categories.length > 0;
+    if (!source.all && !named && handlers.size === 0 && anyHandler === undefined) return undefined;
     if (!source.all && !named) throw new Error("None of streams and categories are included");
     if (source.all && named) throw new Error("Both FromAll and specific categories/streams cannot be set");
     if (source.streams.length > 0 && source.categories.length > 0) {

@@ -37,6 +37,9 @@ const EMITTED_MAX: usize = 10_000;
 const EMITTED_BYTES_MAX: usize = 16 << 20;
 const LOG_LINE_BYTES_MAX: usize = 4096;
 
+/// The error of a script that defines nothing, in the words of KurrentDB.
+pub const EMPTY_SCRIPT: &str = "None of streams and categories are included";
+
 const PRELUDE: &str = include_str!("prelude.js");
 const SCRIPT_FILE: &str = "projection.js";
 
@@ -129,6 +132,9 @@ impl Script {
             let defined = define(&ctx, &host, definition);
             check(&ctx, &host, "compile", defined)
         })?;
+        let Some(source) = source else {
+            return Err(Problem::new(ProblemKind::Empty, EMPTY_SCRIPT));
+        };
         let source = serde_json::from_str(&source)
             .map_err(|error| Problem::new(ProblemKind::Script, format!("the definition is unreadable: {error}")))?;
         let script = Script {
@@ -323,8 +329,13 @@ fn new_context(host: &Rc<ScriptHost>) -> rquickjs::Result<Context> {
     Context::full(&runtime)
 }
 
-/// Evaluates prelude and script. Returns the functions of the prelude, and the source as JSON.
-fn define<'js>(ctx: &Ctx<'js>, host: &Rc<ScriptHost>, definition: &Define) -> rquickjs::Result<(Functions, String)> {
+/// Evaluates prelude and script. Returns the functions of the prelude, and the source as JSON unless the
+/// script is empty.
+fn define<'js>(
+    ctx: &Ctx<'js>,
+    host: &Rc<ScriptHost>,
+    definition: &Define,
+) -> rquickjs::Result<(Functions, Option<String>)> {
     let settings = Object::new(ctx.clone())?;
     settings.set("deterministic", definition.deterministic)?;
     settings.set("keepObjects", !definition.serializes_every_state)?;

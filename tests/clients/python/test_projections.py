@@ -197,7 +197,7 @@ def test_10_links_are_followed(p):
     "script, text",
     {
         11: ("fromStream('a').foreachStream()", "TypeError"),
-        12: ("({})", "None of streams and categories are included"),
+        12: ("on_any(() => {})", "None of streams and categories are included"),
         13: ("fromAll().when({$deleted() {}})", "only supported with foreachStream()"),
         "13-shared": ("fromAll().foreachStream().when({$initShared() {}, $deleted() {}})", "in bi-state projections"),
         14: ("options({BISTATE: true, foo: 1})", "Unrecognized option: foo"),
@@ -212,6 +212,21 @@ def test_a_script_with_an_error_is_refused(p, script, text):
         p.create(script)
     with pytest.raises(NotFoundError):
         p.statistics()
+
+
+@pytest.mark.parametrize("script", ["", " // to be written\n"])
+def test_an_empty_script_creates_a_faulted_projection(p, client, script):
+    p.append("A")
+    p.create(script)
+    client.delete_projection(p.name, delete_emitted_streams=True)
+    p.create(script)
+    for call in (client.disable_projection, client.abort_projection, client.enable_projection, client.reset_projection):
+        call(p.name)
+        assert p.statistics().status == "Faulted"
+    p.update(script, emit_enabled=True)
+    assert (p.statistics().status, p.fault()) == ("Faulted", "None of streams and categories are included")
+    p.update(COUNT)
+    assert p.state() == {"n": 1}
 
 
 # --- events and states

@@ -68,8 +68,11 @@ impl Service {
             if matches!(change, Change::Update { .. } | Change::Disable { .. }) {
                 changes::checkpoint(context, &name, patience).await?;
             }
-            changes::apply(context, change, patience).await?;
+            let changed = changes::apply(context, change, patience).await?;
             context.access.audit.administered(&caller, act, &name, Decision::Allowed);
+            if let Some(projection) = changed {
+                changes::fault_if_empty(context, projection, patience).await?;
+            }
             Ok(())
         };
         changed.await.map_err(|failure: Failure| refuse_v1(context, &failure))

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use annals_core::projection::{
-    Answer, Change, FailedPartition, Inline, Mode, PROJECTIONS_MAX, Projection, Step, inline,
+    Answer, Change, Ending, FailedPartition, Inline, Mode, PROJECTIONS_MAX, Projection, Reason, Step, inline,
 };
 use annals_core::rules::Level;
 use annals_core::{Command, Expected, Housekeeping, Position, Revision};
-use annals_projector::messages::{Define, OnError};
+use annals_projector::EMPTY_SCRIPT;
+use annals_projector::messages::{Define, OnError, Source};
 use annals_raft::{Patience, Route};
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -25,6 +26,7 @@ use crate::deadline::Deadline;
 use crate::status::Failure;
 
 /// Checks a script, and that its owner may read what it selects. Returns the definition for the log.
+/// An empty script passes, because KurrentDB accepts it: see [`fault_if_empty`].
 ///
 /// # Errors
 /// [`Failure::Invalid`] has the error of the script.
@@ -42,7 +44,11 @@ pub(crate) async fn check(
     let _turn = context.projections.checks.acquire().await.expect("it is never closed");
     let define =
         Define { name: name.to_owned(), script: definition.query.clone(), emit_enabled: emits, ..Define::default() };
-    let folder = Folder::new(define, vec![Arc::default()], Arc::default()).await.map_err(refusal)?;
+    let folder = match Folder::new(define, vec![Arc::default()], Arc::default()).await {
+        Ok(folder) => folder,
+        Err(NotFolded::Empty(_)) => return Ok(definition.with_source(&Source::default()).encode()),
+        Err(error) => return Err(refusal(error)),
+    };
     if emits && folder.source().on_error() == OnError::Isolate {
         return Err(Failure::invalid(
             "query",
@@ -66,7 +72,7 @@ pub(super) fn check_length(definition: &Definition) -> Result<(), Failure> {
 /// Returns the refusal of the request that brought a script.
 pub(super) fn refusal(error: NotFolded) -> Failure {
     match error {
-        NotFolded::Script(why) | NotFolded::Event(why) => Failure::invalid("query", why),
+        NotFolded::Script(why) | NotFolded::Empty(why) | NotFolded::Event(why) => Failure::invalid("query", why),
         NotFolded::Failure(failure) => failure,
     }
 }
@@ -106,6 +112,48 @@ pub(crate) async fn apply(
         Answer::TooMany => Err(Failure::ProjectionLimit(format!("There are {PROJECTIONS_MAX} projections already."))),
         Answer::RulesTooOld => Err(Failure::RulesTooOld { what: "projections", needed: Level::SECOND }),
         Answer::Stepped(_) | Answer::Assigned => Err(Failure::Broken),
+    }
+}
+
+/// Faults a projection that a change has started with an empty script.
+///
+/// Its runner would do the same a moment later. Clients expect it when their call returns, and for example
+/// delete the projection without disabling it.
+///
+/// # Errors
+/// The definition cannot be read, or the log cannot be reached.
+pub(crate) async fn fault_if_empty(
+    context: &Context,
+    projection: Arc<Projection>,
+    patience: Patience,
+) -> Result<(), Failure> {
+    if !projection.is_running() {
+        return Ok(());
+    }
+    // The change may not be applied on this node yet. Then the runner faults the projection.
+    let store = context.node.store().clone();
+    if store.projections().get(projection.id).is_none_or(|applied| applied.definition != projection.definition) {
+        return Ok(());
+    }
+    let name = projection.name.clone();
+    let revision = projection.definition;
+    let definition = blocking(move || Definition::load(&store, &name, revision)).await?;
+    if !definition.is_empty() {
+        return Ok(());
+    }
+
+    let end = Change::End {
+        projection: projection.id,
+        version: projection.version,
+        generation: projection.live.number,
+        after: projection.live.checkpoint.position,
+        ending: Ending::Faulted(Reason::new(EMPTY_SCRIPT)),
+    };
+    match apply(context, end, patience).await {
+        // The runner was faster. Wait until this node shows that.
+        Ok(None) => Ok(context.node.read_barrier(patience.outcome).await.map(|_| ())?),
+        Ok(Some(_)) | Err(Failure::ProjectionNotFound(_)) => Ok(()),
+        Err(failure) => Err(failure),
     }
 }
 

@@ -60,6 +60,11 @@ impl Definition {
         })
     }
 
+    /// True if the script defines nothing, so that the projection cannot run.
+    pub(super) fn is_empty(&self) -> bool {
+        self.source.is_empty()
+    }
+
     /// Returns what the script selects.
     ///
     /// # Errors

@@ -12,7 +12,8 @@ use std::time::Duration;
 use annals_core::projection::Inline;
 use annals_core::seeded::{self, Bug};
 use annals_projector::messages::{
-    Call, Define, DropProjection, Event, Fold, Folded, Forget, Handling, OnError, Only, Reply, Shard, Source,
+    Call, Define, DropProjection, Event, Fold, Folded, Forget, Handling, OnError, Only, ProblemKind, Reply, Shard,
+    Source,
 };
 use futures::future::join_all;
 use prost::Message as _;
@@ -59,6 +60,8 @@ pub(super) struct Folder {
 pub(super) enum NotFolded {
     /// The script cannot be defined.
     Script(String),
+    /// The script defines nothing. A projection may have such a script, but is faulted.
+    Empty(String),
     /// The first event cannot be folded.
     Event(String),
     /// The surroundings failed.
@@ -215,6 +218,9 @@ impl Folder {
         for engine in &self.engines {
             match engine.call(Call::Define(self.definition.clone()), StateSource::Memory(&BTreeMap::new())).await {
                 Ok(Reply::Defined(source)) => self.source = source,
+                Ok(Reply::Refused(problem)) if problem.kind() == ProblemKind::Empty => {
+                    return Err(NotFolded::Empty(problem.to_string()));
+                }
                 Ok(Reply::Refused(problem)) => return Err(NotFolded::Script(problem.to_string())),
                 Ok(Reply::Lacks(_) | Reply::Folded(_) | Reply::Failed(_) | Reply::Undefined(_)) => {
                     return Err(NotFolded::Failure(Failure::Broken));

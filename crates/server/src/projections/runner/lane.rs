@@ -243,7 +243,9 @@ impl Lane {
 
 fn interruption(generation: u32, error: NotFolded) -> Interruption {
     match error {
-        NotFolded::Script(why) | NotFolded::Event(why) => Interruption::Fault { generation, why },
+        NotFolded::Script(why) | NotFolded::Empty(why) | NotFolded::Event(why) => {
+            Interruption::Fault { generation, why }
+        }
         NotFolded::Failure(failure) => Interruption::Failed(failure),
     }
 }
