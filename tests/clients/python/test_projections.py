@@ -577,6 +577,14 @@ def test_a_loop_that_fans_out_is_stopped_early(p, client, statements):
     assert len(client.get_stream(p.s)) + len(client.get_stream(p.t)) == 1 + 2 + 4 + 8 + 1000
 
 
+def test_a_loop_that_fans_out_from_many_events_is_stopped_early(p, client):
+    p.append(*["A"] * 50)
+    p.emitting("for (let i = 0; i < 4; i++) emit('<T>', 'A', {})")
+    assert "feeds itself" in p.fault()
+    # Each origin alone could write 4 + 16 + 64 + 1,000 events.
+    assert client.get_current_version(p.t) < 50 * (84 + 40) + 20_000
+
+
 def test_two_projections_that_each_emit_one_event_are_stopped_early(p, q, client):
     q.c, q.s = p.c, p.t
     for projection in (p, q):

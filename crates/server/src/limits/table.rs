@@ -513,6 +513,13 @@ fn projections() -> Vec<Limit> {
             "the runner",
             fails,
         ),
+        limit(
+            "events that a projection writes in loops that fan out, without catching up",
+            volume(lineage::WIDE_LOOPS_MAX),
+            None,
+            "the runner",
+            fails,
+        ),
         limit("projections that a call waits for", count(awaited::NAMES_MAX as u64), None, "the request", invalid),
         limit("queries on a node", count(engines::QUERIES_MAX as u64), None, "the request", exhausted),
         limit("time of a query", seconds(query::TIME_MAX), None, "between batches", exhausted),

@@ -12,6 +12,8 @@
 //! - For one origin, a projection writes at most [`INDIRECT_MAX`] in reaction to events of projections,
 //!   and at most [`LOOP_MAX`] once the chain keeps returning to it. The ledger counts real writes, so it
 //!   makes no difference whether one handler emits many events or many projections emit one each.
+//! - A script that starts on a long history loops for all origins at once, and each would use its whole
+//!   quota. So loops that widen also share one quota, [`WIDE_LOOPS_MAX`], until the projection catches up.
 //! - The ledger is in memory. A runner that starts again grants each origin a new quota.
 //! - Reactions to appended events are not counted here. The engine limits those for each event.
 
@@ -34,6 +36,12 @@ pub(crate) const INDIRECT_MAX: Volume = Volume { events: 50_000, bytes: 64 << 20
 /// Events of any kind that a projection may write for one origin in a loop. Large enough for a chain of
 /// [`CHAIN_MAX`] with some side effects in each round.
 pub(crate) const LOOP_MAX: Volume = Volume { events: 1_000, bytes: 16 << 20 };
+
+/// Events that a projection may write in wide loops, for all origins together, without catching up.
+pub(crate) const WIDE_LOOPS_MAX: Volume = Volume { events: 20_000, bytes: 256 << 20 };
+
+/// A loop is wide once it has written more than this many events for each round.
+const NARROW_EVENTS_PER_ROUND: u64 = 10;
 
 /// A chain is a loop once it has passed the same projection this often. A script that splits an event
 /// and then handles the parts stays below it.
@@ -141,6 +149,12 @@ pub(super) enum Runaway {
     )]
     Loop { origin: u64 },
     #[error(
+        "a projection feeds itself: it has written more than {} events or {} MiB in loops that fan out",
+        WIDE_LOOPS_MAX.events,
+        WIDE_LOOPS_MAX.bytes >> 20
+    )]
+    WideLoops,
+    #[error(
         "a projection feeds itself or is fed by others: the event at position {origin} has made it emit more than {} \
          events or {} MiB in reaction to events of projections",
         INDIRECT_MAX.events,
@@ -158,11 +172,19 @@ struct OriginUsage {
 
 /// The committed writes of one projection, by origin.
 #[derive(Default)]
-pub(super) struct Ledger(HashMap<u64, OriginUsage>);
+pub(super) struct Ledger {
+    origins: HashMap<u64, OriginUsage>,
+    /// The writes in wide loops since the projection last caught up.
+    wide_loops: Volume,
+}
 
 /// The totals that a ledger will have if a step is committed, for the origins that the step touches.
 #[derive(Default)]
-pub(super) struct Charges(HashMap<u64, OriginUsage>);
+pub(super) struct Charges {
+    origins: HashMap<u64, OriginUsage>,
+    /// `None` if the step writes nothing in a wide loop.
+    wide_loops: Option<Volume>,
+}
 
 impl Ledger {
     /// Adds to `charges` one event of this size, which `writer` wants to write in reaction to `cause`.
@@ -188,10 +210,14 @@ impl Ledger {
         }
 
         let origin = cause.origin;
-        let committed = self.0.get(&origin).copied().unwrap_or_default();
-        let usage = charges.0.entry(origin).or_insert(committed);
+        let committed = self.origins.get(&origin).copied().unwrap_or_default();
+        let usage = charges.origins.entry(origin).or_insert(committed);
         if is_loop && !usage.in_loop.add_within(bytes, LOOP_MAX) {
             return Err(Runaway::Loop { origin });
+        }
+        let is_wide = is_loop && usage.in_loop.events > NARROW_EVENTS_PER_ROUND * visits as u64;
+        if is_wide && !charges.wide_loops.get_or_insert(self.wide_loops).add_within(bytes, WIDE_LOOPS_MAX) {
+            return Err(Runaway::WideLoops);
         }
         if is_indirect && !usage.indirect.add_within(bytes, INDIRECT_MAX) {
             return Err(Runaway::Indirect { origin });
@@ -199,19 +225,26 @@ impl Ledger {
         Ok(())
     }
 
+    /// Notes that the projection has no events left to fold, so its loops have ended.
+    pub(super) fn caught_up(&mut self) {
+        self.wide_loops = Volume::default();
+    }
+
     /// Records the charges of a step that was committed.
     pub(super) fn commit(&mut self, charges: Charges) {
-        self.0.extend(charges.0);
-        if self.0.len() <= ORIGINS_MAX {
+        self.wide_loops = charges.wide_loops.unwrap_or(self.wide_loops);
+        self.origins.extend(charges.origins);
+        if self.origins.len() <= ORIGINS_MAX {
             return;
         }
 
         // Keep the origins that have written most, so that harmless ones cannot push out a runaway.
-        let mut by_usage: Vec<(OriginUsage, u64)> = self.0.drain().map(|(origin, usage)| (usage, origin)).collect();
+        let mut by_usage: Vec<(OriginUsage, u64)> =
+            self.origins.drain().map(|(origin, usage)| (usage, origin)).collect();
         by_usage.sort_unstable();
         let heaviest = by_usage.into_iter().rev().take(ORIGINS_MAX / 2);
-        self.0.extend(heaviest.map(|(usage, origin)| (origin, usage)));
-        debug_assert!(self.0.len() <= ORIGINS_MAX);
+        self.origins.extend(heaviest.map(|(usage, origin)| (origin, usage)));
+        debug_assert!(self.origins.len() <= ORIGINS_MAX);
     }
 }
 
@@ -241,7 +274,7 @@ mod tests {
         }
         ledger.commit(charges);
 
-        assert!(ledger.0.len() <= ORIGINS_MAX);
+        assert!(ledger.origins.len() <= ORIGINS_MAX);
         let charged = ledger.charge(&mut Charges::default(), WRITER, &looping, WriteKind::Bookkeeping, 1);
         assert_eq!(charged, Err(Runaway::Loop { origin: 1 }));
     }

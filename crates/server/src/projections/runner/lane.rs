@@ -83,6 +83,9 @@ impl Lane {
         events_max: usize,
     ) -> Result<usize, Interruption> {
         self.passed += self.feed.fill(until).await.map_err(|failure| self.stopped_by(failure))?;
+        if self.feed.is_drained() {
+            self.ledger.caught_up();
+        }
         if self.feed.events().is_empty() {
             if self.passed >= PASSED_MAX || !self.feed.is_drained() {
                 self.checkpoint(log).await?;
