@@ -419,7 +419,7 @@ pub(crate) fn indexes_of(
         with(ListKind::EventType, record.event_type())?;
     }
     if let Some(correlation) = correlation_of(record)
-        && !is_projection_result(record)
+        && !is_projection_bookkeeping(record)
     {
         with(ListKind::Correlation, &correlation)?;
     }
@@ -445,10 +445,12 @@ pub(crate) fn indexes_of(
     Ok(())
 }
 
-/// True if a projection wrote this record to one of its own streams. A result has the correlation id of
-/// its cause, but readers of `$bc-…` expect only the events of their application, as in KurrentDB.
-fn is_projection_result(record: &Record) -> bool {
-    record.stream().starts_with(annals_core::projection::STREAMS) && record.id().uuid().get_version_num() == 8
+/// True if a projection wrote this record to one of its own streams or to a metastream. It has the
+/// correlation id of its cause, but readers of `$bc-…` expect only the events of their application.
+fn is_projection_bookkeeping(record: &Record) -> bool {
+    let stream = record.stream();
+    let is_internal = stream.starts_with(annals_core::projection::STREAMS) || stream.starts_with("$$");
+    is_internal && record.id().uuid().get_version_num() == 8
 }
 
 /// The rules level that begins behind a record, if it raises that.

@@ -617,6 +617,18 @@ def test_a_loop_through_the_streams_of_a_projection_is_stopped(p, stream, tail):
     assert "feeds itself" in p.fault()
 
 
+def test_a_loop_through_deleting_and_recreating_a_stream_is_stopped(p):
+    p.append("B", to=p.t)
+    p.append("A")
+    p.create(
+        """fromStreams('<S>', '$$<T>').when({$any(s, e) {
+            if (e.data.$tb > 1e18) emit('<T>', 'B', {});
+            else emit('$$<T>', '$metadata', {$tb: JSON.rawJSON('9223372036854775807')}) }})""",
+        emit_enabled=True,
+    )
+    assert "feeds itself" in p.fault()
+
+
 def test_a_pipeline_may_fan_out_and_a_short_loop_may_end(p):
     p.append("A")
     p.create(

@@ -425,8 +425,30 @@ fn place<H: Heads>(heads: &H, step: &Step, name: &Name) -> Result<Result<Vec<Pla
         }
         last = Some((place.event(stream, event)?, stream));
     }
+    let last_planned = place.tail();
     for target in &written.targets {
         place.undelete(target, &written)?;
     }
-    Ok(Ok(place.into_events()))
+    let mut events = place.into_events();
+    let planned = events.partition_point(|placed| placed.position <= last_planned);
+    let (causes, undeletions) = events.split_at_mut(planned);
+    inherit_metadata(causes, undeletions);
+    Ok(Ok(events))
+}
+
+/// Gives each event that recreates a soft-deleted stream the metadata of the write that caused it. A
+/// projection can read such an event, and must see that it continues a chain instead of starting one.
+fn inherit_metadata(causes: &[Placed], undeletions: &mut [Placed]) {
+    if undeletions.is_empty() {
+        return;
+    }
+    let by_stream: BTreeMap<&StreamName, &Bytes> =
+        causes.iter().map(|cause| (&cause.stream, cause.event.metadata())).collect();
+    for Placed { stream, event, .. } in undeletions {
+        let described = stream.described().expect("an undeletion is an event of a metastream");
+        let Some(metadata) = by_stream.get(&described).or_else(|| by_stream.get(&*stream)) else { continue };
+        let event_type = EventType::new(EventType::METADATA).expect("our own types are valid");
+        let metadata = Bytes::clone(metadata);
+        *event = Event::new(event.id(), event_type, Content::Json, Properties::Opaque, metadata, event.data().clone());
+    }
 }
