@@ -69,8 +69,9 @@ struct PipelineState {
     entering: Option<u64>,
     /// The path of the commands in flight.
     path: Path,
-    /// True from a rejection until a command is accepted again.
-    is_probing: bool,
+    /// The time of the first rejection since a command was last accepted. While it is set, one
+    /// command at a time is sent.
+    rejected_since: Option<Instant>,
     /// The highest number of a command that was applied, or may have been.
     last_accepted: Option<u64>,
 }
@@ -95,7 +96,7 @@ impl Ticket {
         }
 
         let is_first = state.waiting.first_key_value().is_some_and(|(first, _)| *first == self.number);
-        let may_join = state.entering.is_none() && state.path == path && !state.is_probing;
+        let may_join = state.entering.is_none() && state.path == path && state.rejected_since.is_none();
         if is_first && (state.in_flight == 0 || may_join) {
             state.waiting.pop_first();
             state.in_flight += 1;
@@ -121,7 +122,7 @@ impl Ticket {
         let was_waiting = state.waiting.insert(self.number, None).is_some();
         assert!(!was_waiting, "command {} is rejected only while it is in flight", self.number);
         state.end_flight(self.number);
-        state.is_probing = true;
+        state.rejected_since.get_or_insert_with(Instant::now);
         state.wake_first();
     }
 }
@@ -129,22 +130,28 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         let mut state = self.state.lock();
-        let was_in_flight = state.waiting.remove(&self.number).is_none();
-        if was_in_flight {
-            // It was sent and not rejected, so it may have been applied.
-            state.end_flight(self.number);
-            state.last_accepted = state.last_accepted.max(Some(self.number));
-            // Another command may have been rejected meanwhile. Its retry must not follow later
-            // ones that are still in flight, so probing ends only when they have all finished.
-            if state.in_flight == 0 {
-                state.is_probing = false;
-            }
+        // A command that is not waiting was sent and not rejected, so it may have been applied.
+        let may_be_applied = state.waiting.remove(&self.number).is_none();
+        if may_be_applied {
+            state.accepted(self.number);
         }
         state.wake_first();
     }
 }
 
 impl PipelineState {
+    /// Records that a command in flight was decided, or has an unknown outcome.
+    fn accepted(&mut self, number: u64) {
+        self.end_flight(number);
+        self.last_accepted = self.last_accepted.max(Some(number));
+
+        // Another command may have been rejected meanwhile. Its retry must not follow later ones
+        // that are still in flight, so the rejection is forgotten only when they have all finished.
+        if self.in_flight == 0 {
+            self.rejected_since = None;
+        }
+    }
+
     fn end_flight(&mut self, number: u64) {
         self.in_flight -= 1;
         if self.entering == Some(number) {
@@ -176,9 +183,11 @@ impl<'a> Turn<'a> {
         Turn { ticket, account }
     }
 
-    /// Returns true if the command belongs to no pipeline.
-    pub(crate) fn is_unordered(self) -> bool {
-        self.ticket.is_none()
+    /// Returns the time since which the pipeline has been looking for a leader: now, unless its
+    /// commands are being rejected. None without a pipeline.
+    pub(crate) fn search_began(self) -> Option<Instant> {
+        let rejected_since = self.ticket?.state.lock().rejected_since;
+        Some(rejected_since.unwrap_or_else(Instant::now))
     }
 
     /// Waits until the command may be sent to the leader that `find_leader` returns then, and

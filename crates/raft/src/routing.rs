@@ -167,7 +167,11 @@ pub(crate) async fn append<R: Router>(
             return Err(AppendError::ShuttingDown);
         }
         let leader = turn.wait(|| router.leader(), deadline).await?;
-        let began_in_time = turn.is_unordered() || Instant::now() < leader_by;
+        // The commands of a pipeline share one search for a leader. Time spent waiting for a turn
+        // does not count, and a long queue does not repeat a failed search for each command.
+        if let Some(search_began) = turn.search_began() {
+            leader_by = leader_by.max(search_began + leaderless_max);
+        }
         let error = match (router.own_id(), leader) {
             (None, _) => AppendError::NotReady("it takes no part in a cluster".into()),
             // It would be refused again. If that refusal came after the deadline, the outcome would be unknown.
@@ -211,9 +215,10 @@ pub(crate) async fn append<R: Router>(
         }
         // Certainly not applied, so it may be tried again.
         let now = Instant::now();
-        if !tried_before && began_in_time && now >= leader_by {
-            // The leader was lost after a long wait: the search begins only now. That does not hold
-            // for a command that has waited for its turn, or each of a pipeline would search again.
+        if let Some(search_began) = turn.search_began() {
+            leader_by = leader_by.max(search_began + leaderless_max);
+        } else if !tried_before && now >= leader_by {
+            // The leader was lost after a long wait: the search begins only now.
             leader_by = now + leaderless_max;
         }
         if now + RETRY >= deadline.min(leader_by) {
