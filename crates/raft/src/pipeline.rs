@@ -88,6 +88,20 @@ impl Pipeline {
 }
 
 impl Ticket {
+    /// Returns when all earlier commands of the pipeline have their results. Call it before this
+    /// command is sent, if a check of it depends on their effects.
+    pub async fn earlier_finished(&self) {
+        poll_fn(|cx| {
+            let mut state = self.state.lock();
+            if state.is_first(self.number) && state.in_flight == 0 {
+                return Poll::Ready(());
+            }
+            state.wake_later(self.number, cx);
+            Poll::Pending
+        })
+        .await;
+    }
+
     /// Is ready when the command may be sent on this path. It is in flight from then on.
     fn poll_turn(&self, cx: &Context<'_>, path: Path) -> Poll<Result<(), Overtaken>> {
         let mut state = self.state.lock();
@@ -95,9 +109,8 @@ impl Ticket {
             return Poll::Ready(Err(Overtaken));
         }
 
-        let is_first = state.waiting.first_key_value().is_some_and(|(first, _)| *first == self.number);
         let may_join = state.entering.is_none() && state.path == path && state.rejected_since.is_none();
-        if is_first && (state.in_flight == 0 || may_join) {
+        if state.is_first(self.number) && (state.in_flight == 0 || may_join) {
             state.waiting.pop_first();
             state.in_flight += 1;
             state.entering = Some(self.number);
@@ -105,8 +118,7 @@ impl Ticket {
             return Poll::Ready(Ok(()));
         }
 
-        let waker = state.waiting.get_mut(&self.number).expect("a command in flight is not sent again");
-        *waker = Some(cx.waker().clone());
+        state.wake_later(self.number, cx);
         Poll::Pending
     }
 
@@ -157,6 +169,16 @@ impl PipelineState {
         if self.entering == Some(number) {
             self.entering = None;
         }
+    }
+
+    fn is_first(&self, number: u64) -> bool {
+        self.waiting.first_key_value().is_some_and(|(first, _)| *first == number)
+    }
+
+    /// Has a waiting command woken when it is the first and something changes.
+    fn wake_later(&mut self, number: u64, cx: &Context<'_>) {
+        let waker = self.waiting.get_mut(&number).expect("a command in flight does not wait for its turn");
+        *waker = Some(cx.waker().clone());
     }
 
     /// Lets the only command that may send check its turn again.

@@ -41,7 +41,7 @@ impl Context {
         patience: Patience,
         ticket: Option<&Ticket>,
     ) -> Result<Outcome, Failure> {
-        self.check_snapshots(caller, &command, patience).await?;
+        self.check_snapshots(caller, &command, patience, ticket).await?;
         if let Caller::Trusted = caller {
             check_settings(&command)?;
             return Ok(self.propose(command, route, patience, ticket).await?);
@@ -84,7 +84,13 @@ impl Context {
 
     /// Refuses snapshots that nobody could use: in a log whose rules do not know them, or without the
     /// revision through which they reach. One that reaches beyond its stream would hide the next event.
-    async fn check_snapshots(&self, caller: &Caller, command: &Command, patience: Patience) -> Result<(), Failure> {
+    async fn check_snapshots(
+        &self,
+        caller: &Caller,
+        command: &Command,
+        patience: Patience,
+        ticket: Option<&Ticket>,
+    ) -> Result<(), Failure> {
         let Command::Append(append) = command else { return Ok(()) };
         let is_of_snapshots = |target: &Target| target.role == Role::Write && target.stream.snapshot_of().is_some();
         if !append.targets.iter().any(is_of_snapshots) {
@@ -111,7 +117,11 @@ impl Context {
             // Others are refused by `apply`, and must not learn how long the stream is.
             self.permit(caller, Right::Write, &stream)?;
             if through.get() >= self.length_after(append, &stream).await? {
-                // This node may lag.
+                // The missing events may be in earlier appends of the same call, or this node may lag.
+                if let Some(ticket) = ticket {
+                    let finished = tokio::time::timeout_at(patience.outcome.into(), ticket.earlier_finished()).await;
+                    finished.map_err(|_elapsed| Failure::Overloaded)?;
+                }
                 self.node.read_barrier(patience.outcome).await?;
                 if through.get() >= self.length_after(append, &stream).await? {
                     let why = format!("a snapshot reaches through revision {through}, which {stream} does not have");

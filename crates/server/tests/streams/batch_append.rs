@@ -237,3 +237,20 @@ async fn the_largest_expected_revision_means_no_stream_in_every_write() {
     };
     streams(&channel).tombstone(s::TombstoneReq { options: Some(options) }).await.expect("it does not exist");
 }
+
+#[tokio::test]
+async fn a_snapshot_may_cover_events_that_were_sent_before_it_on_the_same_call() {
+    const EVENT_COUNT: u128 = 100;
+    let channel = shared().await;
+    for _ in 0..10 {
+        let stream = fresh("covered");
+        let mut requests: Vec<_> = (0..EVENT_COUNT).map(|n| batch(&number(n), &stream, 1, true)).collect();
+        let mut snapshot = batch(&number(EVENT_COUNT), &format!("$snapshot-v@{stream}"), 1, true);
+        snapshot.proposed_messages[0].custom_metadata = format!(r#"{{"$through":{}}}"#, EVENT_COUNT - 1).into();
+        requests.push(snapshot);
+
+        let answers = batches(&channel, requests).await.expect("ended with OK");
+        let answer = &answers[&number(EVENT_COUNT)];
+        assert!(matches!(answer.result, Some(batch_append_resp::Result::Success(_))), "{answer:?}");
+    }
+}
