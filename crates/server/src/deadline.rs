@@ -36,6 +36,11 @@ impl Deadline {
         Deadline(Instant::now().checked_add(own))
     }
 
+    /// Returns true if the client has stopped waiting.
+    pub(crate) fn has_passed(self) -> bool {
+        self.0.is_some_and(|own| own <= Instant::now())
+    }
+
     /// Returns the earlier of this deadline and another moment.
     pub(crate) fn sooner(self, other: Instant) -> Instant {
         self.0.map_or(other, |own| own.min(other))

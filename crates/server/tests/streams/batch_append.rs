@@ -254,3 +254,24 @@ async fn a_snapshot_may_cover_events_that_were_sent_before_it_on_the_same_call()
         assert!(matches!(answer.result, Some(batch_append_resp::Result::Success(_))), "{answer:?}");
     }
 }
+
+/// Some of these deadlines pass while the append waits for its turn, and some while it is committed.
+#[tokio::test]
+async fn an_append_whose_deadline_passes_is_answered_with_a_timeout() {
+    let channel = shared().await;
+    let stream = fresh("hurried");
+    let requests = (0..500).map(|n| {
+        let mut request = batch(&number(n), &stream, 1, true);
+        let soon = prost_types::Duration { seconds: 0, nanos: 10_000 };
+        request.options.as_mut().expect("set").deadline_option =
+            Some(batch_append_req::options::DeadlineOption::Deadline(soon));
+        request
+    });
+    let answers = batches(&channel, requests.collect()).await.expect("ended with OK");
+    assert_eq!(answers.len(), 500);
+    for answer in answers.values() {
+        if !matches!(answer.result, Some(batch_append_resp::Result::Success(_))) {
+            assert_eq!(entry(answer), (4, "Timeout", "Timeout"));
+        }
+    }
+}

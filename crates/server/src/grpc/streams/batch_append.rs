@@ -237,6 +237,10 @@ impl Call {
             let result = match outcome.and_then(|outcome| Ok(outcome.into_append()?)) {
                 Ok(Ok(appended)) => Ok(appended),
                 Ok(Err(refusal)) => Err(refused(refusal)),
+                // It was still in a queue at its own deadline. Applications retry on a timeout.
+                Err(Failure::Overloaded | Failure::NotReady) if deadline.has_passed() => {
+                    Err(Failure::TimedOut("the append was not committed before its deadline".to_owned()))
+                }
                 Err(failure) => Err(failure),
             };
             writing.finish(result.as_ref().map_or_else(Failure::label, |_| "ok"));
