@@ -96,15 +96,26 @@ impl Filter {
         }
     }
 
-    /// A filter that passes what the expression matches anywhere.
+    /// A filter that passes what the expression, in .NET's dialect, matches anywhere.
     ///
     /// # Errors
     /// [`Invalid`] when it is too long or cannot be compiled.
     pub fn regex(subject: Subject, expression: &str) -> Result<Self, Invalid> {
-        if expression.len() > FILTER_REGEX_BYTES_MAX {
-            return Err(Invalid::TooLong { bytes: expression.len() });
-        }
-        let expression = &dotnet::translate(expression);
+        check_length(expression)?;
+        Self::compiled(subject, &dotnet::translate(expression))
+    }
+
+    /// As [`Filter::regex`], in the dialect of the `regex` crate. Release 0.1 read expressions this
+    /// way, and the consumer groups that it stored keep their meaning.
+    ///
+    /// # Errors
+    /// As [`Filter::regex`].
+    pub fn untranslated_regex(subject: Subject, expression: &str) -> Result<Self, Invalid> {
+        check_length(expression)?;
+        Self::compiled(subject, expression)
+    }
+
+    fn compiled(subject: Subject, expression: &str) -> Result<Self, Invalid> {
         let matcher = match compile(expression) {
             Ok(linear) => Matcher::Linear(linear.into()),
             Err(reason) => match negated(expression).map(|inner| compile(&inner)) {
@@ -139,6 +150,13 @@ impl Filter {
             Matcher::Backtracking(regex) => regex.is_match(text).map_err(|_| TooCostly { subject: text.to_owned() }),
         }
     }
+}
+
+fn check_length(expression: &str) -> Result<(), Invalid> {
+    if expression.len() > FILTER_REGEX_BYTES_MAX {
+        return Err(Invalid::TooLong { bytes: expression.len() });
+    }
+    Ok(())
 }
 
 fn compile(expression: &str) -> Result<regex::Regex, regex::Error> {

@@ -15,7 +15,7 @@
 //! | `(?'name'…)`, `\k'name'`, `(?#…)` | named group, backreference, comment | rejected |
 //!
 //! Input that is invalid in .NET is passed on, so that the compiler reports it. The result is at
-//! most ten times as long as the input, and takes time proportional to it.
+//! most ten times as long as the input, and the caller has limited that.
 
 use std::fmt::Write as _;
 
@@ -26,8 +26,15 @@ const SUBTRACTIONS_MAX: usize = 16;
 pub(super) fn translate(expression: &str) -> String {
     let mut input = Input(expression);
     let mut output = String::with_capacity(expression.len());
+    // True from the option `x` on, with which `#` begins a comment.
+    let mut has_comments = false;
     while let Some(next) = input.next() {
         match next {
+            '#' if has_comments => {
+                let line_end = input.0.find('\n').unwrap_or(input.0.len());
+                output.push('#');
+                output.push_str(input.take(line_end));
+            }
             '\\' => translate_escape(&mut input, &mut output),
             '[' => {
                 let unparsed = input.0;
@@ -35,7 +42,10 @@ pub(super) fn translate(expression: &str) -> String {
                 output.push_str(&class);
             }
             '{' if !input.continues_repetition() => output.push_str(r"\{"),
-            '(' => translate_group_start(&mut input, &mut output),
+            '(' => {
+                has_comments |= input.enables_comments();
+                translate_group_start(&mut input, &mut output);
+            }
             other => output.push(other),
         }
     }
@@ -44,7 +54,7 @@ pub(super) fn translate(expression: &str) -> String {
 
 /// Translates an escape outside of a class. The backslash has been read.
 fn translate_escape(input: &mut Input<'_>, output: &mut String) {
-    if let Some(name) = input.delimited("k'", '\'') {
+    if let Some(name) = input.delimited("k'", '\'').or_else(|| input.name_in_angle_brackets()) {
         let _ = write!(output, r"\k<{name}>");
     } else if let Some(property) = input.property() {
         let _ = write!(output, r"\{property}");
@@ -155,6 +165,23 @@ impl<'a> Input<'a> {
         self.0.starts_with(is_digit) && after_maximum.starts_with('}')
     }
 
+    /// Returns true if the `(` that was just read begins options that turn `x` on.
+    fn enables_comments(&self) -> bool {
+        let Some(options) = self.0.strip_prefix('?') else { return false };
+        options.chars().take_while(char::is_ascii_lowercase).any(|option| option == 'x')
+    }
+
+    /// Reads `<name>` if it comes next, and returns the name. After a backslash it is a backreference.
+    fn name_in_angle_brackets(&mut self) -> Option<&'a str> {
+        let mut ahead = Input(self.0);
+        let name = ahead.delimited("<", '>')?;
+        if name.is_empty() || !name.chars().all(|character| character.is_alphanumeric() || character == '_') {
+            return None;
+        }
+        self.0 = ahead.0;
+        Some(name)
+    }
+
     /// Reads `p{Name}` or `P{Name}` if it comes next.
     fn property(&mut self) -> Option<&'a str> {
         if !self.0.starts_with("p{") && !self.0.starts_with("P{") {
@@ -165,7 +192,7 @@ impl<'a> Input<'a> {
     }
 
     /// Reads a set such as `\w`, `\p{L}` or `[:alpha:]` if it comes next in a class. .NET has no use
-    /// for the last form, and filters stored by earlier releases may rely on it.
+    /// for the last form, so it keeps the meaning that it has in other dialects.
     fn named_set(&mut self) -> Option<&'a str> {
         let start = self.0;
         let mut ahead = Input(start);
@@ -252,6 +279,8 @@ mod tests {
             (r"^(?'word'\w+)-\k'word'(?# twice [ )$", &["a-a"], &["a-b"]),
             (r"^(?![\w-.]+\$)", &["a-b"], &["a-b$"]),
             (r"^a\€\-\.\/$", &["a€-./"], &["a"]),
+            (r"^(?<n>a)\<n>$", &["aa"], &["a<n>"]),
+            ("(?x)^a # [\n [\\w-.] b$", &["a.b"], &["a"]),
             (r"^[[:alpha:]]+$", &["abc"], &["1"]),
         ];
         for (expression, matching, others) in cases {

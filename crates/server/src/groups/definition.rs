@@ -46,6 +46,10 @@ pub(crate) struct Selection {
     /// Passes names that match this regular expression. If set, prefixes are ignored.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) regex: String,
+    /// True if `regex` is in .NET's dialect. Release 0.1 did not write this field and read some
+    /// expressions differently. Its groups must not start to skip events after an upgrade.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_dotnet_regex: bool,
 }
 
 /// One group.
@@ -192,6 +196,7 @@ mod tests {
                 by_stream: true,
                 prefixes: vec!["order-".into()],
                 regex: String::new(),
+                is_dotnet_regex: false,
             }),
             settings: Settings { strategy: Strategy::PinnedByCorrelation, ..Settings::default() },
         }
@@ -204,6 +209,19 @@ mod tests {
         assert_eq!(Definitions::decode(&definitions.encode()).expect("readable"), definitions);
         assert!(Definitions::decode(b"{}").is_err());
         assert!(matches!(Definitions::decode(br#"{"version":2,"entries":[]}"#), Err(Unreadable::Version(2))));
+    }
+
+    #[test]
+    fn a_filter_that_release_0_1_stored_keeps_its_meaning() {
+        let passes = |stored: &str| {
+            let selection: Selection = serde_json::from_str(stored).expect("a selection");
+            let Ok(annals_reading::SelectedBy::Filter(filter)) = crate::groups::selected(&selection) else {
+                panic!("{stored} is a filter")
+            };
+            filter.passes("a", "").expect("cheap")
+        };
+        assert!(passes(r#"{"byStream":true,"regex":"[a-z&&[^b]]+"}"#));
+        assert!(!passes(r#"{"byStream":true,"regex":"[a-z&&[^b]]+","isDotnetRegex":true}"#));
     }
 
     #[test]

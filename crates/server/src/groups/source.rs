@@ -185,8 +185,10 @@ pub(crate) fn selected(selection: &Selection) -> Result<SelectedBy, Failure> {
     let subject = if selection.by_stream { Subject::Stream } else { Subject::EventType };
     let filter = if selection.regex.is_empty() {
         Filter::prefixes(subject, selection.prefixes.clone())?
-    } else {
+    } else if selection.is_dotnet_regex {
         Filter::regex(subject, &selection.regex)?
+    } else {
+        Filter::untranslated_regex(subject, &selection.regex)?
     };
     Ok(SelectedBy::Filter(filter))
 }

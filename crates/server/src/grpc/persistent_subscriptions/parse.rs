@@ -274,7 +274,9 @@ fn selection(name: &GroupName, filter: FilterOptions) -> Result<Selection, Failu
         Some(Filter::EventType(expression)) => (false, expression),
         None => return Err(missing("filter")),
     };
-    let selection = Selection { by_stream, prefixes: if regex.is_empty() { prefix } else { Vec::new() }, regex };
+    let has_regex = !regex.is_empty();
+    let prefixes = if has_regex { Vec::new() } else { prefix };
+    let selection = Selection { by_stream, prefixes, regex, is_dotnet_regex: has_regex };
     // A filter that cannot be compiled later would stop the group.
     groups::selected(&selection).map_err(|failure| failed(name, failure.message()))?;
     Ok(selection)
