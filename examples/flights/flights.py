@@ -361,14 +361,15 @@ class Verifier:
             for event in events:
                 # The stream's name says as of when: a position of the log, or a time.
                 stream = event.stream_name
-                (newest,) = self.client.get_stream(f"$at-{event.commit_position}@{stream}", backwards=True, limit=1)
-                if newest.id != event.id:
-                    raise Mismatch(f"at {event.commit_position} {stream} ended with {newest}, should be {event}")
                 # Times have digits that Python's do not.
                 time = (event.recorded_at + timedelta(microseconds=1)).isoformat(timespec="microseconds")
                 (newest,) = self.client.get_stream(f"$at-{time}@{stream}", backwards=True, limit=1)
                 if newest.stream_position < event.stream_position or newest.recorded_at > event.recorded_at:
                     raise Mismatch(f"at {time} {stream} ended with {newest}, should be {event} or one of its append")
+                # That is the last event of an append. A position inside an append would be rejected.
+                (last,) = self.client.get_stream(f"$at-{newest.commit_position}@{stream}", backwards=True, limit=1)
+                if last.id != newest.id:
+                    raise Mismatch(f"at {newest.commit_position} {stream} ended with {last}, should be {newest}")
         return f"{flown} flights were in the air at one moment, and had landed at another"
 
     def _index(self, name: str, wanted: list[UUID]) -> int:

@@ -35,12 +35,14 @@ module.exports = (shop) => {
   });
 
   test("API: pages have each event once, in both directions, filtered and in the past", async () => {
-    const { position } = (await append("paged-1", [0, 1, 2, 3, 4].map(event))).json;
+    const { position } = (await append("paged-1", [0, 1, 2].map(event))).json;
+    await append("paged-1", [3, 4].map(event));
+    assert.equal((await call(`/api/all?at=${position - 1}`)).status, 400, "it is inside an append");
     for (const [query, expected] of [
       ["streams/paged-1?", [0, 1, 2, 3, 4]],
       ["streams/$ce-paged?direction=backwards", [4, 3, 2, 1, 0]],
       ["all?prefix=paged&type=Even", [0, 2, 4]],
-      [`all?prefix=paged&direction=backwards&at=${position - 2}`, [2, 1, 0]],
+      [`all?prefix=paged&direction=backwards&at=${position}`, [2, 1, 0]],
     ]) {
       const found = [];
       for (let from = ""; from !== null;) {

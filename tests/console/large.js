@@ -6,7 +6,12 @@ const { annals, append, call, session } = require("./support");
 
 async function main() {
   const sold = { type: "Sold", data: { text: "x".repeat(200) } };
-  for (let n = 0; n < 200; n++) assert.equal((await append("long-1", Array(5_000).fill(sold))).status, 201);
+  const ends = [];
+  for (let n = 0; n < 200; n++) {
+    const appended = await append("long-1", Array(5_000).fill(sold));
+    assert.equal(appended.status, 201);
+    ends.push(appended.json.position);
+  }
   const created = new Date().toISOString();
   const many = Array.from({ length: 200_000 }, (_, n) =>
     JSON.stringify({ ...sold, id: crypto.randomUUID(), created, stream: `many-${n}` }),
@@ -18,7 +23,7 @@ async function main() {
   for (const path of [
     ...["/ping", "/", "/streams", "/streams?prefix=many-1999", "/streams?part=99999", "/streams/long-1"],
     ...[
-      "/streams/long-1?at=500000",
+      `/streams/long-1?at=${ends[99]}`,
       "/streams/$ce-many",
       "/streams/huge-1",
       `/events/${position}`,

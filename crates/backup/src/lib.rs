@@ -17,6 +17,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admission;
+mod boundary;
 pub mod create;
 mod error;
 pub mod history;
@@ -29,7 +30,7 @@ pub mod restore;
 pub mod segment;
 pub mod verify;
 
-pub use annals_core::{Position, Timestamp, rfc3339};
+pub use annals_core::{Cut, Position, Timestamp, rfc3339};
 pub use error::Error;
 pub use manifest::{Kind, Manifest};
 pub use moved::Moved;

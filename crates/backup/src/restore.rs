@@ -17,6 +17,7 @@ use annals_raft::restore::{Restoration, Restored};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
+use crate::boundary;
 use crate::error::Error;
 use crate::manifest::{Manifest, Segment};
 use crate::place::Place;
@@ -31,7 +32,7 @@ const CHUNK: usize = 4 * 1024 * 1024;
 pub enum Until {
     /// All of it.
     End,
-    /// The event at this position, inclusive.
+    /// The event at this position, inclusive. It must be the last event of an atomic write.
     Position(Position),
     /// Every event that was created at or before this time.
     Time(Timestamp),
@@ -72,6 +73,11 @@ pub async fn restore(
     mut tell: impl FnMut(u64),
 ) -> Result<RestoreReport, Error> {
     check(line, until)?;
+    if let Until::Position(wanted) = until
+        && let Some(cut) = boundary::cut_at(place, line, wanted).await?
+    {
+        return Err(Error::Invalid(cut.to_string()));
+    }
     let id = line.last().map(|manifest| manifest.id.clone()).unwrap_or_default();
     let what = format!("{} {until:?}", place.name(&id));
     let directory = data.to_owned();

@@ -88,6 +88,8 @@ pub struct Located {
     /// Scavenges may have removed events up to this position, and none after it. None: there was no
     /// scavenge.
     pub scavenged: Option<u64>,
+    /// Set if the position is, or may be, inside an append or a step of a projection.
+    pub cut: Option<pb::locate_reply::Cut>,
 }
 
 impl Events {
@@ -166,6 +168,7 @@ impl Events {
             is_final: reply.r#final,
             revision: reply.revision,
             scavenged: Some(reply.scavenged).filter(|position| *position > 0),
+            cut: reply.cut,
         })
     }
 }

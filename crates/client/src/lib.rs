@@ -34,7 +34,7 @@ pub use groups::{Group, Groups, NewGroup};
 pub use logs::{LogLines, Logs};
 pub use maintenance::Maintenance;
 pub use projections::{Lifetime, Lifetimes, ProjectionInfo, Projections, QueryAnswers, QueryScript};
-pub use read::{Cursor, Direction, Filter, Item, ReadOptions, Reading, Source};
+pub use read::{Caveats, Cursor, Direction, Filter, Item, ReadOptions, Reading, Source};
 pub use snapshots::{Loading, Snapshots};
 pub use subscribe::Subscription;
 pub use users::{User, Users};

@@ -186,12 +186,30 @@ pub struct Reading {
     messages: Streaming<ReadResp>,
     stream: Option<String>,
     as_of: Option<u64>,
+    caveats: Caveats,
+}
+
+/// Reasons why a read of the past may not show all that was there. Only Annals reports them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Caveats {
+    /// Scavenges may have removed events up to this position.
+    pub scavenged: Option<u64>,
+    /// A bound of the read that is, or may be, inside an append. Only a part of that append is shown.
+    pub partial_append: Option<u64>,
 }
 
 impl Reading {
     pub(crate) fn new(response: Response<Streaming<ReadResp>>, stream: Option<String>) -> Self {
-        let as_of = response.metadata().get("annals-as-of").and_then(|value| value.to_str().ok()?.parse().ok());
-        Reading { messages: response.into_inner(), stream, as_of }
+        let position = |header: &str| -> Option<u64> { response.metadata().get(header)?.to_str().ok()?.parse().ok() };
+        let as_of = position("annals-as-of");
+        let caveats =
+            Caveats { scavenged: position("annals-scavenged"), partial_append: position("annals-partial-append") };
+        Reading { messages: response.into_inner(), stream, as_of, caveats }
+    }
+
+    /// Returns the reasons why this read of the past may not show all that was there.
+    pub fn caveats(&self) -> Caveats {
+        self.caveats
     }
 
     /// Returns the position as of which the log is read. None from other servers than Annals.

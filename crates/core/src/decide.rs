@@ -515,7 +515,7 @@ pub(crate) fn own_event(
 }
 
 /// The id of the event that the rules make at this place.
-pub(crate) fn own_id(stream: &str, position: Position) -> EventId {
+pub fn own_id(stream: &str, position: Position) -> EventId {
     let mut seed = Vec::with_capacity(stream.len() + 8);
     seed.extend_from_slice(&position.get().to_le_bytes());
     seed.extend_from_slice(stream.as_bytes());

@@ -51,7 +51,7 @@ pub use housekeeping::Housekeeping;
 pub use import::{Import, Imported};
 pub use lease::Lease;
 pub use metadata::Metadata;
-pub use moment::Moment;
+pub use moment::{Cut, Moment};
 pub use outcome::{Actual, Appended, Outcome, Refusal, UnexpectedOutcome, Violation};
 pub use position::Position;
 pub use projection::Projection;

@@ -48,6 +48,33 @@ impl fmt::Display for Moment {
     }
 }
 
+/// A position that separates the events of one atomic write: an append, or a step of a projection.
+/// No reader ever saw a log that ended there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cut {
+    /// The position.
+    pub at: Position,
+    /// The nearest earlier position that is between two writes.
+    pub before: Position,
+    /// The nearest later position that is between two writes.
+    pub after: Position,
+    /// False for events of rules level 1, which do not record where a write ends. Consecutive events
+    /// with the same time may then be one write or several.
+    pub is_certain: bool,
+}
+
+impl fmt::Display for Cut {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Cut { at, before, after, is_certain } = self;
+        if *is_certain {
+            write!(f, "position {at} is inside an append or a step of a projection")?;
+        } else {
+            write!(f, "position {at} may be inside an append (rules level 1 did not record where appends end)")?;
+        }
+        write!(f, ": the nearest valid positions are {before} and {after}")
+    }
+}
+
 /// The beginning of the names under which the log is read as it was.
 pub const AT: &str = "$at-";
 

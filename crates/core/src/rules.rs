@@ -16,7 +16,7 @@
 //! | level | since release | what is new |
 //! |---|---|---|
 //! | 1 | 0.1 | |
-//! | 2 | 0.2 | [snapshots](crate::snapshot), [projections](crate::projection), deletions in `$ce-…` and `$et-$deleted` |
+//! | 2 | 0.2 | [snapshots](crate::snapshot), [projections](crate::projection), deletions in `$ce-…` and `$et-$deleted`, records mark the end of each atomic write |
 
 use std::fmt;
 

@@ -20,6 +20,7 @@ use std::cell::RefCell;
 
 use annals_core::decide::{Heads, decide};
 use annals_core::projection::Registry;
+use annals_core::rules::Level;
 use annals_core::scavenge::Facts;
 use annals_core::seeded::{self, Bug};
 use annals_core::{
@@ -31,7 +32,7 @@ use crate::database::Reach;
 use crate::effects::Effects;
 use crate::error::Error;
 use crate::idempotency_window::IdempotencyWindow;
-use crate::record::Record;
+use crate::record::{Marks, Record, WriteMark};
 use crate::state::State;
 use crate::store::Mark;
 
@@ -151,17 +152,22 @@ impl Writer {
             {
                 effects.reclaim(record);
             }
-            effects.set_registers(effects.registers().with(decision.registers));
+            let registers = effects.registers();
+            effects.set_registers(registers.with(decision.registers));
             if let Some(projections) = decision.projections {
                 effects.fold(*projections)?;
             }
             let mut own_times = decision.created.into_iter();
+            let (within, at_end) = write_marks(command, registers.level());
+            let mut left = decision.events.len();
             for placed in decision.events {
+                left -= 1;
+                let marks = Marks { write: if left > 0 { within } else { at_end } };
                 let created = match own_times.next() {
                     Some(own) => own.max(effects.newest_time()).min(created),
                     None => created,
                 };
-                let record = Record::encode(&placed, created, &mut self.arena);
+                let record = Record::encode_marked(&placed, created, marks, &mut self.arena);
                 effects.fold_inline(&record)?;
                 effects.add(record, placed.stream)?;
             }
@@ -171,6 +177,18 @@ impl Writer {
         mistakes::put_back(&mut outcomes, &places);
         Ok(outcomes)
     }
+}
+
+/// Returns the mark for all events of a command but the last, and the mark for the last.
+fn write_marks(command: &Command, level: Level) -> (WriteMark, WriteMark) {
+    if level < Level::SECOND {
+        return (WriteMark::Unknown, WriteMark::Unknown);
+    }
+    // The batches of an import are cut at arbitrary places, and each event has its own time.
+    if matches!(command, Command::Import(_)) {
+        return (WriteMark::Ends, WriteMark::Ends);
+    }
+    (WriteMark::Continues, WriteMark::Ends)
 }
 
 /// True if a small command may read many events, or make the column of the views.

@@ -22,6 +22,7 @@
 
 mod applied_state;
 mod apply;
+mod boundaries;
 pub mod catch_up;
 pub mod chain;
 mod correlation;
@@ -60,6 +61,7 @@ pub mod views;
 
 #[cfg(feature = "seeded-bugs")]
 pub use apply::Shadow;
+pub use boundaries::WriteEdge;
 pub use catch_up::{CatchUp, CatchUpError};
 pub use chain::ChainHash;
 pub use error::{Error, OpenError};
@@ -70,7 +72,7 @@ pub use moments::Located;
 pub use options::Options;
 pub use read::{Direction, PageLimit, StreamPage, StreamView};
 pub use reclaim::{GivenBack, Gone, LookLimit};
-pub use record::{Corruption, Record};
+pub use record::{Corruption, Marks, Record, WriteMark};
 pub use statistics::{ColumnStatistics, Statistics};
 pub use store::{Durable, Mark, Store};
 pub use stream_snapshot::StreamSnapshot;

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!  0 version      u8     1
-//!  1 flags        u8     content and properties, as in commands
+//!  1 flags        u8     bits 0 to 2: content and properties, as in commands; above them the [`Marks`]
 //!  2 header crc   u32    CRC32C over bytes 0..2 and 6..62 + stream
 //!  6 position     u64
 //! 14 revision     u64
@@ -64,6 +64,41 @@ const STREAM_AT: usize = 62;
 /// Bytes of `$through` in the stub of a snapshot.
 const THROUGH_LEN: usize = 8;
 
+/// The bits of the flags.
+const LABELS: u8 = 0b0000_0111;
+const CONTINUES: u8 = 0b0000_1000;
+const ENDS: u8 = 0b0001_0000;
+
+/// The place of an event in the atomic write that made it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum WriteMark {
+    /// Not recorded: the event was written at rules level 1.
+    #[default]
+    Unknown,
+    /// The next event belongs to the same write.
+    Continues,
+    /// It is the last event of its write.
+    Ends,
+}
+
+/// Facts about the command that made an event. They are stored in the record, so that they survive
+/// catch-ups, backups and scavenges. Releases that know only rules level 1 read only the default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Marks {
+    /// The place of the event in its write.
+    pub write: WriteMark,
+}
+
+impl Marks {
+    fn bits(self) -> u8 {
+        match self.write {
+            WriteMark::Unknown => 0,
+            WriteMark::Continues => CONTINUES,
+            WriteMark::Ends => ENDS,
+        }
+    }
+}
+
 /// An event as it is stored, with its place and time. Its bytes have been
 /// checked against both checksums. Cloning and slicing share the bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,6 +150,11 @@ impl Record {
     /// The record of a placed event. Takes its memory from `out`, where many
     /// records can share one allocation.
     pub fn encode(placed: &Placed, created: Timestamp, out: &mut BytesMut) -> Record {
+        Record::encode_marked(placed, created, Marks::default(), out)
+    }
+
+    /// As [`Record::encode`], with facts about the command that made the event.
+    pub fn encode_marked(placed: &Placed, created: Timestamp, marks: Marks, out: &mut BytesMut) -> Record {
         let event = &placed.event;
         let stream = placed.stream.as_str().as_bytes();
         let event_type = event.event_type().as_str().as_bytes();
@@ -122,7 +162,7 @@ impl Record {
         let size = |size: usize| u32::try_from(size).expect("events are limited to far below 4 GiB");
         let mut header = [0; STREAM_AT];
         header[0] = VERSION;
-        header[1] = event::flags(event.content(), event.properties());
+        header[1] = event::flags(event.content(), event.properties()) | marks.bits();
         header[POSITION_AT..REVISION_AT].copy_from_slice(&placed.position.get().to_le_bytes());
         header[REVISION_AT..CREATED_AT].copy_from_slice(&placed.revision.get().to_le_bytes());
         header[CREATED_AT..ID_AT].copy_from_slice(&created.ticks().to_le_bytes());
@@ -170,6 +210,16 @@ impl Record {
     /// True if this is the stub of an event that was reclaimed. Readers skip it.
     pub fn is_reclaimed(&self) -> bool {
         self.0[0] == STUB_VERSION
+    }
+
+    /// Facts about the command that made the event. A stub keeps them.
+    pub fn marks(&self) -> Marks {
+        let write = match self.0[1] & (CONTINUES | ENDS) {
+            CONTINUES => WriteMark::Continues,
+            ENDS => WriteMark::Ends,
+            _ => WriteMark::Unknown,
+        };
+        Marks { write }
     }
 
     /// The correlation id under which this stub's event is indexed.
@@ -356,7 +406,7 @@ impl Record {
     }
 
     fn labels(&self) -> (Content, Properties) {
-        event::labels(self.0[1]).expect("checked when the record was made")
+        labels(self.0[1]).expect("checked when the record was made")
     }
 
     fn type_at(&self) -> usize {
@@ -460,7 +510,7 @@ fn verify_stub(bytes: &[u8]) -> Result<&[u8], Corruption> {
     if std::str::from_utf8(&bytes[correlation_at..kept_at]).is_err() {
         return Err(Corruption::Invalid("its correlation id is not UTF-8"));
     }
-    if event::labels(bytes[1]).is_none() {
+    if labels(bytes[1]).is_none() {
         return Err(Corruption::Invalid("it has unknown flags"));
     }
     Ok(&bytes[STREAM_AT..type_at])
@@ -482,7 +532,7 @@ fn verify(bytes: &[u8]) -> Result<(), Corruption> {
     let (event_type, rest) = rest.split_at(usize::from(u16_at(bytes, TYPE_LEN_AT)));
     let (metadata, data) = rest.split_at(u32_at(bytes, METADATA_LEN_AT) as usize);
     let event_type = std::str::from_utf8(event_type).map_err(|_| Corruption::Content)?;
-    let (content, properties) = event::labels(bytes[1]).ok_or(Corruption::Invalid("it has unknown flags"))?;
+    let (content, properties) = labels(bytes[1]).ok_or(Corruption::Invalid("it has unknown flags"))?;
     if event::checksum(id, event_type, content, properties, metadata, data) != u32_at(bytes, CHECKSUM_AT) {
         return Err(Corruption::Content);
     }
@@ -506,7 +556,7 @@ pub(crate) fn mended(bytes: &[u8]) -> Vec<u8> {
     bytes[DATA_LEN_AT..STREAM_AT].copy_from_slice(&data_len.to_le_bytes());
     let type_end = stream_end + usize::from(u16_at(&bytes, TYPE_LEN_AT));
     if let (Ok(event_type), Some((content, properties)), Some(id)) =
-        (std::str::from_utf8(&bytes[stream_end..type_end]), event::labels(bytes[1]), id_at(&bytes))
+        (std::str::from_utf8(&bytes[stream_end..type_end]), labels(bytes[1]), id_at(&bytes))
     {
         let (metadata, data) = (&bytes[type_end..data_at], &bytes[data_at..]);
         let checksum = event::checksum(id, event_type, content, properties, metadata, data);
@@ -515,6 +565,14 @@ pub(crate) fn mended(bytes: &[u8]) -> Vec<u8> {
     let crc = header_crc(&bytes[..stream_end]);
     bytes[CRC_AT..POSITION_AT].copy_from_slice(&crc.to_le_bytes());
     bytes
+}
+
+/// The labels in the flags of a record. None if a flag is unknown.
+fn labels(flags: u8) -> Option<(Content, Properties)> {
+    if flags & !(LABELS | CONTINUES | ENDS) != 0 {
+        return None;
+    }
+    event::labels(flags & LABELS)
 }
 
 /// CRC32C over `header`, except for the checksum itself.

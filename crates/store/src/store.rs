@@ -12,7 +12,7 @@ use std::sync::Arc;
 use annals_core::projection::{self, Checkpoint, FailedPartition, Partition, Registry};
 use annals_core::rules::Levels;
 use annals_core::scavenge::Parent;
-use annals_core::{Batch, Head, Outcome, Position, Registers, Revision, Scavenge, StreamName, Timestamp};
+use annals_core::{Batch, Cut, Head, Outcome, Position, Registers, Revision, Scavenge, StreamName, Timestamp};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -391,6 +391,23 @@ impl Store {
         self.state().locate(time)
     }
 
+    /// True if a position is certainly between two atomic writes. Reads at most two records.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn is_boundary(&self, at: Position) -> Result<bool, Error> {
+        self.state().is_boundary(at)
+    }
+
+    /// Returns the nearest boundaries around a position that is, or may be, inside an atomic write. None if
+    /// the position is a boundary itself. Reads the records of that write.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn cut_at(&self, at: Position) -> Result<Option<Cut>, Error> {
+        self.state().cut_at(at)
+    }
+
     /// The number of events that a stream had at a position, hidden and reclaimed ones included: the
     /// revision of the first event after it.
     ///
@@ -434,6 +451,18 @@ impl Store {
             return Ok(None);
         }
         Ok(Some(state.record(at, Reach::Disk)?).filter(|record| !record.is_reclaimed()))
+    }
+
+    /// The record at a position, or its stub if it is reclaimed; none if there is no event.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn stored_record(&self, at: Position) -> Result<Option<Record>, Error> {
+        let state = self.state();
+        if at == Position::START || at > state.tail() {
+            return Ok(None);
+        }
+        state.record(at, Reach::Disk).map(Some)
     }
 
     /// When the event at a position was created, also if it is reclaimed; none if there is no event.

@@ -19,9 +19,9 @@ async function eventually(check, wanted) {
 }
 
 test("a stream is read as it was", async () => {
-  const stream = await makeLive(client, 3);
+  const stream = await makeLive(client, 2);
   const second = (await read(client, stream))[1].event.position.commit;
-  await client.appendToStream(stream, events(2), { streamState: ANY });
+  await client.appendToStream(stream, events(3), { streamState: ANY });
   assert.deepEqual(revisions(await read(client, `$at-${second}@${stream}`)), range(0, 2));
 });
 

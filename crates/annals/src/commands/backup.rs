@@ -95,7 +95,7 @@ Examples:
         /// Data directory to create. It must be empty or not exist.
         #[arg(long, value_name = "DIR")]
         data: PathBuf,
-        /// Restore only events up to this position.
+        /// Restore only events up to this position, which must not be inside an append.
         #[arg(long, value_name = "POSITION", conflicts_with = "to_time")]
         to_position: Option<u64>,
         /// Restore only events that were created up to this time (RFC 3339).

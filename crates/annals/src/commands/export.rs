@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use annals_backup::history::{EventSelection, Reader};
 use annals_backup::line::{self, Rolling, Traveller};
-use annals_client::Place;
+use annals_client::{Client, Place};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Connection;
-use crate::commands::last_position;
+use crate::commands::{cut_of, last_position};
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::progress::Progress;
@@ -27,7 +27,7 @@ with $, are left out unless --system is given; the metadata of a stream goes wit
 At the end standard error tells how many events there were, the last position, and a hash.
 
 To continue an interrupted export, give --after-position with the position of the last
-line; --to then appends to the file.
+line; --to then appends to the file. --since and --until reject a position inside an append.
 
 Examples:
   annals export --to events.ndjson
@@ -81,6 +81,18 @@ pub(crate) struct Exported {
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let client = arguments.connection.client()?;
     let selection = EventSelection { stream: arguments.stream, prefixes: arguments.prefix, system: arguments.system };
+
+    // The bounds are checked before the file is created.
+    let after = match arguments.since {
+        Some(since) => Some(boundary(&client, since).await?),
+        None => arguments.after_position,
+    };
+    let until = match arguments.until {
+        Some(until) => boundary(&client, until).await?,
+        None => u64::MAX,
+    };
+    let end = last_position(&client).await.map(|last| last.min(until));
+
     let file = match &arguments.to {
         None => None,
         Some(path) => Some(open(path, arguments.after_position.is_some())?),
@@ -90,16 +102,17 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Some(file) => Box::new(file.try_clone()?),
     };
     let mut out = BufWriter::with_capacity(1024 * 1024, out);
-    let position = async |at| Ok::<_, Failure>(client.events().locate(at, None).await?.position.unwrap_or(0));
-    let after = match arguments.since {
-        Some(since) => Some(position(since).await?),
-        None => arguments.after_position,
+    let continues_file = match &file {
+        Some(file) => file.metadata()?.len() > 0,
+        None => false,
     };
-    let until = match arguments.until {
-        Some(until) => position(until).await?,
-        None => u64::MAX,
-    };
-    let end = last_position(&client).await.map(|last| last.min(until));
+    if let Some(resumed) = arguments.after_position
+        && !continues_file
+        && end.is_some_and(|end| resumed < end)
+    {
+        warn_if_partial(&client, resumed).await;
+    }
+
     let mut reader = Reader::new(client.clone(), selection, after);
     let (mut progress, mut hash) = (Progress::new(), Rolling::new(true));
     let (mut events, mut last) = (0_u64, after.unwrap_or(0));
@@ -133,6 +146,28 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Format::Table => eprintln!("exported {events} events, to position {last}, hash {hash}"),
     }
     Ok(result?)
+}
+
+/// Returns the position of a bound of the export.
+///
+/// # Errors
+/// The bound is inside an append (exit code 2). The message names the nearest valid positions.
+async fn boundary(client: &Client, at: Place) -> Result<u64, Failure> {
+    let located = client.events().locate(at, None).await?;
+    match cut_of(&located) {
+        Some(cut) => Err(Failure::usage(cut)),
+        None => Ok(located.position.unwrap_or(0)),
+    }
+}
+
+/// Warns if an export begins inside an append. That is allowed, because an earlier export may have been
+/// interrupted there. Other servers than Annals cannot tell.
+async fn warn_if_partial(client: &Client, after: u64) {
+    if let Ok(located) = client.events().locate(Place::Position(after), None).await
+        && let Some(cut) = cut_of(&located)
+    {
+        eprintln!("warning: the export begins with the rest of an append; {cut}");
+    }
 }
 
 fn open(path: &PathBuf, append: bool) -> Result<File, Failure> {

@@ -5,7 +5,7 @@ use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::At;
+use crate::commands::{At, cut_of};
 use crate::complete;
 use crate::failure::Failure;
 use crate::output::{self, Format, Time};
@@ -47,6 +47,9 @@ pub(crate) struct LocatedMoment {
     revision: Option<u64>,
     /// Position up to which scavenges may have removed events; null if there was no scavenge.
     scavenged: Option<u64>,
+    /// The nearest earlier and later positions between two appends, if the position is or may be inside one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    nearest_valid: Option<[u64; 2]>,
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
@@ -56,10 +59,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
 }
 
 async fn locate(client: &Client, at: Place, stream: Option<&str>, format: Format) -> Result<(), Failure> {
-    let Located { position, created, is_final, revision, scavenged } = client.events().locate(at, stream).await?;
+    let located = client.events().locate(at, stream).await?;
+    let Located { position, created, is_final, revision, scavenged, .. } = located;
+    let cut = cut_of(&located);
     let created = created.map(Time::from);
     if format == Format::Json {
-        output::json(&LocatedMoment { position, created, r#final: is_final, revision, scavenged })?;
+        let nearest_valid = cut.map(|cut| [cut.before.get(), cut.after.get()]);
+        output::json(&LocatedMoment { position, created, r#final: is_final, revision, scavenged, nearest_valid })?;
         return Ok(());
     }
     match position.zip(created) {
@@ -69,6 +75,9 @@ async fn locate(client: &Client, at: Place, stream: Option<&str>, format: Format
     if let Some(stream) = stream {
         let revision = revision.map_or_else(|| "none: it was empty".to_owned(), |revision| revision.to_string());
         output::line(&format!("revision  {revision} of {stream}"))?;
+    }
+    if let Some(cut) = cut {
+        output::line(&format!("partial   {cut}"))?;
     }
     if !is_final {
         output::line("final     no: the next event may still belong to this moment")?;

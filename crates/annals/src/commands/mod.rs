@@ -112,6 +112,14 @@ async fn last_position(client: &Client) -> Option<u64> {
     Some(reading.collect().await.ok()?.first()?.position)
 }
 
+/// Returns the atomic write that a located position is, or may be, inside of.
+fn cut_of(located: &annals_client::Located) -> Option<annals_backup::Cut> {
+    use annals_backup::{Cut, Position};
+    let cut = located.cut?;
+    let at = Position::new(located.position?);
+    Some(Cut { at, before: Position::new(cut.before), after: Position::new(cut.after), is_certain: cut.certain })
+}
+
 /// Parses `start`, `end` or a number.
 pub(crate) fn cursor(text: &str) -> Result<Cursor, String> {
     match text {
@@ -123,6 +131,12 @@ pub(crate) fn cursor(text: &str) -> Result<Cursor, String> {
 
 /// Prints what a read delivers, and returns the number of events.
 async fn print(mut reading: Reading, mut events: Events) -> Result<u64, Failure> {
+    if let Some(bound) = reading.caveats().partial_append {
+        eprintln!(
+            "warning: position {bound} may be inside an append, of which only a part is shown; \
+             see: annals log locate {bound}"
+        );
+    }
     let mut count = 0;
     while let Some(item) = reading.next().await? {
         match item {

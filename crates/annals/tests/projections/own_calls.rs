@@ -158,7 +158,8 @@ async fn behaviour_76_99_an_append_waits_for_a_projection_that_a_follower_runs()
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn behaviour_100_a_query_folds_the_log_as_it_was() {
     let p = Projected::of(Running::dev(1, &[]));
-    let last = p.append([0; 80]).await;
+    p.append([0; 50]).await;
+    let last = p.append([0; 30]).await;
     let then = SystemTime::now();
     p.append([0, 1]).await;
     p.client.append("b-1", Expected::Any, vec![event(0)]).await.expect("of another category");

@@ -9,7 +9,7 @@ use annals_core::{Moment, Position, Revision, Right, StreamName, Timestamp};
 use annals_proto::annals::v1::events_server::{Events, EventsServer};
 use annals_proto::annals::v1::place::At;
 use annals_proto::annals::v1::{
-    EventsRequest, FindReply, FindRequest, LocateReply, LocateRequest, Place, SearchReply, SearchRequest,
+    EventsRequest, FindReply, FindRequest, LocateReply, LocateRequest, Place, SearchReply, SearchRequest, locate_reply,
 };
 use annals_reading::{ReadOptions, ReadScope, Source, Start};
 use annals_store::{Direction, IndexName, Located, Store};
@@ -222,7 +222,17 @@ async fn locate(context: &Arc<Context>, request: Request<LocateRequest>) -> Resu
             Some((name, None)) => store.stream_len_at(name, position)?,
         };
         let revision = len.checked_sub(1);
-        Ok::<_, Failure>(LocateReply { position: position.get(), created, r#final: is_final, revision, scavenged })
+        // The events of a write have one time, so only a position can be inside one.
+        let cut = match moment {
+            Moment::Position(position) => store.cut_at(position)?,
+            Moment::Time(_) => None,
+        };
+        let cut = cut.map(|cut| locate_reply::Cut {
+            before: cut.before.get(),
+            after: cut.after.get(),
+            certain: cut.is_certain,
+        });
+        Ok::<_, Failure>(LocateReply { position: position.get(), created, r#final: is_final, revision, scavenged, cut })
     });
     Ok((stamp, reply.await?))
 }

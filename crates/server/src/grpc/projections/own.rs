@@ -193,7 +193,13 @@ async fn query(context: &Shared, request: Request<QueryRequest>) -> Result<Query
     };
     let as_of = match as_of.map(|place| moment(place, "as_of")).transpose()? {
         Some(Moment::Position(position)) => {
-            wanted.with_at_least(Some(position)).reach(context).await.map(|_| position)?
+            wanted.with_at_least(Some(position)).reach(context).await?;
+            let store = context.node.store().clone();
+            // A reply has no place for a caveat, so a position that only may be inside an append is rejected too.
+            if let Some(possible) = blocking(move || span::check_as_of(&store, position)).await? {
+                return Err(Failure::invalid("as_of", possible.to_string()));
+            }
+            position
         }
         Some(time @ Moment::Time(_)) => {
             wanted.linearizable().reach(context).await?;

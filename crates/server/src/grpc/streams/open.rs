@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status};
 use super::body::Handed;
 use super::pages::Opened;
 use super::query::{Amount, Query};
+use super::span::partial_append;
 use super::{read, subscribe};
 use crate::blocking::blocking;
 use crate::consistency::{self, Freshness, Stamp};
@@ -23,12 +24,22 @@ use crate::status::Failure;
 /// The position up to which scavenges may have removed events, in answers about the past.
 const SCAVENGED: &str = "annals-scavenged";
 
+/// A bound of the read that is, or may be, inside an append: the response may have only a part of that append.
+const PARTIAL_APPEND: &str = "annals-partial-append";
+
 /// The number of events behind the snapshot, in answers that begin with one. By it an application
 /// decides when it makes the next one.
 const SINCE_SNAPSHOT: &str = "annals-since-snapshot";
 
 /// The messages of a read. Always empty: they travel as bytes ([`super::body`]).
 pub(crate) type Messages = stream::Empty<Result<ReadResp, Status>>;
+
+/// Reasons why a response about the past may not be the whole truth. Each becomes a header.
+#[derive(Default)]
+struct Caveats {
+    scavenged: Option<Position>,
+    partial_append: Option<Position>,
+}
 
 /// Answers a request to read or to subscribe, which `parse` understands.
 pub(crate) async fn answer<T>(
@@ -37,13 +48,16 @@ pub(crate) async fn answer<T>(
     parse: impl FnOnce(T, ReadScope) -> Result<Query, Failure>,
 ) -> Result<Response<Messages>, Status> {
     let opened = open(context, request, parse).await;
-    let (stamp, opened, scavenged) = opened.map_err(|failure| consistency::refuse_v1(context, &failure))?;
+    let (stamp, opened, caveats) = opened.map_err(|failure| consistency::refuse_v1(context, &failure))?;
     let mut response = stamp.answer(stream::empty());
     if let Some(events) = opened.since_snapshot {
         response.metadata_mut().insert(SINCE_SNAPSHOT, MetadataValue::from(events));
     }
-    if let Some(scavenged) = scavenged {
+    if let Some(scavenged) = caveats.scavenged {
         response.metadata_mut().insert(SCAVENGED, MetadataValue::from(scavenged.get()));
+    }
+    if let Some(bound) = caveats.partial_append {
+        response.metadata_mut().insert(PARTIAL_APPEND, MetadataValue::from(bound.get()));
     }
     response.extensions_mut().insert(Handed::new(context.slow_readers.reader(opened)));
     Ok(response)
@@ -53,7 +67,7 @@ async fn open<T>(
     context: &Arc<Context>,
     request: Request<T>,
     parse: impl FnOnce(T, ReadScope) -> Result<Query, Failure>,
-) -> Result<(Stamp, Opened, Option<Position>), Failure> {
+) -> Result<(Stamp, Opened, Caveats), Failure> {
     let wanted = Freshness::from_headers(request.metadata())?;
     let caller = context.caller(&request).await?;
     let quota = context.quota(&caller, request.extensions());
@@ -66,15 +80,22 @@ async fn open<T>(
     };
     context.permit(&caller, Right::Read, &guarded)?;
     let mut span = Span::default();
+    let mut caveats = Caveats::default();
     if !query.span.is_everything() {
         if query.span.hidden {
             // There, the same events are in sight anyway.
             context.permit(&caller, Right::Read, &StreamName::new("$all").expect("our own names are valid"))?;
         }
         let (store, wanted) = (context.node.store().clone(), query.span);
-        span = blocking(move || wanted.settle(&store)).await?;
+        let is_counted = matches!(query.amount, Amount::Count { .. });
+        let settle = move || {
+            let span = wanted.settle(&store)?;
+            let partial = if is_counted { partial_append(&store, &span)? } else { None };
+            Ok::<_, Failure>((span, partial))
+        };
+        (span, caveats.partial_append) = blocking(settle).await?;
+        caveats.scavenged = scavenged(context);
     }
-    let scavenged = scavenged(context).filter(|_| !query.span.is_everything());
     let (stamp, opened) = match query.amount {
         Amount::Count { direction, count } => {
             read::open(context, &caller, stamp, query, span, direction, count).await?
@@ -95,7 +116,7 @@ async fn open<T>(
     if seeded::is(Bug::S6) {
         wanted.reach(context).await?;
     }
-    Ok((stamp, opened, scavenged))
+    Ok((stamp, opened, caveats))
 }
 
 /// Returns the position up to which scavenges may have removed events; none if there was no scavenge.

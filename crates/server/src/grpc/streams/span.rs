@@ -1,6 +1,7 @@
 //! The part of the log that a request asks for, by moments that are still to be found.
 
-use annals_core::{Moment, Position};
+use annals_core::decide::own_id;
+use annals_core::{Cut, Moment, Position};
 use annals_reading::{Bound, Span};
 use annals_store::{Located, Store};
 
@@ -66,6 +67,59 @@ impl RequestedSpan {
             hidden: self.hidden,
         })
     }
+}
+
+/// Checks the bounds of a counted read against the boundaries of atomic writes. Returns the first bound at
+/// which the read may show only a part of one. Blocking.
+///
+/// `after` and `until` may be anywhere: clients page and resume with them.
+///
+/// # Errors
+/// As [`check_as_of`].
+pub(super) fn partial_append(store: &Store, span: &Span) -> Result<Option<Position>, Failure> {
+    if let Some(as_of) = span.as_of
+        && let Some(possible) = check_as_of(store, as_of)?
+    {
+        return Ok(Some(possible.at));
+    }
+    for bound in [span.after, span.until].into_iter().flatten() {
+        if let Bound::Position(position) = bound
+            && !store.is_boundary(position)?
+        {
+            return Ok(Some(position));
+        }
+    }
+    Ok(None)
+}
+
+/// Checks that the log can be read as of a position. Returns the cut if the position may be inside an
+/// append of rules level 1. That is no reason to reject it: it may be the position that an append returned.
+/// Blocking.
+///
+/// # Errors
+/// [`Failure::Invalid`]: the position is inside an atomic write. The message names the nearest valid ones.
+pub(crate) fn check_as_of(store: &Store, as_of: Position) -> Result<Option<Cut>, Failure> {
+    let Some(cut) = store.cut_at(as_of)? else { return Ok(None) };
+    if !cut.is_certain {
+        return Ok(Some(cut));
+    }
+    if only_undeletes(store, &cut)? {
+        return Ok(None);
+    }
+    Err(Failure::invalid("as_of", cut.to_string()))
+}
+
+/// True if the rest of a write is the metadata by which the server makes soft-deleted streams visible again.
+/// An append returns the position before those events. Reads of the past use the present metadata, so
+/// they show all of such an append.
+fn only_undeletes(store: &Store, cut: &Cut) -> Result<bool, Failure> {
+    for position in (cut.at.next().get()..=cut.after.get()).map(Position::new) {
+        let Some(record) = store.stored_record(position)? else { return Ok(false) };
+        if !record.stream_name().is_metastream() || record.id() != own_id(record.stream(), position) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Returns the position of a moment. Blocking.

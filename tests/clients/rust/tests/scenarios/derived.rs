@@ -10,9 +10,9 @@ use crate::support::*;
 #[tokio::test]
 async fn a_stream_is_read_as_it_was() {
     let client = connect();
-    let stream = make_live(&client, 3).await;
+    let stream = make_live(&client, 2).await;
     let second = recorded(&read(&client, &stream).await.expect("read")[1]).position.commit;
-    add(&client, &stream, 2).await;
+    add(&client, &stream, 3).await;
     let then = read(&client, &format!("$at-{second}@{stream}")).await.expect("read");
     assert_eq!(revisions(&then), range(0, 2));
 }

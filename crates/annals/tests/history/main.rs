@@ -1,0 +1,6 @@
+//! The history of a log through restores, exports, imports and reads of the past, with the real binary.
+
+mod boundaries;
+mod node;
+#[path = "../support/mod.rs"]
+mod support;
