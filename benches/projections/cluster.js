@@ -107,7 +107,7 @@ class Cluster {
     }
     fs.closeSync(out);
     const before = cpu(this.pids());
-    await this.lines("import", "--file", file, "--no-verify");
+    await this.lines("import", "--file", file, "--allow-new-times", "--no-verify");
     return (cpu(this.pids()) - before) / this.nodes.length;
   }
 

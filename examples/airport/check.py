@@ -125,7 +125,6 @@ def steps():
     with ExitStack() as more, Kills():
         the_year(app)
         load(app, [json.loads(line) for line in (HERE / "history.ndjson").read_text().splitlines()])
-        # Only now, because a definition is an event of today.
         if "--connectors" in sys.argv:
             from connected import connectors
 

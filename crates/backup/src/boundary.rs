@@ -121,7 +121,7 @@ mod tests {
             position: Position::new(position),
             event: Event::new(id, event_type, Content::Json, Properties::Opaque, Bytes::new(), Bytes::new()),
         };
-        let marks = Marks { write };
+        let marks = Marks { write, ..Marks::default() };
         Record::encode_marked(&placed, Timestamp::from_ticks(ticks), marks, &mut BytesMut::new()).encoded().clone()
     }
 

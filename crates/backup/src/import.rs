@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Recorded};
+use annals_core::import::NO_TIME;
 use annals_core::snapshot;
 use annals_proto::annals::v1::{ImportAnswer, ImportBatch, import_batch};
 use serde_json::value::RawValue;
@@ -127,6 +128,8 @@ struct Pending {
 pub struct Import<'a> {
     client: &'a Client,
     placing: Placing,
+    /// True if events that cannot keep their times get other ones. Otherwise the cluster rejects them.
+    allows_new_times: bool,
     streams: HashMap<String, StreamProgress>,
     /// Streams whose events have other revisions here than where they come from.
     moved: HashMap<String, Moved>,
@@ -150,6 +153,7 @@ impl<'a> Import<'a> {
         Import {
             client,
             placing,
+            allows_new_times: false,
             streams: HashMap::new(),
             moved,
             links: Links::default(),
@@ -163,6 +167,12 @@ impl<'a> Import<'a> {
             repeated_some: false,
             sequence: 0,
         }
+    }
+
+    /// Lets events that cannot keep their times get other ones. By default the first such event ends the
+    /// import, and nothing of its batch is written.
+    pub fn allow_new_times(&mut self) {
+        self.allows_new_times = true;
     }
 
     /// Streams whose events have other revisions here: to be kept for [`Import::new`].
@@ -296,7 +306,11 @@ impl<'a> Import<'a> {
     /// Makes a batch of events, in their order.
     fn batch(&mut self, mut events: Vec<Incoming>) -> Pending {
         self.sequence += 1;
-        let mut batch = ImportBatch { sequence: self.sequence, events: Vec::with_capacity(events.len()) };
+        let mut batch = ImportBatch {
+            sequence: self.sequence,
+            events: Vec::with_capacity(events.len()),
+            allow_new_times: self.allows_new_times,
+        };
         for Incoming { event, .. } in &mut events {
             self.translate(event);
             self.translate_snapshot(event);
@@ -315,7 +329,7 @@ impl<'a> Import<'a> {
                 id: event.id.as_bytes().to_vec().into(),
                 r#type: event.event_type.clone(),
                 json: event.json,
-                created: event.created.map_or(u64::MAX, annals_core::Timestamp::ticks),
+                created: event.created.unwrap_or(NO_TIME).ticks(),
                 metadata: event.metadata.clone(),
                 data: event.data.clone(),
                 tombstone: is_tombstone,

@@ -57,6 +57,9 @@ pub struct RestoreReport {
     pub reached: Reached,
     /// The backups that were read, the full one first.
     pub backups: Vec<String>,
+    /// True if the restore ends at a time at which the clock of the log was held ([`annals_core::clock`]). The
+    /// server's own events at its end may then have been written after that time.
+    pub may_pass_time: bool,
 }
 
 /// Restores these backups, which go on from each other, into an empty directory, as a node at this
@@ -107,7 +110,7 @@ pub async fn restore(
         }
     };
     let (sent, (), worked) = tokio::join!(sending, telling, working);
-    let (restoration, reached) = worked.map_err(|_| Error::Cancelled)??;
+    let Taken { restoration, reached, is_clock_held } = worked.map_err(|_| Error::Cancelled)??;
     sent?;
     if let Until::Position(wanted) = until
         && reached.position != wanted
@@ -120,7 +123,8 @@ pub async fn restore(
     }
     let restored = restoration.finish(address).await?;
     let backups = line.iter().map(|manifest| manifest.id.clone()).collect();
-    Ok(RestoreReport { restored, reached, backups })
+    let may_pass_time = is_clock_held && matches!(until, Until::Time(_));
+    Ok(RestoreReport { restored, reached, backups, may_pass_time })
 }
 
 /// Refuses what can be refused before anything is written.
@@ -135,20 +139,31 @@ fn check(line: &[Manifest], until: Until) -> Result<(), Error> {
     }
 }
 
-/// Takes in file after file, as far as wanted. Returns the end of the records taken in.
+/// The records that a restore has taken in.
+struct Taken {
+    restoration: Restoration,
+    /// Their end.
+    reached: Reached,
+    /// True if the last one is an event of the server that has the time of the event before it.
+    is_clock_held: bool,
+}
+
+/// Takes in file after file, as far as wanted.
 fn take_in(
     mut restoration: Restoration,
     mut files: mpsc::Receiver<(Segment, Bytes)>,
     until: Until,
     positions: &mpsc::Sender<u64>,
-) -> Result<(Restoration, Reached), Error> {
+) -> Result<Taken, Error> {
     let (mut read, mut taken) = (Reached::START, Reached::START);
+    let mut is_clock_held = false;
     while let Some((segment, file)) = files.blocking_recv() {
         let (mut chunk, mut bytes) = (Vec::new(), 0);
         read = segment::read(&segment, &file, read, |record, reached| {
             if !until.includes(reached) {
                 return Ok(());
             }
+            is_clock_held = record.marks().is_clock_held && record.stream().starts_with('$');
             taken = reached;
             bytes += record.encoded().len();
             chunk.push(record.encoded().clone());
@@ -167,5 +182,5 @@ fn take_in(
             break;
         }
     }
-    Ok((restoration, taken))
+    Ok(Taken { restoration, reached: taken, is_clock_held })
 }

@@ -141,13 +141,14 @@ const DELETE: u8 = 2;
 const TOMBSTONE: u8 = 3;
 const FOR: u8 = 5;
 const IMPORT: u8 = 48;
+const IMPORT_KEEPING_TIMES: u8 = 49;
 const PROJECT: u8 = 81;
 
 impl Command {
     /// True if an encoded command is housekeeping of the cluster. Housekeeping goes on however
     /// little space the disk has left.
     pub fn is_housekeeping(encoded: &[u8]) -> bool {
-        let clients = [APPEND, DELETE, TOMBSTONE, FOR, IMPORT, PROJECT];
+        let clients = [APPEND, DELETE, TOMBSTONE, FOR, IMPORT, IMPORT_KEEPING_TIMES, PROJECT];
         encoded.first().is_some_and(|tag| !clients.contains(tag))
     }
 
@@ -218,8 +219,8 @@ impl Command {
                 put_principal(out, principal);
                 command.put(out);
             }
-            Command::Import(Import { events }) => {
-                out.put_u8(IMPORT);
+            Command::Import(Import { events, keeps_times }) => {
+                out.put_u8(if *keeps_times { IMPORT_KEEPING_TIMES } else { IMPORT });
                 put_len(out, events.len());
                 for Imported { stream, revision, created, event } in events {
                     put_bytes(out, stream.as_bytes());
@@ -246,7 +247,7 @@ impl Command {
             }
             Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => 14 + stream.as_str().len(),
             Command::For { principal, command } => 1 + principal_len(principal) + command.encoded_len(),
-            Command::Import(Import { events }) => {
+            Command::Import(Import { events, .. }) => {
                 5 + events.iter().map(|one| 53 + one.stream.as_str().len() + one.event.size()).sum::<usize>()
             }
             Command::Project(step) => 1 + step.encoded_len(),
@@ -309,7 +310,8 @@ impl Command {
                 let expected = read_expected(input)?;
                 Command::Tombstone { stream: read_stream(input)?, expected }
             }
-            IMPORT => Command::Import(read_import(input)?),
+            IMPORT => Command::Import(read_import(input, false)?),
+            IMPORT_KEEPING_TIMES => Command::Import(read_import(input, true)?),
             PROJECT => Command::Project(Box::new(Step::read(input)?)),
             other => Command::Housekeeping(Housekeeping::read(other, input)?),
         })
@@ -341,7 +343,7 @@ fn read_principal(input: &mut Input) -> Result<Principal, DecodeError> {
     Ok(Principal { name, groups, account })
 }
 
-fn read_import(input: &mut Input) -> Result<Import, DecodeError> {
+fn read_import(input: &mut Input, keeps_times: bool) -> Result<Import, DecodeError> {
     let count = input.count(53)?;
     if count > import::EVENTS_MAX {
         return Err(DecodeError::Invalid("it imports too much at once"));
@@ -353,7 +355,7 @@ fn read_import(input: &mut Input) -> Result<Import, DecodeError> {
         let created = Timestamp::from_ticks(input.u64()?);
         events.push(Imported { stream, revision, created, event: read_event(input)? });
     }
-    Ok(Import { events })
+    Ok(Import { events, keeps_times })
 }
 
 pub(crate) fn put_event(out: &mut BytesMut, event: &Event) {

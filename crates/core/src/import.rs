@@ -11,8 +11,9 @@
 //!
 //! Times never go back along positions, and never lie after the leader's clock: an
 //! event gets its own time if that is not before the newest event's, else that event's,
-//! and never a later one than the command's ([`Decision::created`]). In a cluster
-//! without events, all times are kept.
+//! and never a later one than the command's ([`Decision::created`]). An import can demand
+//! that no time changes ([`Import::keeps_times`]). The server's own events do not prevent that
+//! ([`crate::clock`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +21,7 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use uuid::Uuid;
 
-use crate::decide::{Decision, Heads, Placing, refusal, violation};
+use crate::decide::{Decision, Heads, Placed, Placing, refusal, violation};
 use crate::event::{Content, Event, EventId, EventType, InvalidType, Properties};
 use crate::head::State;
 use crate::limits::EVENT_BYTES_MAX;
@@ -35,6 +36,23 @@ pub const EVENTS_MAX: usize = 10_000;
 pub struct Import {
     /// At least one, at most [`EVENTS_MAX`].
     pub events: Vec<Imported>,
+    /// True if the whole command is rejected when a new event would get another time than its own. Only for
+    /// logs from [`crate::rules::Level::SECOND`] on.
+    pub keeps_times: bool,
+}
+
+/// The time of an imported event that has none. It gets the present time.
+pub const NO_TIME: Timestamp = Timestamp::from_ticks(u64::MAX);
+
+/// An event that cannot be imported with its own time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimeConflict {
+    /// Its stream.
+    pub stream: StreamName,
+    /// Its own time.
+    pub own: Timestamp,
+    /// The time that it would get: that of the event before it, or the present.
+    pub assigned: Timestamp,
 }
 
 /// An event that was recorded elsewhere.
@@ -166,8 +184,35 @@ pub(crate) fn decide_import<H: Heads>(heads: &H, import: &Import) -> Result<Deci
             }
         }
     }
+    let events = place.into_events();
+    if import.keeps_times
+        && let Some(conflict) = time_conflict(heads, &events, &created)?
+    {
+        return Ok(Decision::of(Outcome::TimeConflict(Box::new(conflict))));
+    }
     let outcome = Outcome::Appended(Appended { position, revisions, repeated });
-    Ok(Decision { events: place.into_events(), created, ..Decision::of(outcome) })
+    Ok(Decision { events, created, ..Decision::of(outcome) })
+}
+
+/// Returns the first of the new events that would not get its own time. `times` has one entry for each.
+fn time_conflict<H: Heads>(
+    heads: &H,
+    events: &[Placed],
+    times: &[Timestamp],
+) -> Result<Option<TimeConflict>, H::Error> {
+    debug_assert_eq!(events.len(), times.len());
+    let mut newest = Timestamp::default();
+    if heads.tail() > Position::START {
+        newest = heads.event(heads.tail())?.created;
+    }
+    for (placed, own) in events.iter().zip(times.iter().copied()) {
+        let assigned = own.max(newest).min(heads.time());
+        if assigned != own && own != NO_TIME {
+            return Ok(Some(TimeConflict { stream: placed.stream.clone(), own, assigned }));
+        }
+        newest = assigned;
+    }
+    Ok(None)
 }
 
 fn find<H: Heads>(heads: &H, imported: &Imported, next: Revision, tombstoned: bool) -> Result<EventCheck, H::Error> {

@@ -2,11 +2,12 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::command::{put_bytes, put_expected, put_len, read_expected};
+use crate::command::{put_bytes, put_expected, put_len, read_expected, read_stream};
 use crate::head::State;
+use crate::import::TimeConflict;
 use crate::rules::Level;
 use crate::wire::{DecodeError, Input};
-use crate::{Denied, Expected, Position, Revision, Right, StreamName, lease, projection, scavenge};
+use crate::{Denied, Expected, Position, Revision, Right, StreamName, Timestamp, lease, projection, scavenge};
 
 /// The answer to a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +28,8 @@ pub enum Outcome {
     Level(Level),
     /// The answer to a command about a projection.
     Projection(projection::Answer),
+    /// An import was rejected as a whole, because an event would not keep its time.
+    TimeConflict(Box<TimeConflict>),
 }
 
 /// A command that was carried out.
@@ -128,6 +131,7 @@ impl Outcome {
             | Outcome::Scavenge(_)
             | Outcome::Lease(_)
             | Outcome::Level(_)
+            | Outcome::TimeConflict(_)
             | Outcome::Projection(_) => Err(self.into()),
         }
     }
@@ -181,6 +185,7 @@ impl Outcome {
             | Outcome::Denied(_)
             | Outcome::Scavenge(_)
             | Outcome::Lease(_)
+            | Outcome::TimeConflict(_)
             | Outcome::Level(_) => Err(self.into()),
         }
     }
@@ -240,6 +245,12 @@ impl Outcome {
             Outcome::Lease(answer) => {
                 out.put_u8(32);
                 answer.encode(&mut out);
+            }
+            Outcome::TimeConflict(conflict) => {
+                out.put_u8(48);
+                put_bytes(&mut out, conflict.stream.as_bytes());
+                out.put_u64_le(conflict.own.ticks());
+                out.put_u64_le(conflict.assigned.ticks());
             }
             Outcome::Level(level) => {
                 out.put_u8(64);
@@ -306,6 +317,11 @@ impl Outcome {
             6 => Outcome::Denied(Denied::Account { as_of: Position::new(input.u64()?) }),
             16 => Outcome::Scavenge(scavenge::Answer::read(&mut input)?),
             32 => Outcome::Lease(lease::Answer::read(&mut input)?),
+            48 => Outcome::TimeConflict(Box::new(TimeConflict {
+                stream: read_stream(&mut input)?,
+                own: Timestamp::from_ticks(input.u64()?),
+                assigned: Timestamp::from_ticks(input.u64()?),
+            })),
             64 => Outcome::Level(Level::read(&mut input)?),
             80 => Outcome::Projection(projection::Answer::read(&mut input)?),
             other => return Err(DecodeError::tag("outcome", other)),

@@ -16,7 +16,7 @@
 //! | level | since release | what is new |
 //! |---|---|---|
 //! | 1 | 0.1 | |
-//! | 2 | 0.2 | [snapshots](crate::snapshot), [projections](crate::projection), deletions in `$ce-…` and `$et-$deleted`, records mark the end of each atomic write |
+//! | 2 | 0.2 | [snapshots](crate::snapshot), [projections](crate::projection), deletions in `$ce-…` and `$et-$deleted`, records mark the end of each atomic write, [a held clock](crate::clock), imports that must keep their times |
 
 use std::fmt;
 

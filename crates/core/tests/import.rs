@@ -64,7 +64,7 @@ impl Heads for Log {
 
 impl Log {
     fn run(&mut self, events: Vec<Imported>) -> Result<(usize, Appended), Outcome> {
-        let command = Command::Import(Import { events });
+        let command = Command::Import(Import { events, keeps_times: false });
         assert_eq!(Command::decode(command.encode()).as_ref(), Ok(&command));
         let Ok(decision) = decide(self, &command);
         let Outcome::Appended(appended) = decision.outcome else {

@@ -24,7 +24,7 @@ use annals_core::rules::Level;
 use annals_core::scavenge::Facts;
 use annals_core::seeded::{self, Bug};
 use annals_core::{
-    Batch, Command, EventId, Head, Housekeeping, Outcome, Position, Registers, Revision, StreamName, Timestamp,
+    Batch, Command, EventId, Head, Housekeeping, Outcome, Position, Registers, Revision, StreamName, Timestamp, clock,
 };
 use bytes::{Bytes, BytesMut};
 
@@ -159,14 +159,22 @@ impl Writer {
             }
             let mut own_times = decision.created.into_iter();
             let (within, at_end) = write_marks(command, registers.level());
+            let mut is_clock_held = registers.level() >= Level::SECOND
+                && clock::may_stay_held(command, &decision.events)
+                && effects.is_clock_held()?;
             let mut left = decision.events.len();
             for placed in decision.events {
                 left -= 1;
-                let marks = Marks { write: if left > 0 { within } else { at_end } };
                 let created = match own_times.next() {
-                    Some(own) => own.max(effects.newest_time()).min(created),
+                    Some(own) => {
+                        // An imported event that gets the present time releases the clock.
+                        is_clock_held &= own < created;
+                        own.max(effects.newest_time()).min(created)
+                    }
+                    None if is_clock_held => effects.newest_time(),
                     None => created,
                 };
+                let marks = Marks { write: if left > 0 { within } else { at_end }, is_clock_held };
                 let record = Record::encode_marked(&placed, created, marks, &mut self.arena);
                 effects.fold_inline(&record)?;
                 effects.add(record, placed.stream)?;

@@ -123,6 +123,15 @@ impl<'s> Effects<'s> {
         self.totals.newest_time
     }
 
+    /// True while the clock of the log is held ([`annals_core::clock`]). Reads the newest record.
+    pub(crate) fn is_clock_held(&self) -> Result<bool, Error> {
+        // The log is empty, or has only events without a time, such as the one that raised its rules.
+        if self.totals.newest_time == Timestamp::default() {
+            return Ok(true);
+        }
+        Ok(self.record(self.totals.tail)?.marks().is_clock_held)
+    }
+
     /// The events that were added after a position. That must be the position of one of them, or of
     /// the last event before them.
     pub(crate) fn added_after(&self, position: Position) -> &[Record] {

@@ -68,6 +68,7 @@ const THROUGH_LEN: usize = 8;
 const LABELS: u8 = 0b0000_0111;
 const CONTINUES: u8 = 0b0000_1000;
 const ENDS: u8 = 0b0001_0000;
+const CLOCK_HELD: u8 = 0b0010_0000;
 
 /// The place of an event in the atomic write that made it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -87,15 +88,18 @@ pub enum WriteMark {
 pub struct Marks {
     /// The place of the event in its write.
     pub write: WriteMark,
+    /// True if the clock of the log is still held after this event ([`annals_core::clock`]).
+    pub is_clock_held: bool,
 }
 
 impl Marks {
     fn bits(self) -> u8 {
-        match self.write {
+        let write = match self.write {
             WriteMark::Unknown => 0,
             WriteMark::Continues => CONTINUES,
             WriteMark::Ends => ENDS,
-        }
+        };
+        if self.is_clock_held { write | CLOCK_HELD } else { write }
     }
 }
 
@@ -219,7 +223,7 @@ impl Record {
             ENDS => WriteMark::Ends,
             _ => WriteMark::Unknown,
         };
-        Marks { write }
+        Marks { write, is_clock_held: self.0[1] & CLOCK_HELD != 0 }
     }
 
     /// The correlation id under which this stub's event is indexed.
@@ -569,7 +573,7 @@ pub(crate) fn mended(bytes: &[u8]) -> Vec<u8> {
 
 /// The labels in the flags of a record. None if a flag is unknown.
 fn labels(flags: u8) -> Option<(Content, Properties)> {
-    if flags & !(LABELS | CONTINUES | ENDS) != 0 {
+    if flags & !(LABELS | CONTINUES | ENDS | CLOCK_HELD) != 0 {
         return None;
     }
     event::labels(flags & LABELS)

@@ -254,6 +254,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 progress.say(position, Some(end), |seconds| rate_of("restored", position, end, seconds))
             };
             let done = restore::restore(&place, &line, &data, &node_address, until, told).await?;
+            if done.may_pass_time {
+                eprintln!(
+                    "warning: no application had written to the cluster at that time, so the server's own events have \
+                     no times of their own: later changes of accounts, settings and projections may be included"
+                );
+            }
             let (cluster, position) = (done.restored.cluster, done.restored.position);
             if format == Format::Json {
                 return Ok(output::json(&Restored {

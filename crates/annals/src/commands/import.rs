@@ -5,13 +5,13 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use annals_backup::admission::Renames;
 use annals_backup::history::{EventSelection, Reader};
 use annals_backup::import::{Import, Incoming, Placing, Report};
 use annals_backup::line::{self, LINE_BYTES_MAX, Traveller};
-use annals_backup::{Error, Moved};
+use annals_backup::{Error, Moved, Timestamp, rfc3339};
 use annals_client::Client;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -32,11 +32,15 @@ const KEEP_EVERY: Duration = Duration::from_secs(1);
 /// Maximum number of skipped events whose reasons are printed.
 const REASONS_MAX: usize = 20;
 
+/// The difference between this machine's clock and the leader's that the check of times allows for.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
+
 /// Flags of `annals import`.
 #[derive(clap::Args)]
 #[command(after_help = "\
-Streams, order, event ids, types, data and metadata are kept. Times are kept as far as
-time does not go back: exactly in a cluster that has no events yet. Revisions count from
+Streams, order, event ids, types, data, metadata and times are kept. Times never go back in
+a log, so import before applications write to the cluster. If a time cannot be kept, the
+import fails with exit code 4 unless --allow-new-times is given. Revisions count from
 0 in every stream. Whatever is in the cluster already is not written again, so that an
 import can be run again from its beginning; one with --state goes on where it was with
 --resume. Afterwards what came out is compared with what went in, event by event, by count
@@ -77,6 +81,11 @@ pub(crate) struct Arguments {
     /// Append to streams that already have events, whatever those are.
     #[arg(long)]
     append: bool,
+
+    /// Import also events that cannot keep their times. They get the time of the event before them, or
+    /// the present time if theirs is in the future.
+    #[arg(long)]
+    allow_new_times: bool,
 
     /// Import a stream under another name. The last `=` separates the names. May be repeated;
     /// repeat it with --resume.
@@ -157,34 +166,21 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     };
     let kept = kept(&arguments, &source)?;
     let resumed = kept.after > 0;
-    let selection = EventSelection { stream: None, prefixes: arguments.prefix.clone(), system: arguments.system };
+    let can_be_read_twice = arguments.file.as_deref().is_none_or(Path::is_file);
+    if !arguments.allow_new_times && can_be_read_twice {
+        check_times(&arguments, kept.after).await?;
+    }
     let skipped = match &arguments.skip_refused {
         Some(path) => Some(Arc::new(Mutex::new(Skipped::open(path, resumed)?))),
         None => None,
     };
-    let gate = Gate { renames: Renames::parse(&arguments.rename)?, skipped: skipped.clone() };
-    let (sender, incoming) = mpsc::channel(AHEAD);
-    // The place of the last event: its position, or its line.
-    let mut end = None;
-    match (&arguments.from, &arguments.file) {
-        (Some(url), _) => {
-            let client = Client::from_connection_string(url).map_err(Failure::usage)?;
-            end = last_position(&client).await;
-            let after = Some(kept.after).filter(|after| *after > 0);
-            tokio::spawn(send_history(Reader::new(client, selection, after), gate, sender));
-        }
-        (None, Some(file)) => {
-            end = count_lines(file);
-            let lines: Box<dyn BufRead + Send> = match file.as_os_str() == "-" {
-                true => Box::new(BufReader::with_capacity(1024 * 1024, io::stdin())),
-                false => Box::new(BufReader::with_capacity(1024 * 1024, open(file)?)),
-            };
-            std::thread::spawn(move || send_lines(lines, &selection, kept.after, &gate, &sender));
-        }
-        (None, None) => {}
-    }
+    let gate = Gate { renames: Renames::parse(&arguments.rename)?, skipped: skipped.clone(), is_preview: false };
+    let SourceEvents { incoming, end } = read_source(&arguments, kept.after, gate).await?;
     let placing = if resumed || arguments.append { Placing::Next } else { Placing::FromTheBeginning };
     let mut import = Import::new(&target, placing, kept.moved.clone());
+    if arguments.allow_new_times {
+        import.allow_new_times();
+    }
     let mut keeper = Keeper { path: arguments.state.clone(), kept: Kept { source, ..kept }, written: Instant::now() };
     let (before, mut progress) = (keeper.kept.events, Progress::new());
     let report = import.run(incoming, !arguments.no_verify, |import, events, place| {
@@ -222,6 +218,76 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         }
         (true, _) => Ok(()),
     }
+}
+
+/// A source that is being read.
+struct SourceEvents {
+    incoming: mpsc::Receiver<Result<Incoming, Error>>,
+    /// The position or line of its last event, if that is known.
+    end: Option<u64>,
+}
+
+/// Begins to read the selected events after a position or line of the source.
+async fn read_source(arguments: &Arguments, after: u64, gate: Gate) -> Result<SourceEvents, Failure> {
+    let selection = EventSelection { stream: None, prefixes: arguments.prefix.clone(), system: arguments.system };
+    let (sender, incoming) = mpsc::channel(AHEAD);
+    let mut end = None;
+    match (&arguments.from, &arguments.file) {
+        (Some(url), _) => {
+            let client = Client::from_connection_string(url).map_err(Failure::usage)?;
+            end = last_position(&client).await;
+            let after = Some(after).filter(|after| *after > 0);
+            tokio::spawn(send_history(Reader::new(client, selection, after), gate, sender));
+        }
+        (None, Some(file)) => {
+            end = count_lines(file);
+            let lines: Box<dyn BufRead + Send> = match file.as_os_str() == "-" {
+                true => Box::new(BufReader::with_capacity(1024 * 1024, io::stdin())),
+                false => Box::new(BufReader::with_capacity(1024 * 1024, open(file)?)),
+            };
+            std::thread::spawn(move || send_lines(lines, &selection, after, &gate, &sender));
+        }
+        (None, None) => {}
+    }
+    Ok(SourceEvents { incoming, end })
+}
+
+/// Reads the whole source before anything is written, and checks that its times never go back and are not in
+/// the future. Then only its first new event can conflict with the log, and the cluster rejects that one.
+///
+/// # Errors
+/// An event cannot keep its time (exit code 4), or the source cannot be read.
+async fn check_times(arguments: &Arguments, after: u64) -> Result<(), Failure> {
+    let gate = Gate { renames: Renames::parse(&arguments.rename)?, skipped: None, is_preview: true };
+    let SourceEvents { mut incoming, end } = read_source(arguments, after, gate).await?;
+    let unit = if arguments.from.is_some() { "position" } else { "line" };
+    let mut progress = Progress::new();
+    let mut newest = Timestamp::default();
+    while let Some(next) = incoming.recv().await {
+        let Incoming { event, place } = next?;
+        progress.say(place, end, |_| format!("checked the times up to {unit} {place}"));
+
+        // An event without a time gets the present one.
+        let now = SystemTime::now();
+        let Some(created) = event.created else {
+            newest = newest.max(Timestamp::from(now));
+            continue;
+        };
+        let problem = if created < newest {
+            format!("is before that of an earlier event, {}, and times never go back", rfc3339::exact(newest))
+        } else if created > Timestamp::from(now + CLOCK_SKEW_MAX) {
+            "is in the future".to_owned()
+        } else {
+            newest = created;
+            continue;
+        };
+        let error = anyhow::anyhow!(
+            "{unit} {place}: the time {} {problem}. Nothing was written; accept new times with --allow-new-times",
+            rfc3339::exact(created)
+        );
+        return Err(Failure::new(Code::Conflict, error));
+    }
+    Ok(())
 }
 
 fn kept(arguments: &Arguments, source: &str) -> Result<Kept, Failure> {
@@ -279,6 +345,8 @@ struct Gate {
     renames: Renames,
     /// Without it an event that cannot be imported ends the import.
     skipped: Option<Arc<Mutex<Skipped>>>,
+    /// True if nothing is imported yet. Events that cannot be imported are then left out, and reported later.
+    is_preview: bool,
 }
 
 impl Gate {
@@ -292,6 +360,7 @@ impl Gate {
     ) -> Result<Option<Traveller>, Error> {
         let error = match event.and_then(|event| self.renames.admit(&event)) {
             Ok(event) => return Ok(Some(event)),
+            Err(_) if self.is_preview => return Ok(None),
             Err(error) => error,
         };
         let Some(skipped) = &self.skipped else {

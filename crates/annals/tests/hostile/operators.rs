@@ -240,7 +240,9 @@ fn event(stream: &str, id: &[u8]) -> Event {
 }
 
 fn imports(victim: &Victim) {
-    let import = |events: Vec<Event>| to("annals.v1.Backup/Import").message(&ImportBatch { sequence: 1, events });
+    let import = |events: Vec<Event>| {
+        to("annals.v1.Backup/Import").message(&ImportBatch { sequence: 1, events, allow_new_times: true })
+    };
     let id = [7; 16];
     let long = "x".repeat(1 << 20);
     import(Vec::new()).answer(victim.port).is(&[INVALID_ARGUMENT]);

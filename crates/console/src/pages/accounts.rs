@@ -1,6 +1,9 @@
 //! `/users` and `/audit`: who may do what, and who did.
 
+use std::time::SystemTime;
+
 use annals_client::Direction;
+use chrono::DateTime;
 use maud::{Markup, html};
 
 use super::stream;
@@ -66,8 +69,10 @@ pub(super) async fn audit(visit: &Visit) -> Result<WebPage> {
     let rows = html! {
         @for (_, event) in &page.events {
             @let text = |name| clip(&member(&event.data, name).unwrap_or_default(), 200);
+            // During a migration the event has an older time than the action that it records.
+            @let at = DateTime::parse_from_rfc3339(&text("at")).map_or(event.created, SystemTime::from);
             tr {
-                td { a href={ "/events/" (event.position) } { (time(event.created)) } }
+                td { a href={ "/events/" (event.position) } { (time(at)) } }
                 td.name { (text("who")) } td { (text("from")) } td { (text("act")) } td.name { (text("on")) }
                 td.prose {
                     span.badge.bad[text("decision") == "denied"] { (text("decision")) } " " (text("why"))

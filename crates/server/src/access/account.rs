@@ -6,10 +6,12 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use annals_core::access::{Principal, account_stream};
-use annals_core::{Revision, State, StreamName, Timestamp};
-use annals_store::Store;
+use annals_core::{Revision, State, StreamName, Timestamp, rfc3339};
+use annals_store::{Record, Store};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -83,6 +85,19 @@ pub(crate) fn load(store: &Store, login: &str) -> Result<Option<StoredAccount>, 
     }
 }
 
+/// Returns the metadata for a new event of an account: the present time. The time of the event itself is
+/// older while the clock of the log is held ([`annals_core::clock`]).
+pub(crate) fn change_metadata() -> Bytes {
+    let now = rfc3339::exact(Timestamp::from(SystemTime::now()));
+    serde_json::json!({ "at": now }).to_string().into()
+}
+
+/// Returns the time of a change of an account. Events of release 0.1 have no metadata.
+fn changed_at(record: &Record) -> Timestamp {
+    let metadata: serde_json::Value = serde_json::from_slice(record.metadata_slice()).unwrap_or_default();
+    metadata["at"].as_str().and_then(rfc3339::parse).unwrap_or_else(|| record.created())
+}
+
 fn read(store: &Store, stream: &StreamName, revision: Revision) -> Result<Option<StoredAccount>, Failure> {
     let Some(record) = store.record_at(stream, revision).map_err(|error| broken(&error))? else { return Ok(None) };
     // An administrator may append anything to such a stream. If that is not a valid account, the
@@ -99,7 +114,7 @@ fn read(store: &Store, stream: &StreamName, revision: Revision) -> Result<Option
     }
     Ok(Some(StoredAccount {
         revision,
-        changed: record.created(),
+        changed: changed_at(&record),
         account: Arc::new(account),
         principal: Arc::new(principal),
     }))

@@ -94,10 +94,10 @@ async fn write(
     let data = serde_json::to_vec(account).map_err(|error| Failure::broken("writing an account", &error))?;
     let target = |stream, expected| Target { stream, expected, role: Role::Write };
     let mut targets = vec![target(stream_of(login)?, expected)];
-    let mut events = vec![(0, event(ACCOUNT_TYPE, Content::Json, Bytes::from(data)))];
+    let mut events = vec![(0, event(Content::Json, account::change_metadata(), Bytes::from(data)))];
     if is_new {
         targets.push(target(users(), Expected::Any));
-        events.push((1, event(ACCOUNT_TYPE, Content::Binary, Bytes::from(login.clone()))));
+        events.push((1, event(Content::Binary, Bytes::new(), Bytes::from(login.clone()))));
     }
     if let Caller::Known(_) = caller {
         let index = u32::try_from(targets.len()).expect("a few");
@@ -128,10 +128,10 @@ fn users() -> StreamName {
     StreamName::new(USERS).expect("our own names are valid")
 }
 
-fn event(event_type: &'static str, content: Content, data: Bytes) -> Event {
+fn event(content: Content, metadata: Bytes, data: Bytes) -> Event {
     let id = EventId::new(uuid::Uuid::new_v4()).expect("a random id is not nil");
-    let event_type = EventType::new(event_type).expect("our own types are valid");
-    Event::new(id, event_type, content, Properties::Opaque, Bytes::new(), data)
+    let event_type = EventType::new(ACCOUNT_TYPE).expect("our own types are valid");
+    Event::new(id, event_type, content, Properties::Opaque, metadata, data)
 }
 
 /// Returns all accounts, ordered by name. Blocking.

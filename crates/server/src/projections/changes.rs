@@ -1,13 +1,13 @@
 //! Changes of projections that callers ask for. The node that is asked checks them, the log decides.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use annals_core::projection::{
     Answer, Change, Ending, FailedPartition, Inline, Mode, PROJECTIONS_MAX, Projection, Reason, Step, inline,
 };
 use annals_core::rules::Level;
-use annals_core::{Command, Expected, Housekeeping, Position, Revision};
+use annals_core::{Command, Expected, Housekeeping, Position, Revision, Timestamp};
 use annals_projector::EMPTY_SCRIPT;
 use annals_projector::messages::{Define, OnError, Source};
 use annals_raft::{Patience, Route};
@@ -55,7 +55,8 @@ pub(crate) async fn check(
             "a projection that may emit cannot have onError: \"isolate\": its events would be out of order",
         ));
     }
-    let definition = definition.with_source(folder.source());
+    let saved_at = Some(Timestamp::from(SystemTime::now()).ticks());
+    let definition = Definition { saved_at, ..definition.with_source(folder.source()) };
     let (store, filter) = (context.node.store().clone(), definition.filter()?);
     let owner = owner(context, definition.run_as.as_deref())?;
     blocking(move || filter.check(&store, owner.as_deref())).await?;

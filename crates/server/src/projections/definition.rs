@@ -39,6 +39,10 @@ pub(crate) struct Definition {
     /// The most events that are folded in a second while it is built beside an earlier one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rebuild_rate: Option<NonZero<u32>>,
+    /// The time at which it was saved, in 100 ns ticks since 1970. The time of its event is older while the
+    /// clock of the log is held ([`annals_core::clock`]).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) saved_at: Option<u64>,
 }
 
 impl Definition {

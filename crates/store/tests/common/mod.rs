@@ -32,6 +32,8 @@ pub(crate) struct Reference {
     pub(crate) views: BTreeMap<(Id, u32, Partition), View>,
     /// The creation time of the entry's events.
     now: Timestamp,
+    /// True if the newest event left the clock of the log held.
+    is_clock_held: bool,
 }
 
 impl Heads for Reference {
@@ -117,6 +119,9 @@ impl Reference {
             if let Outcome::Node(id) = decision.outcome {
                 self.last_node = id;
             }
+            let mut is_held = self.registers.level() >= annals_core::rules::Level::SECOND
+                && annals_core::clock::may_stay_held(command, &decision.events)
+                && (self.is_clock_held || self.newest_time() == Timestamp::default());
             self.registers = self.registers.with(decision.registers);
             self.reclaimed.extend(decision.reclaimed);
             let effects = decision.projections.map(|effects| *effects).unwrap_or_default();
@@ -134,7 +139,10 @@ impl Reference {
             let mut own_times = decision.created.into_iter();
             for placed in decision.events {
                 self.registers.rules = placed.raises_rules().or(self.registers.rules);
-                let created = own_times.next().map_or(created, |own| own.max(self.newest_time()).min(created));
+                let own = own_times.next().unwrap_or(if is_held { Timestamp::default() } else { created });
+                is_held &= own < created || created == Timestamp::default();
+                self.is_clock_held = is_held;
+                let created = own.max(self.newest_time()).min(created);
                 self.events.push((placed, created));
             }
             outcomes.push(decision.outcome);

@@ -8,8 +8,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use annals_core::import::{Candidate, EVENTS_MAX};
-use annals_core::{Command, Content, Import, Imported, Refusal, Revision, Timestamp};
+use annals_core::import::{Candidate, EVENTS_MAX, NO_TIME, TimeConflict};
+use annals_core::rules::Level;
+use annals_core::{Command, Content, Import, Imported, Outcome, Refusal, Revision, Timestamp, rfc3339};
 use annals_proto::annals::v1::import_batch;
 use annals_proto::annals::v1::{ImportAnswer, ImportBatch};
 use annals_raft::Route;
@@ -86,6 +87,9 @@ async fn decide(context: &Context, sequence: u64, import: Import) -> Result<Impo
     let deadline = Instant::now() + context.config.request_timeout();
     let command = context.node.readable_by_all(Command::Import(import));
     let outcome = context.node.append(command, Route::Forward, deadline).await;
+    if let Ok(Outcome::TimeConflict(conflict)) = &outcome {
+        return Err(time_conflict(conflict));
+    }
     let outcome = outcome.map_err(Failure::from).and_then(|outcome| Ok(outcome.into_append()?));
     match outcome.map_err(|failure| refuse_v1(context, &failure))? {
         Ok(appended) => Ok(ImportAnswer {
@@ -96,6 +100,21 @@ async fn decide(context: &Context, sequence: u64, import: Import) -> Result<Impo
         }),
         Err(refusal) => Err(refused(&refusal)),
     }
+}
+
+fn time_conflict(conflict: &TimeConflict) -> Status {
+    let cause = if conflict.assigned > conflict.own {
+        "the log has a newer event, and times never go back. Import into a cluster to which no application has written"
+    } else {
+        "its time is in the future. Try again when the leader's clock has reached it"
+    };
+    Status::failed_precondition(format!(
+        "an event of stream \"{}\" would get the time {} instead of {}: {cause}, or accept new times with \
+         --allow-new-times",
+        conflict.stream,
+        rfc3339::exact(conflict.assigned),
+        rfc3339::exact(conflict.own),
+    ))
 }
 
 fn refused(refusal: &Refusal) -> Status {
@@ -122,8 +141,18 @@ fn read(context: &Context, batch: ImportBatch) -> Checked {
             context.config.append_bytes_max
         )));
     }
-    let events = batch.events.into_iter().map(imported).collect::<Result<_, _>>()?;
-    Ok((batch.sequence, Import { events }))
+    let events: Vec<Imported> = batch.events.into_iter().map(imported).collect::<Result<_, _>>()?;
+    let mut keeps_times = !batch.allow_new_times && events.iter().any(|event| event.created != NO_TIME);
+    let store = context.node.store();
+    if keeps_times && store.registers().level() < Level::SECOND {
+        if store.newest_time() > Timestamp::default() {
+            let what = "imports without --allow-new-times";
+            return Err(refuse_v1(context, &Failure::RulesTooOld { what, needed: Level::SECOND }));
+        }
+        // A log without events is raised by its first command, and has no time to conflict with.
+        keeps_times = false;
+    }
+    Ok((batch.sequence, Import { events, keeps_times }))
 }
 
 #[allow(clippy::result_large_err)]

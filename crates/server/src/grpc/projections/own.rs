@@ -313,7 +313,7 @@ async fn versions(context: &Shared, request: Request<ProjectionRequest>) -> Resu
             let definition: Definition = serde_json::from_slice(record.data_slice()).ok()?;
             Some(versions_reply::Version {
                 revision: record.revision().get(),
-                created: record.created().ticks(),
+                created: definition.saved_at.unwrap_or(record.created().ticks()),
                 user: definition.run_as.unwrap_or_default(),
                 script: definition.query,
                 current: record.revision() == projection.definition,

@@ -1,0 +1,62 @@
+//! The clock of the log during a migration.
+//!
+//! Times never go back along positions. So a single event with the present time would make it impossible to
+//! import an older history with its own times. But a new cluster writes events before anybody can import:
+//! its first administrator, the audit trail, and whatever an operator sets up.
+//!
+//! Therefore the clock of a new log is *held*. While it is held, only imported events move it, and the
+//! server's own events get the time of the event before them. The first event that an application appends,
+//! or that is imported without a time, gets the present time and releases the clock for good.
+//!
+//! # Invariants
+//! - Times never go back along positions, whether or not the clock is held.
+//! - The rule looks at commands and at the names of streams, not at who proposes a command. So it also
+//!   covers system streams that are added later.
+//! - The rule holds from [`crate::rules::Level::SECOND`] on.
+//! - [`crate::decide::Heads::time`] is always the present. Leases and scavenges are not affected.
+
+use crate::decide::Placed;
+use crate::{Command, StreamName};
+
+/// True if a command that writes these events leaves a held clock held.
+#[inline]
+pub fn may_stay_held(command: &Command, events: &[Placed]) -> bool {
+    let Some(first) = events.first() else { return false };
+    match command {
+        // What a projection writes follows from the imported events, and must not end their import.
+        Command::Import(_) | Command::Project(_) => true,
+        Command::For { command, .. } if matches!(**command, Command::Import(_) | Command::Project(_)) => true,
+        Command::Append(_)
+        | Command::Delete { .. }
+        | Command::Tombstone { .. }
+        | Command::For { .. }
+        | Command::Housekeeping(_) => {
+            // Nearly all appends end at the first check.
+            first.stream.is_system() && events.iter().all(|placed| belongs_to_server(&placed.stream))
+        }
+    }
+}
+
+/// True for system streams and their metadata. The metadata and the snapshots of an application's stream
+/// belong to the application.
+fn belongs_to_server(stream: &StreamName) -> bool {
+    let described = stream.described();
+    let subject = described.as_ref().unwrap_or(stream);
+    subject.is_system() && subject.snapshot_of().is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn system_streams_belong_to_the_server_unless_they_describe_a_stream_of_an_application() {
+        let belongs = |name: &'static str| belongs_to_server(&StreamName::new(name).expect("a name"));
+        for name in ["$users", "$user-admin", "$audit", "$backups", "$settings", "$$$user-admin", "$$$all"] {
+            assert!(belongs(name), "{name}");
+        }
+        for name in ["order-1", "$$order-1", "$snapshot-cart@order-1", "$$$snapshot-cart@order-1"] {
+            assert!(!belongs(name), "{name}");
+        }
+    }
+}
