@@ -263,7 +263,7 @@ fn projections(commands: &mut Commands, server: &str, directory: &Path) {
     commands.at(server, "projection edit", &["links", "--file", file]);
     commands.at(server, "projection partitions", &["links"]);
     commands.at(server, "projection query", &["links"]);
-    commands.at(server, "projection rebuild", &["links"]);
+    commands.at(server, "projection rebuild", &["links", "--accept-incomplete"]);
     commands.at(server, "projection versions", &["links"]);
     commands.at(server, "projection retry", &["links"]);
     commands.at(server, "projection skip", &["links", "--yes"]);

@@ -80,6 +80,8 @@ pub struct ProjectionInfo {
     pub status: String,
     /// The reason for which it is faulted; else empty.
     pub reason: String,
+    /// A warning about the history from which its states were computed; else empty. It is no failure.
+    pub warning: String,
     /// The part of the log that it has read, in percent. None if the node that answers does not know.
     pub progress: Option<f32>,
     /// The place up to which it has read, such as `C:12/P:12`.
@@ -295,11 +297,16 @@ impl Projections {
 }
 
 fn info(details: statistics_resp::Details) -> ProjectionInfo {
+    let (reason, warning) = match details.state_reason.rsplit_once(annals_proto::HISTORY_WARNING) {
+        Some((reason, warning)) => (reason.trim_end().to_owned(), warning.to_owned()),
+        None => (details.state_reason, String::new()),
+    };
     ProjectionInfo {
         name: details.name,
         mode: details.mode,
         status: details.status,
-        reason: details.state_reason,
+        reason,
+        warning,
         progress: Some(details.progress).filter(|percent| *percent >= 0.0),
         position: details.position,
         checkpoint: details.last_checkpoint,

@@ -192,6 +192,9 @@ pub struct Reading {
 /// Reasons why a read of the past may not show all that was there. Only Annals reports them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Caveats {
+    /// The position of the first event of the stream that is left out, because it is truncated, deleted, expired
+    /// or scavenged by now.
+    pub first_missing: Option<u64>,
     /// Scavenges may have removed events up to this position.
     pub scavenged: Option<u64>,
     /// A bound of the read that is, or may be, inside an append. Only a part of that append is shown.
@@ -202,8 +205,11 @@ impl Reading {
     pub(crate) fn new(response: Response<Streaming<ReadResp>>, stream: Option<String>) -> Self {
         let position = |header: &str| -> Option<u64> { response.metadata().get(header)?.to_str().ok()?.parse().ok() };
         let as_of = position("annals-as-of");
-        let caveats =
-            Caveats { scavenged: position("annals-scavenged"), partial_append: position("annals-partial-append") };
+        let caveats = Caveats {
+            first_missing: position("annals-incomplete"),
+            scavenged: position("annals-scavenged"),
+            partial_append: position("annals-partial-append"),
+        };
         Reading { messages: response.into_inner(), stream, as_of, caveats }
     }
 

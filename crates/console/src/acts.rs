@@ -95,9 +95,8 @@ async fn plan<'a>(visit: &'a Visit, name: &str, form: &mut ActForm) -> Result<Op
         "create-projection" => projections::create(visit, form).await,
         "edit-projection" => projections::edit(visit, form).await,
         "retry" | "skip" => projections::go_on(visit, form, name == "skip").await,
-        "enable-projection" | "disable-projection" | "reset-projection" | "delete-projection" | "cancel-rebuild" => {
-            projections::change(visit, form, name).await
-        }
+        "enable-projection" | "disable-projection" | "reset-projection" | "delete-projection" | "cancel-rebuild"
+        | "confirm-rebuild" => projections::change(visit, form, name).await,
         "pause-connector" | "resume-connector" => connectors::pause(visit, form, name == "pause-connector"),
         "replay-connector" | "drop-connector" => connectors::parked(visit, form, name == "drop-connector").await,
         "add-member" => cluster::add(visit, form),

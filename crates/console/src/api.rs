@@ -71,7 +71,8 @@ pub(crate) async fn answer(
 async fn page(console: &Console, client: &Client, stream: Option<&str>, given: &Parameters) -> Result<Response> {
     let page = EventSelection::parse(stream, given, Direction::Forwards)?.page(client, limit(given)?).await?;
     let events = page.events.iter().map(|(_, event)| ApiEvent::of(event)).collect();
-    respond(console, client, page.as_of, &ApiPage { events, next: page.next, as_of: page.as_of })
+    let response = respond(console, client, page.as_of, &ApiPage { events, next: page.next, as_of: page.as_of })?;
+    Ok(with_missing(response, page.first_missing.unwrap_or(0)))
 }
 
 async fn subscribe(
@@ -133,14 +134,23 @@ async fn state(console: &Console, client: &Client, name: &str, partition: &str) 
             ApiState { partition, state: None, result: None, as_of }
         }
     };
-    respond(console, client, state.as_of, &state)
+    Ok(with_missing(respond(console, client, state.as_of, &state)?, page.first_missing))
 }
 
 async fn states(console: &Console, client: &Client, name: &str, given: &Parameters) -> Result<Response> {
     let (prefix, after) = (given.text("prefix"), given.sent("after").map(str::to_owned));
     let page = client.projections().partitions(name, prefix, after, limit(given)? as u32).await?;
     let states = page.partitions.iter().map(ApiState::of).collect();
-    respond(console, client, page.as_of, &ApiStates { states, next: page.next.as_deref(), as_of: page.as_of })
+    let body = ApiStates { states, next: page.next.as_deref(), as_of: page.as_of };
+    Ok(with_missing(respond(console, client, page.as_of, &body)?, page.first_missing))
+}
+
+/// Adds the header that names the first event which a response lacks because it is gone. 0 stands for none.
+fn with_missing(mut response: Response, first_missing: u64) -> Response {
+    if first_missing > 0 {
+        response.headers_mut().insert("annals-incomplete", first_missing.into());
+    }
+    response
 }
 
 fn limit(given: &Parameters) -> Result<usize> {

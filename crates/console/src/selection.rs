@@ -38,6 +38,8 @@ pub(crate) struct EventPage {
     pub(crate) events: Vec<(u64, Recorded)>,
     pub(crate) next: Option<u64>,
     pub(crate) as_of: u64,
+    /// For a page of the past, the position of the first event of the stream that is gone by now.
+    pub(crate) first_missing: Option<u64>,
 }
 
 impl EventSelection {
@@ -83,6 +85,9 @@ impl EventSelection {
         let query = Query { limit: Some(examined_max.saturating_add((!self.backwards).into())), ..self.query() };
         let mut reading = client.events().read(&query).await?;
         let mut page = EventPage { as_of: reading.as_of().unwrap_or_default(), ..EventPage::default() };
+        if self.at.is_some() {
+            page.first_missing = reading.caveats().first_missing;
+        }
         let (begun, mut bytes, mut examined, mut is_full) = (Instant::now(), 0, 0, false);
         while let Some(item) = reading.next().await? {
             let Item::Event(resolved) = item else { continue };

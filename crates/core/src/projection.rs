@@ -17,6 +17,8 @@
 //! - A [`FailedPartition`] stands before the checkpoint. Steps that leave the checkpoint where it is
 //!   bring it up to the others.
 //! - A [`Rebuild`] is a second generation. It replaces the live one when both have the same checkpoint.
+//! - A generation records the first event of its source that was gone when it came to it. A rebuild with such
+//!   an event replaces nothing until an operator confirms it.
 //! - An [`Inline`] projection is folded by steps until it has caught up, and by `apply` from then on.
 //! - Every change is also an event, from which a restore makes the registry again ([`RegistryReplay`]).
 //! - No decision depends on a view.

@@ -699,6 +699,26 @@ fn a_rebuild_replaces_the_live_generation_only_at_the_same_checkpoint() {
 }
 
 #[test]
+fn a_rebuild_that_lacks_events_replaces_nothing_until_that_generation_is_confirmed() {
+    let mut both = Both::new();
+    both.happens(&Happening::Create("p"));
+    let name = Name::new("p").expect("a name");
+    both.change(Change::Rebuild { name: name.clone(), definition: Bytes::from_static(b"{2}") });
+    let first_missing = Some(Position::new(1));
+    for (generation, first_missing) in [(1, None), (2, first_missing)] {
+        let step = Step::new(Id::new(1), generation, Position::START, Position::new(2));
+        both.log.run(&Command::Project(Box::new(Step { version: 1, first_missing, ..step })));
+    }
+    let mut is_applied = |change| matches!(both.change(change), Answer::Changed(_));
+    assert!(!is_applied(Change::Switch { name: name.clone(), version: 1 }));
+    assert!(!is_applied(Change::ConfirmRebuild { name: name.clone(), generation: 3 }), "it is another rebuild");
+    assert!(is_applied(Change::ConfirmRebuild { name: name.clone(), generation: 2 }));
+    assert!(is_applied(Change::Switch { name, version: 2 }));
+    let live = both.log.registry.named("p").expect("it is there").live;
+    assert_eq!((live.number, live.first_missing), (2, first_missing));
+}
+
+#[test]
 fn behaviour_102_a_cancelled_rebuild_leaves_no_view() {
     let mut both = Both::new();
     both.happens(&Happening::Create("p"));

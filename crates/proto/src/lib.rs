@@ -50,3 +50,7 @@ impl MetadataEntry {
         MetadataEntry { key: key.into(), value: value.into() }
     }
 }
+
+/// The beginning of the last line of a projection's `stateReason`, if that line warns about the history from
+/// which its states were computed. Such a warning is no failure.
+pub const HISTORY_WARNING: &str = "history warning: ";

@@ -9,6 +9,7 @@
 //! the end, everything new is delivered, also what was truncated before the page was read.
 
 mod begin;
+mod missing;
 
 use annals_core::seeded::{self, Bug};
 use annals_core::{Position, Revision, State, StreamName};
@@ -427,7 +428,10 @@ impl Cursor {
             List::Merged { parts, tail } => {
                 let (from, tail, now) = (Position::new(from), *tail, page.now());
                 let read = |limit| merged::read(parts, store, from, tail, direction, limit, now);
-                let Stretch { records, is_last } = up_to_failure(limit, read)?;
+                let Stretch { records, is_last, first_hidden } = up_to_failure(limit, read)?;
+                if let Some(first) = first_hidden {
+                    page.hidden(first);
+                }
                 let taken = self.take(page, records.iter().map(|record| (record.position().get(), record)))?;
                 if taken == Taken::Whole && is_last {
                     self.next = Some(tail.next().get()).filter(|_| direction == Direction::Forward);
@@ -463,7 +467,9 @@ impl Cursor {
             if !self.bounds.include(number) || page.is_too_new(record) {
                 return Ok(Taken::Beyond);
             }
-            if (!record.is_reclaimed() || self.shows_stub(record)) && self.show(page, number, record)? {
+            if record.is_reclaimed() && !self.shows_stub(record) {
+                page.reclaimed(record);
+            } else if self.show(page, number, record)? {
                 self.left -= 1;
             }
             self.next = match self.direction {

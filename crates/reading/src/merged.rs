@@ -4,7 +4,7 @@
 //! each part is to be read on follows from it by bisection. An event of several parts is shown
 //! once.
 
-use annals_core::{Position, Revision, State, StreamName, Timestamp};
+use annals_core::{Position, Revision, StreamName, Timestamp};
 use annals_store::index::DELETIONS;
 use annals_store::{Direction, IndexName, ListWatch, PageLimit, Record, Store};
 
@@ -24,6 +24,8 @@ pub(crate) struct Stretch {
     pub(crate) records: Vec<Record>,
     /// True if no part has more.
     pub(crate) is_last: bool,
+    /// In a read forwards, the position of the first event that is left out because its stream hides it.
+    pub(crate) first_hidden: Option<Position>,
 }
 
 impl Part {
@@ -62,7 +64,7 @@ impl Part {
         limit: PageLimit,
         now: Timestamp,
     ) -> Result<Stretch, Error> {
-        const NOTHING: Stretch = Stretch { records: Vec::new(), is_last: true };
+        const NOTHING: Stretch = Stretch { records: Vec::new(), is_last: true, first_hidden: None };
         // The number of the first entry that is not before the place where the read begins.
         let begin = match direction {
             Direction::Forward => from,
@@ -71,11 +73,21 @@ impl Part {
         match self {
             Part::Stream(name) => {
                 let view = view(store, name, now)?;
-                let State::Live(last) = view.state else { return Ok(NOTHING) };
-                let first = store.stream_len_at(name, before(begin))?.max(view.first_visible.get()).min(last.get() + 1);
+                let Some(last) = view.head.last else { return Ok(NOTHING) };
+                let next = store.stream_len_at(name, before(begin))?;
+                let first = next.max(view.first_visible.get()).min(last.get() + 1);
                 let Some(first) = beside(first, direction) else { return Ok(NOTHING) };
+                // The page of a deleted stream is empty.
                 let page = store.read_stream(&view, Revision::saturating(first), direction, limit)?;
-                Ok(Stretch { records: page.records, is_last: page.next.is_none() })
+
+                // A stream hides only its oldest events, so it is enough to look for the next one.
+                let next = Revision::saturating(next);
+                let is_next_shown = page.records.first().is_some_and(|record| record.revision() == next);
+                let mut first_hidden = None;
+                if direction == Direction::Forward && next <= last && !is_next_shown {
+                    first_hidden = store.position_at(name, next)?;
+                }
+                Ok(Stretch { records: page.records, is_last: page.next.is_none(), first_hidden })
             }
             Part::Index(index) => {
                 let len = store.index_len(index)?;
@@ -87,7 +99,11 @@ impl Part {
                     Direction::Forward => links.last().is_none_or(|link| link.revision + 1 >= len),
                     Direction::Backward => links.last().is_none_or(|link| link.revision == 0),
                 };
-                Ok(Stretch { records: links.into_iter().map(|link| link.record).collect(), is_last })
+                Ok(Stretch {
+                    records: links.into_iter().map(|link| link.record).collect(),
+                    is_last,
+                    first_hidden: None,
+                })
             }
         }
     }
@@ -115,8 +131,10 @@ pub(crate) fn read(
 ) -> Result<Stretch, Error> {
     let limit = PageLimit { bytes: limit.bytes / parts.len().max(1), ..limit };
     let (mut records, mut ends) = (Vec::new(), Vec::new());
+    let mut hidden = Vec::new();
     for part in parts {
         let stretch = part.read(store, from, direction, limit, now)?;
+        hidden.extend(stretch.first_hidden);
         if !stretch.is_last {
             // A part that reaches behind the tail has nothing more before it.
             ends.extend(stretch.records.last().map(Record::position).filter(|at| *at <= tail));
@@ -138,5 +156,5 @@ pub(crate) fn read(
         }
     }
     records.dedup_by_key(|record| record.position());
-    Ok(Stretch { records, is_last: ends.is_empty() })
+    Ok(Stretch { records, is_last: ends.is_empty(), first_hidden: hidden.into_iter().min() })
 }

@@ -38,6 +38,13 @@ pub trait Sink {
     /// Takes note that a subscription has examined everything up to a position.
     fn checkpoint(&mut self, _at: Position) {}
 
+    /// Takes note that the cursor passes over the stub of an event that a scavenge has reclaimed.
+    fn reclaimed(&mut self, _stub: &Record) {}
+
+    /// Takes note that a stream of a merged source hides events: by truncation, age or deletion. The first of
+    /// them is at this position, which may be after the end of the page.
+    fn hidden(&mut self, _first: Position) {}
+
     /// Takes note that the filter cannot decide on the event that comes next.
     ///
     /// # Errors
@@ -130,6 +137,16 @@ impl<'a, S: Sink> Page<'a, S> {
     /// Puts a checkpoint on the page.
     pub(crate) fn checkpoint(&mut self, at: Position) {
         self.sink.checkpoint(at);
+    }
+
+    /// Notifies the sink of a reclaimed event.
+    pub(crate) fn reclaimed(&mut self, stub: &Record) {
+        self.sink.reclaimed(stub);
+    }
+
+    /// Notifies the sink of hidden events.
+    pub(crate) fn hidden(&mut self, first: Position) {
+        self.sink.hidden(first);
     }
 
     /// Tells the sink that the filter cannot decide on a record.

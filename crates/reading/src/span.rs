@@ -69,6 +69,11 @@ impl Span {
         self.bounds(len, |at| Ok(store.index_len_at(index, at)?))
     }
 
+    /// Returns the revisions that are left of a stream with `len` events, hidden ones included.
+    pub(crate) fn of_stream(&self, store: &Store, name: &StreamName, len: u64) -> Result<Bounds, Error> {
+        self.bounds(len, |at| Ok(store.stream_len_at(name, at)?))
+    }
+
     /// Returns the positions that are left of a log up to `tail`.
     pub(crate) fn of_log(&self, tail: Position) -> Result<Bounds, Error> {
         let bounds = self.bounds(tail.next().get(), |at| Ok(at.next().get()))?;
@@ -82,7 +87,7 @@ impl Span {
             view.state = view.head.last.map_or(view.state, State::Live);
         }
         let State::Live(last) = view.state else { return Ok(()) };
-        let bounds = self.bounds(last.get() + 1, |at| Ok(store.stream_len_at(name, at)?))?;
+        let bounds = self.of_stream(store, name, last.get() + 1)?;
         view.first_visible = view.first_visible.max(Revision::saturating(bounds.first));
         view.state = match bounds.end.checked_sub(1) {
             Some(last) => State::Live(Revision::saturating(last)),

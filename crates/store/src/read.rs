@@ -409,6 +409,12 @@ impl State {
 
     /// See [`crate::Store::record_at`].
     pub(crate) fn record_at(&self, stream: &StreamName, revision: Revision) -> Result<Option<Record>, Error> {
+        let Some(position) = self.position_at(stream, revision)? else { return Ok(None) };
+        self.record(position, Reach::Disk).map(Some)
+    }
+
+    /// See [`crate::Store::position_at`].
+    pub(crate) fn position_at(&self, stream: &StreamName, revision: Revision) -> Result<Option<Position>, Error> {
         let stream = stream.as_str();
         let Some(known) = self.stream_head(stream, &mut Vec::with_capacity(1 + stream.len()), Reach::Disk)? else {
             return Ok(None);
@@ -418,8 +424,7 @@ impl State {
         if !exists {
             return Ok(None);
         }
-        let position = self.position_of(known.list, revision.get(), Reach::Disk)?;
-        self.record(position, Reach::Disk).map(Some)
+        self.position_of(known.list, revision.get(), Reach::Disk).map(Some)
     }
 
     /// See [`crate::Store::chain`].

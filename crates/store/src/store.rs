@@ -486,6 +486,14 @@ impl Store {
         Ok(self.state().record_at(stream, revision)?.filter(|record| !record.is_reclaimed()))
     }
 
+    /// The position of the event at a revision, also if it is hidden or reclaimed; none if there never was one.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn position_at(&self, stream: &StreamName, revision: Revision) -> Result<Option<Position>, Error> {
+        self.state().position_at(stream, revision)
+    }
+
     /// A page of the whole log. Like all pages it includes the stubs of reclaimed events
     /// ([`Record::is_reclaimed`]): they tell how far the page reaches, and are not for clients.
     /// `from` is inclusive either way; beyond the tail a backward read begins at the tail. Empty at

@@ -96,7 +96,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 if backwards { (Direction::Backwards, Cursor::End) } else { (Direction::Forwards, Cursor::Start) };
             if !moments.is_everything() {
                 let query = which.query(Query { direction, limit, ..moments.query() });
-                return print(client.events().read(&query).await?, events).await.map(|_| ());
+                let reading = client.events().read(&query).await?;
+                super::warn_if_scavenged(&query, &reading);
+                return print(reading, events).await.map(|_| ());
             }
             let source = which.source(from.unwrap_or(default));
             let options = ReadOptions { source, direction, count: limit.unwrap_or(u64::MAX) };

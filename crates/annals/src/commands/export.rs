@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Connection;
-use crate::commands::{cut_of, last_position};
+use crate::commands::{cut_of, last_position, warn_scavenged};
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::progress::Progress;
@@ -76,6 +76,9 @@ pub(crate) struct Exported {
     position: u64,
     /// Hash of all of them, 32 hexadecimal digits.
     hash: String,
+    /// Position up to which scavenges may have removed events from the exported range, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scavenged: Option<u64>,
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
@@ -113,6 +116,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         warn_if_partial(&client, resumed).await;
     }
 
+    // Other servers than Annals cannot tell.
+    let located = client.events().locate(Place::Position(0), None).await.ok();
+    let scavenged = located.and_then(|located| located.scavenged).filter(|through| *through > after.unwrap_or(0));
+
     let mut reader = Reader::new(client.clone(), selection, after);
     let (mut progress, mut hash) = (Progress::new(), Rolling::new(true));
     let (mut events, mut last) = (0_u64, after.unwrap_or(0));
@@ -140,10 +147,15 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     }
     match arguments.connection.format() {
         Format::Json => {
-            let exported = Exported { events, position: last, hash: hash.to_string() };
+            let exported = Exported { events, position: last, hash: hash.to_string(), scavenged };
             eprintln!("{}", serde_json::to_string(&exported).map_err(io::Error::from)?);
         }
-        Format::Table => eprintln!("exported {events} events, to position {last}, hash {hash}"),
+        Format::Table => {
+            if let Some(through) = scavenged {
+                warn_scavenged(through);
+            }
+            eprintln!("exported {events} events, to position {last}, hash {hash}");
+        }
     }
     Ok(result?)
 }

@@ -129,8 +129,35 @@ pub(crate) fn cursor(text: &str) -> Result<Cursor, String> {
     }
 }
 
+/// Warns that a result lacks events that are gone. `first` is the position of the first of them.
+fn warn_incomplete(first: u64) {
+    eprintln!(
+        "warning: the history is incomplete: events were truncated, deleted, expired or scavenged, the first at \
+         position {first}"
+    );
+}
+
+/// Warns that a result may lack events that a scavenge has removed, up to a position.
+fn warn_scavenged(through: u64) {
+    eprintln!("warning: the history may be incomplete: a scavenge may have removed events up to position {through}");
+}
+
+/// Warns if a read of the past of an index or of the log may lack events. For a stream the server knows exactly.
+fn warn_if_scavenged(query: &annals_client::Query, reading: &Reading) {
+    const INDEXES: [&str; 5] = ["$ce-", "$et-", "$bc-", "$idx-", "$streams"];
+    let is_index_or_log = query.stream.as_ref().is_none_or(|name| INDEXES.iter().any(|index| name.starts_with(index)));
+    let Some(through) = reading.caveats().scavenged else { return };
+    let begins_later = matches!(query.after, Some(annals_client::Place::Position(after)) if after >= through);
+    if is_index_or_log && !begins_later {
+        warn_scavenged(through);
+    }
+}
+
 /// Prints what a read delivers, and returns the number of events.
 async fn print(mut reading: Reading, mut events: Events) -> Result<u64, Failure> {
+    if let Some(first) = reading.caveats().first_missing {
+        warn_incomplete(first);
+    }
     if let Some(bound) = reading.caveats().partial_append {
         eprintln!(
             "warning: position {bound} may be inside an append, of which only a part is shown; \

@@ -4,6 +4,7 @@ mod dry_run;
 mod failed;
 mod flags;
 mod folding;
+mod gaps;
 mod problem;
 mod rebuild;
 mod selection;
@@ -60,6 +61,9 @@ pub(crate) struct DescribedProjection {
     status: String,
     /// Reason for a fault, or for the first partition that has failed; empty if there is none.
     reason: String,
+    /// Warning about the history from which its states were computed, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
     /// Part of the log that it has read, in percent; null if the node does not know.
     progress: Option<f32>,
     /// Position up to which it has read, as C:12/P:12.
@@ -144,8 +148,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             if at_least.is_none() {
                 failed::warn(&projections, &name, &partition).await;
             }
+            warn_about_history_of(&projections, &name).await;
         }
-        Command::Result { name, partition } => print(projections.result(&name, &partition).await?, format)?,
+        Command::Result { name, partition } => {
+            print(projections.result(&name, &partition).await?, format)?;
+            warn_about_history_of(&projections, &name).await;
+        }
         Command::Partitions(listing) => states::list(&projections, listing, format).await?,
         Command::Query(asking) => states::query(&projections, asking, format).await?,
         Command::Rebuild(flags) => rebuild::run(&projections, flags, format).await?,
@@ -177,7 +185,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             consent.ask(&format!("this removes all states of the projection {name}"), &name)?;
             projections.reset(&name).await?;
             let status = projections.info(&name).await?.status;
-            changed(name, "is reset", Some(&status), format)?;
+            changed(name.clone(), "is reset", Some(&status), format)?;
+            warn_about_history(&settle(&projections, &name).await?);
         }
         Command::Delete { name, emitted_streams, consent } => {
             let more = if emitted_streams { " and the streams that it emitted to" } else { "" };
@@ -258,12 +267,27 @@ fn started(info: &ProjectionInfo, what: &str, script: Option<(&str, &Path)>, for
     if !info.reason.is_empty() {
         eprintln!("warning: {}\nsee: annals projection show {}", info.reason, info.name);
     }
+    warn_about_history(info);
     if let (Format::Table, true, Some(percent)) = (format, info.is_running(), info.progress)
         && percent < 100.0
     {
         output::line(&format!("it has read {percent:.0} % of the log; see: annals projection show {}", info.name))?;
     }
     Ok(())
+}
+
+/// Prints the warning about the history of a projection, if it has one.
+fn warn_about_history(info: &ProjectionInfo) {
+    if !info.warning.is_empty() {
+        eprintln!("warning: projection {}: {}", info.name, info.warning);
+    }
+}
+
+/// As [`warn_about_history`], after a state was printed. A failure to ask is no failure of the command.
+async fn warn_about_history_of(projections: &Projections, name: &str) {
+    if let Ok(info) = projections.info(name).await {
+        warn_about_history(&info);
+    }
 }
 
 fn changed(name: String, what: &str, status: Option<&str>, format: Format) -> std::io::Result<()> {
@@ -324,6 +348,7 @@ fn list(all: &[ProjectionInfo], format: Format) -> std::io::Result<()> {
         // The reason of one that runs begins with the number of its failed partitions.
         let failed = info.reason.split(',').next().filter(|failed| !failed.is_empty() && !info.is_faulted());
         let status = failed.map_or_else(|| info.status.clone(), |failed| format!("{}, {failed}", info.status));
+        let status = if info.warning.is_empty() { status } else { format!("{status}, with a warning") };
         vec![info.name.clone(), info.mode.clone(), status, progress(info), info.position.clone()]
     };
     output::table(&["PROJECTION", "MODE", "STATUS", "PROGRESS", "POSITION"], all.iter().map(row).collect())
@@ -365,6 +390,9 @@ fn show(
     if !info.reason.is_empty() {
         output::line(&format!("reason      {}", info.reason.replace('\n', "\n            ")))?;
     }
+    if !info.warning.is_empty() {
+        output::line(&format!("warning     {}", info.warning))?;
+    }
     match script {
         Some(script) => output::line(&format!("\n{}", script.trim_end())),
         None => Ok(()),
@@ -377,6 +405,7 @@ fn described(info: ProjectionInfo, script: Option<String>) -> DescribedProjectio
         mode: info.mode,
         status: info.status,
         reason: info.reason,
+        warning: Some(info.warning).filter(|warning| !warning.is_empty()),
         progress: info.progress,
         position: info.position,
         checkpoint: info.checkpoint,

@@ -423,7 +423,12 @@ async fn diff(
 
 /// Prints a part of a stream. If there is nothing, says on standard error if there was something then.
 async fn print_past(client: &Client, query: &Query, events: Events) -> Result<(), Failure> {
-    let printed = async { print(client.events().read(query).await?, events).await }.await;
+    let printed = async {
+        let reading = client.events().read(query).await?;
+        super::warn_if_scavenged(query, &reading);
+        print(reading, events).await
+    }
+    .await;
     let is_empty = match &printed {
         Ok(count) => *count == 0,
         Err(failure) => failure.is_not_found(),

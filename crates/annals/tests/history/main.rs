@@ -2,6 +2,7 @@
 
 mod boundaries;
 mod import_times;
+mod incomplete;
 mod node;
 #[path = "../support/mod.rs"]
 mod support;

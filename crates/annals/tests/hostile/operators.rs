@@ -33,7 +33,7 @@ pub(crate) const SHAPES: &[Shape] = &[
 const UNAUTHENTICATED: &str = "16";
 
 /// Methods that only an operator may call.
-const OPERATORS: [&str; 34] = [
+const OPERATORS: [&str; 35] = [
     "annals.v1.Cluster/AddNode",
     "annals.v1.Cluster/Promote",
     "annals.v1.Cluster/Remove",
@@ -50,6 +50,7 @@ const OPERATORS: [&str; 34] = [
     "annals.v1.Backup/Import",
     "annals.v1.Projections/Query",
     "annals.v1.Projections/Rebuild",
+    "annals.v1.Projections/ConfirmRebuild",
     "annals.v1.Projections/CancelRebuild",
     "annals.v1.Projections/Retry",
     "annals.v1.Projections/Skip",

@@ -5,8 +5,8 @@ use std::num::NonZero;
 use annals_proto::annals::v1::projections_client::ProjectionsClient;
 use annals_proto::annals::v1::query_request::Of;
 use annals_proto::annals::v1::{
-    DescribeReply, PartitionsReply, PartitionsRequest, ProjectionRequest, QueryReply, QueryRequest, RebuildRequest,
-    RetryRequest, WaitRequest, failed_reply, versions_reply,
+    ConfirmRebuildRequest, DescribeReply, PartitionsReply, PartitionsRequest, ProjectionRequest, QueryReply,
+    QueryRequest, RebuildRequest, RetryRequest, WaitRequest, failed_reply, versions_reply,
 };
 use tonic::Streaming;
 use tonic::transport::Channel;
@@ -116,7 +116,8 @@ impl Projections {
     }
 
     /// Begins to build all states again beside those that are shown, with a new script or the present one.
-    /// Returns the number of the new generation: it is shown once [`Projections::describe`] names it.
+    /// Returns the number of the new generation: it is shown once [`Projections::describe`] names it. If
+    /// events of its source are gone, it waits for [`Projections::confirm_rebuild`].
     ///
     /// # Errors
     /// There is no such projection, it is disabled, or the script cannot be used.
@@ -134,6 +135,17 @@ impl Projections {
         let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self.client.call(|channel| async move { service(channel).rebuild(request()).await }).await?;
         Ok(reply.generation)
+    }
+
+    /// Lets the rebuild of this generation replace the states even if events of its source are truncated,
+    /// deleted, expired or scavenged. Can be called as soon as the rebuild has begun, and repeated.
+    ///
+    /// # Errors
+    /// There is no such projection, or the rebuild was cancelled or replaced.
+    pub async fn confirm_rebuild(&self, name: &str, generation: u32) -> Result<(), Error> {
+        let message = ConfirmRebuildRequest { name: name.to_owned(), generation };
+        let request = || self.client.request(message.clone(), Deadline::Default);
+        self.client.call(|channel| async move { service(channel).confirm_rebuild(request()).await }).await.map(|_| ())
     }
 
     /// Ends a rebuild and removes what it has built. Does nothing if there is none.

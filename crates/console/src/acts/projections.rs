@@ -122,6 +122,12 @@ pub(super) async fn change<'a>(visit: &'a Visit, form: &mut ActForm, act: &str) 
                 };
                 ActPlan::new("Delete", name, effect, work).dangerous().leading_to("/projections".to_owned())
             }
+            "confirm-rebuild" => {
+                let generation = visit.given.number("generation")?.unwrap_or(0);
+                let effect = says("The new states replace the old ones, although they lack events that are gone.");
+                let work = async move { projections.confirm_rebuild(name, generation).await };
+                ActPlan::new("Switch", name, effect, work).dangerous()
+            }
             _ => {
                 let effect = says("The new states are thrown away. The old ones stay.");
                 ActPlan::new("Stop rebuilding", name, effect, async move { projections.cancel_rebuild(name).await })
@@ -152,8 +158,8 @@ fn editor(visit: &Visit, script: &str) -> Markup {
 /// same events. A failure is shown, and does not forbid saving: it may concern one partition.
 async fn dry_run(visit: &Visit, script: &str, present: Option<&str>) -> Result<Markup> {
     let last = visit.given.number("last")?.unwrap_or(0);
-    let new = match fold(visit, QueryScript::Text(script), last).await {
-        Ok(states) => states,
+    let (new, first_missing) = match fold(visit, QueryScript::Text(script), last).await {
+        Ok(folded) => folded,
         Err(problem)
             if problem.status == 403
                 || problem.detail.contains("SyntaxError") && !problem.detail.contains("cannot be folded") =>
@@ -163,7 +169,7 @@ async fn dry_run(visit: &Visit, script: &str, present: Option<&str>) -> Result<M
         Err(problem) => return Ok(html! { h3 { "The dry run has failed" } (parts::problem(&problem)) }),
     };
     let old = match present {
-        Some(name) => Some(fold(visit, QueryScript::Of(name), last).await),
+        Some(name) => Some(fold(visit, QueryScript::Of(name), last).await.map(|(states, _)| states)),
         None => None,
     };
     let compared = old.as_ref().and_then(|old| old.as_ref().ok());
@@ -195,16 +201,20 @@ async fn dry_run(visit: &Visit, script: &str, present: Option<&str>) -> Result<M
                 None => {}
             }
         }
+        @if first_missing > 0 { (parts::incomplete(first_missing)) }
         @if !names.is_empty() { (table("Dry run", &columns[..2 + usize::from(compared.is_some())], &rows)) }
     })
 }
 
-async fn fold(visit: &Visit, script: QueryScript<'_>, last: u32) -> Result<BTreeMap<String, Bytes>> {
+/// Returns the states that a script makes, and the position of the first event that was gone, or 0.
+async fn fold(visit: &Visit, script: QueryScript<'_>, last: u32) -> Result<(BTreeMap<String, Bytes>, u64)> {
+    let mut first_missing = 0;
     let as_of = Some(Place::Position(visit.status.tail));
     let (mut answers, mut states) =
         (visit.client.projections().query_last(script, None, as_of, last).await?, BTreeMap::new());
     while let Some(answer) = answers.next().await? {
+        first_missing = answer.first_missing;
         states.extend(answer.partitions.into_iter().map(|own| (own.partition, own.result.unwrap_or(own.state))));
     }
-    Ok(states)
+    Ok((states, first_missing))
 }

@@ -82,9 +82,14 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
                     "Generation " (rebuild.generation) " is being built: " (counted(rebuild.events, "event")) " "
                     progress value=(rebuild.position) max=(described.tail) aria-label="Rebuild" {}
                     " " (rebuild.fault) " "
+                    @if visit.is_operator() && rebuild.needs_confirmation {
+                        @let generation = rebuild.generation.to_string();
+                        (act(visit, "Switch anyway", "confirm-rebuild", &[named[0], ("generation", generation.as_str())])) " "
+                    }
                     @if visit.is_operator() { (act(visit, "Cancel", "cancel-rebuild", &named)) }
                 }
             }
+            @if !info.warning.is_empty() { p.notice.warning { "Warning: " (info.warning) "." } }
             (failures)
         }
         h2 { "States" }
@@ -131,6 +136,7 @@ fn badge(info: &ProjectionInfo) -> Markup {
     html! {
         span.badge.good[info.is_running() && !has_failures].warning[has_failures].bad[info.is_faulted()] {
             (info.status) @if has_failures { ", with failures" }
+            @if !info.warning.is_empty() { ", with a warning" }
         }
     }
 }

@@ -57,6 +57,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
                     ". " a href=(visit.here(&[("at", ""), ("ms", ""), ("utc", ""), ("from", "")])) { "Back to now" }
                 }
             }
+            @if let Some(first) = page.first_missing { (parts::incomplete(first)) }
             @if !page.events.is_empty() { (parts::events(Some(name), &page.events)) }
             @else if page.next.is_some() { p.empty { "None so far. The next page searches on." } }
             @else if ends.is_some() || is_index || selection.at.is_some() { p.empty { "There are no such events." } }

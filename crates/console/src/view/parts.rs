@@ -123,3 +123,13 @@ pub(crate) fn problem(problem: &HttpProblem) -> Markup {
         }
     }
 }
+
+/// Warns that a result lacks events that are gone. `first` is the position of the first of them.
+pub(crate) fn incomplete(first: u64) -> Markup {
+    html! {
+        p.notice.warning {
+            "The history is incomplete: events were truncated, deleted, expired or scavenged, the first at position "
+            (first) "."
+        }
+    }
+}

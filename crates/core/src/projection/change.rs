@@ -80,8 +80,15 @@ pub enum Change {
         /// Its name.
         name: Name,
     },
+    /// Let the generation that is being built replace the live one even if events of its source are missing.
+    ConfirmRebuild {
+        /// Its name.
+        name: Name,
+        /// The number of the generation. Nothing is done unless that one is being built.
+        generation: u32,
+    },
     /// Show the generation that was built, and remove the live one. Nothing is done unless both have
-    /// the same checkpoint.
+    /// the same checkpoint, or while the rebuild needs confirmation.
     Switch {
         /// Its name.
         name: Name,
@@ -144,6 +151,7 @@ impl Change {
             | Change::Delete { name }
             | Change::Rebuild { name, .. }
             | Change::CancelRebuild { name }
+            | Change::ConfirmRebuild { name, .. }
             | Change::Switch { name, .. }
             | Change::Retry { name, .. }
             | Change::Skip { name, .. } => Some(name),
@@ -262,10 +270,19 @@ fn changed(before: &Arc<Projection>, change: &Change, defined: Revision, tail: P
         Change::Delete { .. } if before.is_running() => return Err(Answer::Runs),
         Change::Delete { .. } => next.version = before.version,
         Change::Rebuild { .. } => {
-            next.rebuild = Some(Rebuild { generation: next_generation(&mut next), definition: defined, fault: None });
+            next.rebuild = Some(Rebuild {
+                generation: next_generation(&mut next),
+                definition: defined,
+                fault: None,
+                is_confirmed: false,
+            });
         }
         Change::CancelRebuild { .. } if before.rebuild.is_none() => return same(),
         Change::CancelRebuild { .. } => next.rebuild = None,
+        Change::ConfirmRebuild { generation, .. } => match &mut next.rebuild {
+            Some(rebuild) if rebuild.generation.number == *generation => rebuild.is_confirmed = true,
+            Some(_) | None => return superseded(),
+        },
         Change::Switch { version, .. } | Change::Retry { version, .. } | Change::Skip { version, .. }
             if *version != before.version =>
         {
@@ -278,6 +295,9 @@ fn changed(before: &Arc<Projection>, change: &Change, defined: Revision, tail: P
                 new == live || (new > live && before.is_faulted()) || seeded::is(Bug::S41)
             };
             let Some(new) = before.running_rebuild().filter(is_level) else { return superseded() };
+            if new.needs_confirmation() {
+                return superseded();
+            }
             next.live = Generation { quiet_through: before.live.quiet_through, results_due: true, ..new.generation };
             (next.definition, next.rebuild, next.status) = (new.definition, None, RunStatus::Running);
         }

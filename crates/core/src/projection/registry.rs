@@ -107,12 +107,19 @@ pub struct Generation {
     pub failed: u32,
     /// True if the result streams may have the results of an earlier generation.
     pub results_due: bool,
+    /// The position of the first event of its source that it could not fold, because that event was truncated,
+    /// deleted, expired or scavenged by then. None if it has met no such event.
+    pub first_missing: Option<Position>,
 }
+
+/// The flags of an encoded generation. Each of those for a position says that the position follows.
+const RESULTS_DUE: u8 = 1;
+const HAS_MISSING: u8 = 2;
 
 impl Generation {
     pub(super) fn new(number: u32) -> Generation {
         let (checkpoint, quiet_through) = (Checkpoint::default(), Position::START);
-        Generation { number, checkpoint, quiet_through, events: 0, failed: 0, results_due: false }
+        Generation { number, checkpoint, quiet_through, events: 0, failed: 0, results_due: false, first_missing: None }
     }
 
     fn put(&self, out: &mut BytesMut) {
@@ -121,18 +128,32 @@ impl Generation {
         out.put_u64_le(self.quiet_through.get());
         out.put_u64_le(self.events);
         out.put_u32_le(self.failed);
-        out.put_u8(u8::from(self.results_due));
+        let mut flags = 0;
+        if self.results_due {
+            flags |= RESULTS_DUE;
+        }
+        if self.first_missing.is_some() {
+            flags |= HAS_MISSING;
+        }
+        out.put_u8(flags);
+        if let Some(position) = self.first_missing {
+            out.put_u64_le(position.get());
+        }
     }
 
     fn read(input: &mut Input) -> Result<Generation, DecodeError> {
-        Ok(Generation {
-            number: input.u32()?,
-            checkpoint: Checkpoint::read(input)?,
-            quiet_through: Position::new(input.u64()?),
-            events: input.u64()?,
-            failed: input.u32()?,
-            results_due: input.flag()?,
-        })
+        let number = input.u32()?;
+        let checkpoint = Checkpoint::read(input)?;
+        let quiet_through = Position::new(input.u64()?);
+        let events = input.u64()?;
+        let failed = input.u32()?;
+        let flags = input.u8()?;
+        if flags & !(RESULTS_DUE | HAS_MISSING) != 0 {
+            return Err(DecodeError::tag("flags of a generation", flags));
+        }
+        let results_due = flags & RESULTS_DUE != 0;
+        let first_missing = read_position_if(input, flags & HAS_MISSING != 0)?;
+        Ok(Generation { number, checkpoint, quiet_through, events, failed, results_due, first_missing })
     }
 }
 
@@ -145,18 +166,27 @@ pub struct Rebuild {
     pub definition: Revision,
     /// The reason for which it cannot go on, if there is one.
     pub fault: Option<Reason>,
+    /// True if an operator has confirmed that it replaces the live generation even if events are missing.
+    pub is_confirmed: bool,
 }
 
 impl Rebuild {
+    /// True if it may not replace the live generation until an operator confirms that.
+    pub fn needs_confirmation(&self) -> bool {
+        self.generation.first_missing.is_some() && !self.is_confirmed
+    }
+
     fn put(&self, out: &mut BytesMut) {
         self.generation.put(out);
         out.put_u64_le(self.definition.get());
         put_optional(out, self.fault.as_ref(), Reason::put);
+        out.put_u8(u8::from(self.is_confirmed));
     }
 
     fn read(input: &mut Input) -> Result<Rebuild, DecodeError> {
         let (generation, definition) = (Generation::read(input)?, read_revision(input)?);
-        Ok(Rebuild { generation, definition, fault: read_optional(input, Reason::read)? })
+        let fault = read_optional(input, Reason::read)?;
+        Ok(Rebuild { generation, definition, fault, is_confirmed: input.flag()? })
     }
 }
 
@@ -402,6 +432,10 @@ pub(super) fn read_revision(input: &mut Input) -> Result<Revision, DecodeError> 
     Revision::new(input.u64()?).ok_or(DecodeError::Invalid("a revision out of bounds"))
 }
 
+pub(super) fn read_position_if(input: &mut Input, is_present: bool) -> Result<Option<Position>, DecodeError> {
+    if is_present { Ok(Some(Position::new(input.u64()?))) } else { Ok(None) }
+}
+
 pub(super) fn put_optional<T>(out: &mut BytesMut, value: Option<&T>, put: impl FnOnce(&T, &mut BytesMut)) {
     out.put_u8(u8::from(value.is_some()));
     if let Some(value) = value {
@@ -555,6 +589,7 @@ mod tests {
             events: 11,
             failed: 12,
             results_due: true,
+            first_missing: (id > 1).then_some(Position::new(15)),
         };
         Projection {
             id: Id(id),
@@ -570,6 +605,7 @@ mod tests {
                 generation: generation(7),
                 definition: Revision::saturating(13),
                 fault: (id == 2).then(|| Reason::new("no")),
+                is_confirmed: id == 4,
             }),
             inline: (id == 3).then(|| Inline::parse(r#"{"inline":{"on":{"A":"remove"}}}"#).expect("valid").into()),
             node: (id > 2).then_some(14),

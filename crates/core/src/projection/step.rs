@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::registry::{put_optional, read_optional, read_partition, read_revision};
+use super::registry::{put_optional, read_optional, read_partition, read_position_if, read_revision};
 use super::{
     Answer, Checkpoint, Digest, Effects, FailedPartition, Folded, Generation, Id, Inline, Name, Partition, failed,
     inline,
@@ -22,6 +22,10 @@ use crate::{Append, Expected, Outcome, Position, Properties, Revision, Role, Str
 
 /// The type of the events that name new partitions.
 const PARTITION: &str = "$partition";
+
+/// The flags of an encoded step.
+const COMPLETES_RESULTS: u8 = 1;
+const HAS_MISSING: u8 = 2;
 
 /// The state of a partition, and its result.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +72,8 @@ pub struct Step {
     pub truncated: Vec<(StreamName, Revision)>,
     /// Operations by which `apply` is to fold from here on. If it cannot yet, the step is an ordinary one.
     pub attach: Option<Arc<Inline>>,
+    /// The first event of the source that the runner has passed without folding it, because it is gone.
+    pub first_missing: Option<Position>,
 }
 
 /// A stream in which a projection keeps notes.
@@ -153,6 +159,7 @@ impl Step {
             notes: Vec::new(),
             truncated: Vec::new(),
             attach: None,
+            first_missing: None,
         }
     }
 
@@ -242,7 +249,11 @@ impl Step {
         for number in [self.version, self.events, self.failed] {
             out.put_u32_le(number);
         }
-        out.put_u8(u8::from(self.completes_results));
+        let missing_flag = if self.first_missing.is_some() { HAS_MISSING } else { 0 };
+        out.put_u8(missing_flag | u8::from(self.completes_results));
+        if let Some(position) = self.first_missing {
+            out.put_u64_le(position.get());
+        }
         failed::put_all(out, &self.failures);
         put_len(out, self.notes.len());
         for (stream, event) in &self.notes {
@@ -276,7 +287,7 @@ impl Step {
         let truncated = self.truncated.iter().map(|(stream, _)| 12 + stream.as_str().len());
         let lists: usize = views.chain(emitted).chain(partitions).chain(results).chain(notes).chain(truncated).sum();
         let attach = self.attach.as_ref().map_or(0, |_| 4 + inline::DEFINITION_BYTES_MAX);
-        67 + lists + self.failures.len() * failed::ENCODED_BYTES_MAX + attach
+        75 + lists + self.failures.len() * failed::ENCODED_BYTES_MAX + attach
     }
 
     pub(crate) fn read(input: &mut Input) -> Result<Step, DecodeError> {
@@ -310,7 +321,12 @@ impl Step {
             step.results.push(ResultEvent { partition, stream, event: read_event(input)?, link });
         }
         (step.version, step.events, step.failed) = (input.u32()?, input.u32()?, input.u32()?);
-        step.completes_results = input.flag()?;
+        let flags = input.u8()?;
+        if flags & !(COMPLETES_RESULTS | HAS_MISSING) != 0 {
+            return Err(DecodeError::tag("flags of a step", flags));
+        }
+        step.completes_results = flags & COMPLETES_RESULTS != 0;
+        step.first_missing = read_position_if(input, flags & HAS_MISSING != 0)?;
         step.failures = failed::read_all(input)?;
         for _ in 0..input.count(34)? {
             let stream = match input.u8()? {
@@ -360,6 +376,7 @@ pub(crate) fn decide_step<H: Heads>(heads: &H, step: &Step) -> Result<Decision, 
         events: generation.events.saturating_add(step.events.into()),
         failed: step.failed,
         results_due: generation.results_due && !step.completes_results,
+        first_missing: generation.first_missing.or(step.first_missing),
         ..*generation
     });
     if step.through == step.after {

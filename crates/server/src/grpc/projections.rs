@@ -33,6 +33,7 @@ use crate::blocking::blocking;
 use crate::consistency::{Freshness, Stamp, refuse_v1};
 use crate::context::Context;
 use crate::deadline::Deadline;
+use crate::grpc::streams::open::INCOMPLETE;
 use crate::projections::changes::{self, run_as};
 use crate::projections::definition::Definition;
 use crate::projections::{awaited, waiting};
@@ -83,7 +84,7 @@ impl Service {
         &self,
         request: Request<T>,
         asked: impl FnOnce(T) -> (String, String),
-    ) -> Result<(Stamp, Option<View>), Failure> {
+    ) -> Result<(StateStamp, Option<View>), Failure> {
         let context = &self.0;
         let wanted = Freshness::from_headers(request.metadata())?;
         context.known(&request, "projections:read").await?;
@@ -95,11 +96,30 @@ impl Service {
         // Python's client demands the leader here, whichever node it was told to use.
         let stamp = wanted.on_any_node().reach(context).await?;
         if BUILT_IN.contains(&name) {
-            return Ok((stamp, None));
+            return Ok((StateStamp { stamp, first_missing: None }, None));
         }
         let at_least = awaited::at_least(context, wanted.derived(&stamp).unwrap_or_default(), deadline);
         let ViewAt { as_of, view, .. } = waiting::view(context, name, &partition, at_least).await?;
-        Ok((stamp.at(as_of), view))
+        let registry = context.node.store().projections();
+        let first_missing = registry.named(name).and_then(|projection| projection.live.first_missing);
+        Ok((StateStamp { stamp: stamp.at(as_of), first_missing }, view))
+    }
+}
+
+/// The headers of a response with a state or a result.
+struct StateStamp {
+    stamp: Stamp,
+    /// The first event that the projection could not fold because it was gone.
+    first_missing: Option<Position>,
+}
+
+impl StateStamp {
+    fn answer<T>(self, message: T) -> Response<T> {
+        let mut response = self.stamp.answer(message);
+        if let Some(first) = self.first_missing {
+            response.metadata_mut().insert(INCOMPLETE, first.get().into());
+        }
+        response
     }
 }
 

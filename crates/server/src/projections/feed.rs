@@ -34,6 +34,8 @@ pub(super) struct Feed {
     page: Selected,
     /// The number of events of the page that are done.
     taken: usize,
+    /// The first event that any page has left out because it is gone.
+    first_missing: Option<Position>,
 }
 
 impl Feed {
@@ -49,6 +51,7 @@ impl Feed {
             ahead: None,
             page: Selected { through: after, ..Selected::default() },
             taken: 0,
+            first_missing: None,
         })
     }
 
@@ -66,6 +69,7 @@ impl Feed {
         let ahead = self.ahead.take().ok_or(Failure::ShuttingDown)?;
         let (reader, page) = ahead.await.map_err(|_| Failure::ShuttingDown)?;
         let page = page?;
+        self.first_missing = self.first_missing.into_iter().chain(page.first_missing).min();
         self.page = Selected { through: page.through.max(self.page.through), ..page };
         (self.reader, self.taken) = (Some(reader), 0);
         if !self.page.at_end {
@@ -94,6 +98,11 @@ impl Feed {
     /// Returns the position up to which everything is done once so many more events are.
     pub(super) fn through(&self, more: usize) -> Position {
         self.events().get(more).map_or(self.page.through, |next| Position::new(next.position - 1))
+    }
+
+    /// Returns the first event up to a position, inclusive, that the script does not get because it is gone.
+    pub(super) fn first_missing(&self, through: Position) -> Option<Position> {
+        self.first_missing.filter(|first| *first <= through)
     }
 
     /// Notes that the next events are done.

@@ -76,8 +76,12 @@ fn read_on(context: &Context, projection: &Projection, until: Position) -> Resul
         // Usually the first event is the answer.
         let page =
             reader.read(store, owner.clone(), until, PageLimit { records: 1 + examined * 4, bytes: PAGE_BYTES })?;
-        if let Some(first) = page.events.first() {
-            return Ok(Position::new(first.position - 1));
+        // The first missing event is not done until the runner has recorded it.
+        let missing =
+            page.first_missing.filter(|first| *first <= page.through && projection.live.first_missing.is_none());
+        let selected = page.events.first().map(|first| Position::new(first.position));
+        if let Some(next) = selected.into_iter().chain(missing).min() {
+            return Ok(Position::new(next.get() - 1));
         }
         examined += page.examined.max(1);
         if page.at_end || examined > EXAMINED_MAX {

@@ -90,6 +90,11 @@ impl LiveQuery {
         self.feed.through(0)
     }
 
+    /// Returns the first event so far that the script did not get because it is gone.
+    pub(crate) fn first_missing(&self) -> Option<Position> {
+        self.feed.first_missing(self.position())
+    }
+
     /// Folds the next batch.
     ///
     /// # Errors

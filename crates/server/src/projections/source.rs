@@ -12,7 +12,8 @@ use std::time::SystemTime;
 use annals_core::{EventType, Metadata, Position, Principal, Revision, Right, StreamName, Timestamp};
 use annals_projector::messages::{Event, EventKind, Source};
 use annals_reading::{
-    Cursor, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent, Sink, Start, Wakeup, permits, shows, view,
+    Cursor, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent, Sink, Start, Wakeup, link_target, permits,
+    shows, view,
 };
 use annals_store::{IndexName, PageLimit, Record, Store, StreamView};
 
@@ -53,6 +54,9 @@ pub(super) struct Selected {
     pub(super) examined: usize,
     /// True if the end of the read was reached.
     pub(super) at_end: bool,
+    /// The first event for the script that was left out: it is truncated, deleted, expired or scavenged, or it
+    /// is a link to such an event. It may be after `through`.
+    pub(super) first_missing: Option<Position>,
 }
 
 /// Returns the name of the whole log.
@@ -113,6 +117,26 @@ impl SourceFilter {
         let Some(category) = stream.category() else { return false };
         let names_index = self.source.streams.iter().any(|name| name.strip_prefix("$ce-") == Some(category));
         names_index || self.has_category_of(stream)
+    }
+
+    /// True if the script would have got this event, or its target if it is a link. Looks only at the stream
+    /// and the type, which a stub still has.
+    fn would_select(&self, record: &Record) -> bool {
+        let source = &self.source;
+        let stream = record.stream_name();
+        let is_link = record.event_type() == EventType::LINK;
+        // Replaced metadata are no history of a stream.
+        if stream.is_metastream() {
+            return false;
+        }
+        if source.all && (stream.is_system() || (is_link && !source.include_links)) {
+            return false;
+        }
+        if !source.categories.is_empty() && !self.has_category_of(&stream) {
+            return false;
+        }
+        let follows_link = is_link && !source.all && !self.is_inline;
+        follows_link || source.all_events || source.event_types.iter().any(|handled| handled == record.event_type())
     }
 
     /// Returns the event as the script gets it; none if it is not for the script.
@@ -211,9 +235,28 @@ struct Chosen<'s> {
     views: HashMap<StreamName, StreamView>,
     events: Vec<Event>,
     bytes: usize,
+    /// The permissions of the reader.
+    scope: &'s ReadScope,
+    /// See [`Selected::first_missing`].
+    first_missing: Option<Position>,
 }
 
 impl Chosen<'_> {
+    fn note_missing(&mut self, at: Position) {
+        self.first_missing = Some(self.first_missing.map_or(at, |first| first.min(at)));
+    }
+
+    /// True for a link that leads to nothing because its target is gone. False if the target came after the
+    /// link or never existed, or if the reader may not read it.
+    fn has_lost_target(&self, resolved: &ResolvedEvent<&Record>) -> Result<bool, Failure> {
+        let (None, Some(RecordedEvent::Written(link))) = (&resolved.event, &resolved.link) else { return Ok(false) };
+        let Some((revision, stream)) = link_target(link.data_slice()) else { return Ok(false) };
+        if !self.filter.would_select(link) || !self.scope.includes(self.store, &stream)? {
+            return Ok(false);
+        }
+        Ok(self.store.position_at(&stream, revision)?.is_some_and(|target| target < link.position()))
+    }
+
     /// True if the stream of an event still shows it. The log shows everything, indexes do not tell.
     fn shows(&mut self, resolved: &ResolvedEvent<&Record>) -> Result<bool, Failure> {
         let Some(RecordedEvent::Written(record)) = &resolved.event else { return Ok(true) };
@@ -235,14 +278,29 @@ impl Sink for Chosen<'_> {
     type Error = Failure;
 
     fn event(&mut self, event: &ResolvedEvent<&Record>) -> Result<(), Failure> {
-        if let Some(chosen) = self.filter.choose(event)
-            && (chosen.kind() != EventKind::Recorded || self.shows(event)?)
-        {
-            let event = chosen;
-            self.bytes += event.data.len() + event.metadata.len() + event.stream.len() + size_of::<Event>();
-            self.events.push(event);
+        let Some(chosen) = self.filter.choose(event) else {
+            if self.has_lost_target(event)? {
+                self.note_missing(event.original().position());
+            }
+            return Ok(());
+        };
+        if chosen.kind() == EventKind::Recorded && !self.shows(event)? {
+            self.note_missing(event.original().position());
+            return Ok(());
         }
+        self.bytes += chosen.data.len() + chosen.metadata.len() + chosen.stream.len() + size_of::<Event>();
+        self.events.push(chosen);
         Ok(())
+    }
+
+    fn reclaimed(&mut self, stub: &Record) {
+        if self.filter.would_select(stub) {
+            self.note_missing(stub.position());
+        }
+    }
+
+    fn hidden(&mut self, first: Position) {
+        self.note_missing(first);
     }
 
     fn bytes(&self) -> usize {
@@ -286,12 +344,21 @@ impl SourceReader {
         let options = ReadOptions { resolve_links, scope: ReadScope::of(owner) };
         // Looked at first: what comes later is above it.
         let tail = store.tail().min(until);
-        let chosen = Chosen { store, filter: &self.filter, views: HashMap::new(), events: Vec::new(), bytes: 0 };
+        let chosen = Chosen {
+            store,
+            filter: &self.filter,
+            views: HashMap::new(),
+            events: Vec::new(),
+            bytes: 0,
+            scope: &options.scope,
+            first_missing: None,
+        };
         let mut page = Page::new(store, &options, Some(tail), limit, chosen);
         let step = self.cursor.read(&mut page)?;
-        let (examined, events) = (page.events(), page.into_sink().events);
+        let examined = page.events();
+        let Chosen { events, first_missing, .. } = page.into_sink();
         let passed = Position::new(self.cursor.passed().unwrap_or(0));
         let through = if step.at_end { passed.max(tail) } else { passed };
-        Ok(Selected { events, through, examined, at_end: step.at_end })
+        Ok(Selected { events, through, examined, at_end: step.at_end, first_missing })
     }
 }

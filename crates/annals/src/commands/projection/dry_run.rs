@@ -14,7 +14,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value};
 
 use super::folding::{FoldEffects, Folding};
-use super::{problem, read, selection};
+use super::{gaps, problem, read, selection};
 use crate::complete;
 use crate::failure::Failure;
 use crate::output::{self, Format};
@@ -115,11 +115,20 @@ pub(super) async fn run(command: DryRun, client: &Client, format: Format) -> Res
     let events = match events {
         Some(path) => {
             let lines = tokio::fs::read_to_string(&path).await;
-            selection::from_lines(&lines.with_context(|| format!("cannot read {}", path.display()))?, &source, limit)?
+            let lines = lines.with_context(|| format!("cannot read {}", path.display()))?;
+            let events = selection::from_lines(&lines, &source, limit)?;
+            gaps::warn_for_file(&lines, |stream| events.iter().any(|event| event.stream == stream));
+            events
         }
         None => {
             let stream = stream.or_else(|| category.map(|category| format!("$ce-{category}")));
-            selection::from_server(client, &source, stream, limit).await?
+            let lists = match &stream {
+                Some(stream) => vec![stream.clone()],
+                None => selection::data_lists(&source),
+            };
+            let events = selection::from_server(client, &source, stream, limit).await?;
+            gaps::warn_for_server(client, lists, limit).await;
+            events
         }
     };
     let (read, mut folded, mut emits) = (events.len(), 0, false);

@@ -123,6 +123,10 @@ Examples:
 Readers see the old states until then, and nothing is emitted twice. The rebuild goes on if this
 command ends. Exit code 1: it cannot fold an event; the old script goes on.
 
+If events of the source were truncated, deleted, expired or scavenged, the new states lack them.
+The rebuild then asks before it switches. Without a terminal it exits with 2, and the rebuild
+waits for --confirm or --cancel.
+
 Examples:
   annals projection rebuild totals --file totals.js
   annals projection rebuild totals --rate 5000 --no-wait

@@ -7,10 +7,11 @@ use std::time::Duration;
 use annals_client::Projections;
 use clap_complete::engine::ArgValueCandidates;
 
-use super::{changed, problem, progress_bar, read};
-use crate::complete;
+use super::{changed, problem, progress_bar, read, warn_about_history};
+use crate::commands::warn_incomplete;
 use crate::failure::{Code, Failure};
 use crate::output::Format;
+use crate::{complete, consent};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Looks in a row that may fail: longer than an election takes.
@@ -30,39 +31,94 @@ pub(crate) struct RebuildFlags {
     /// Return once it has begun. `show` tells how far it is.
     #[arg(long)]
     no_wait: bool,
+    /// Switch without asking, even if events of the source are gone.
+    #[arg(long)]
+    accept_incomplete: bool,
+    /// Let the rebuild that is under way switch although events of the source are gone.
+    #[arg(long, conflicts_with_all = ["file", "rate"])]
+    confirm: bool,
     /// End the rebuild that is under way, and remove what it has built.
-    #[arg(long, conflicts_with_all = ["file", "rate", "no_wait"])]
+    #[arg(long, conflicts_with_all = ["file", "rate", "no_wait", "accept_incomplete", "confirm"])]
     cancel: bool,
 }
 
 pub(super) async fn run(projections: &Projections, flags: RebuildFlags, format: Format) -> Result<(), Failure> {
-    let RebuildFlags { name, file, rate, no_wait, cancel } = flags;
-    let what = if cancel {
+    let RebuildFlags { name, file, rate, no_wait, accept_incomplete, confirm, cancel } = flags;
+    if cancel {
         projections.cancel_rebuild(&name).await?;
-        "has no rebuild any more"
-    } else {
-        let script = match &file {
-            Some(file) => Some(read(file).await?),
-            None => None,
-        };
-        let begun = projections.rebuild(&name, script.as_deref(), rate).await;
-        let (script, file) = (script.unwrap_or_default(), file.unwrap_or_default());
-        let generation = begun.map_err(|error| problem::refused(error, &script, &file))?;
-        if no_wait {
-            "is being rebuilt"
-        } else if let Some(fault) = follow(projections, &name, generation).await? {
-            let text = format!("the rebuild stands still, and the old script goes on: {fault}");
-            return Err(problem::failure(&text, &problem::pointer(&fault, &script, &file).unwrap_or_default()));
-        } else {
-            "is rebuilt"
-        }
+        return report(projections, name, "has no rebuild any more", format).await;
+    }
+
+    // Begin a rebuild, or find the one that is under way.
+    let script = match &file {
+        Some(file) => Some(read(file).await?),
+        None => None,
     };
-    let status = projections.info(&name).await?.status;
-    Ok(changed(name, what, Some(&status), format)?)
+    let file = file.unwrap_or_default();
+    let generation = if confirm {
+        let rebuild = projections.describe(&name).await?.rebuild;
+        let none = || Failure::new(Code::NotFound, anyhow::anyhow!("the projection {name} has no rebuild"));
+        rebuild.ok_or_else(none)?.generation
+    } else {
+        let begun = projections.rebuild(&name, script.as_deref(), rate).await;
+        begun.map_err(|error| problem::refused(error, script.as_deref().unwrap_or_default(), &file))?
+    };
+    if confirm || accept_incomplete {
+        projections.confirm_rebuild(&name, generation).await?;
+    }
+    if no_wait {
+        return report(projections, name, "is being rebuilt", format).await;
+    }
+
+    loop {
+        match follow(projections, &name, generation).await? {
+            RebuildStop::Switched => return report(projections, name, "is rebuilt", format).await,
+            RebuildStop::Faulted(fault) => {
+                let text = format!("the rebuild stands still, and the old script goes on: {fault}");
+                let pointer = problem::pointer(&fault, script.as_deref().unwrap_or_default(), &file);
+                return Err(problem::failure(&text, &pointer.unwrap_or_default()));
+            }
+            RebuildStop::NeedsConfirmation { first_missing } => {
+                ask(&name, first_missing)?;
+                projections.confirm_rebuild(&name, generation).await?;
+            }
+        }
+    }
 }
 
-/// Waits until a generation is shown. Returns the reason if it stands still instead.
-async fn follow(projections: &Projections, name: &str, generation: u32) -> Result<Option<String>, Failure> {
+/// Asks whether states from incomplete history may replace the present ones.
+fn ask(name: &str, first_missing: u64) -> Result<(), Failure> {
+    warn_incomplete(first_missing);
+    let consequence = format!("this replaces the states of the projection {name} with states that lack those events");
+    let answer = consent::ask(&consequence, name, "--accept-incomplete");
+    if answer.is_err() {
+        eprintln!(
+            "note: readers still see the old states, and the rebuild waits for: annals projection rebuild {name} \
+             --confirm (or --cancel)"
+        );
+    }
+    answer
+}
+
+async fn report(projections: &Projections, name: String, what: &str, format: Format) -> Result<(), Failure> {
+    let info = projections.info(&name).await?;
+    changed(name, what, Some(&info.status), format)?;
+    warn_about_history(&info);
+    Ok(())
+}
+
+/// The reason to stop waiting for a rebuild.
+enum RebuildStop {
+    /// Its states are shown.
+    Switched,
+    /// Its script has failed, for this reason.
+    Faulted(String),
+    /// Events of its source are gone, the first at this position.
+    NeedsConfirmation { first_missing: u64 },
+}
+
+/// Waits until a generation is shown, or needs the user.
+async fn follow(projections: &Projections, name: &str, generation: u32) -> Result<RebuildStop, Failure> {
     let (bar, mut failures) = (progress_bar(), 0);
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
@@ -76,9 +132,12 @@ async fn follow(projections: &Projections, name: &str, generation: u32) -> Resul
         failures = 0;
         let conflict = |text: &'static str| Err(Failure::new(Code::Conflict, anyhow::anyhow!(text)));
         match described.rebuild.filter(|rebuild| rebuild.generation == generation) {
-            None if described.generation == generation => return Ok(None),
+            None if described.generation == generation => return Ok(RebuildStop::Switched),
             None => return conflict("somebody has cancelled the rebuild, or changed the projection"),
-            Some(rebuild) if !rebuild.fault.is_empty() => return Ok(Some(rebuild.fault)),
+            Some(rebuild) if !rebuild.fault.is_empty() => return Ok(RebuildStop::Faulted(rebuild.fault)),
+            Some(rebuild) if rebuild.needs_confirmation => {
+                return Ok(RebuildStop::NeedsConfirmation { first_missing: rebuild.first_missing });
+            }
             Some(rebuild) => {
                 bar.set_length(described.tail);
                 bar.set_position(rebuild.position);

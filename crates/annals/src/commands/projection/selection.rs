@@ -73,6 +73,11 @@ fn lists(source: &Source) -> Vec<String> {
     lists
 }
 
+/// As [`lists`], without the indexes that tell of deletions.
+pub(super) fn data_lists(source: &Source) -> Vec<String> {
+    lists(&Source { handles_deletions: false, ..source.clone() })
+}
+
 async fn read(client: &Client, source: &Source, from: ReadSource, limit: usize) -> Result<Vec<Event>, Error> {
     let mut events = Vec::new();
     let options = ReadOptions { source: from, direction: Direction::Forwards, count: u64::MAX };

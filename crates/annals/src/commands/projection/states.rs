@@ -10,7 +10,8 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::{problem, progress_bar, read};
+use super::{problem, progress_bar, read, warn_about_history_of};
+use crate::commands::warn_incomplete;
 use crate::complete;
 use crate::failure::Failure;
 use crate::output::{self, Format};
@@ -59,6 +60,10 @@ pub(crate) struct ListedState {
     /// The result, if the script has transformBy or filterBy.
     #[serde(skip_serializing_if = "Option::is_none")]
     result: Option<Box<RawValue>>,
+    /// Position of the first event of the source that was gone before it could be folded, if there is one. It
+    /// may belong to another partition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_missing: Option<u64>,
 }
 
 pub(super) async fn list(projections: &Projections, listing: Listing, format: Format) -> Result<(), Failure> {
@@ -66,13 +71,15 @@ pub(super) async fn list(projections: &Projections, listing: Listing, format: Fo
     while left > 0 {
         let page = projections.partitions(&listing.name, &listing.prefix, after, left).await?;
         left = left.saturating_sub(u32::try_from(page.partitions.len()).unwrap_or(u32::MAX));
-        print(page.partitions, format, &mut rows)?;
+        print(page.partitions, page.first_missing, format, &mut rows)?;
         after = page.next;
         if after.is_none() {
             break;
         }
     }
-    Ok(finish(rows, format)?)
+    finish(rows, format)?;
+    warn_about_history_of(projections, &listing.name).await;
+    Ok(())
 }
 
 pub(super) async fn query(projections: &Projections, asking: Asking, format: Format) -> Result<(), Failure> {
@@ -84,25 +91,37 @@ pub(super) async fn query(projections: &Projections, asking: Asking, format: For
     let refused = |error| problem::refused(error, &text, &file);
     let mut answers = projections.query(script, asking.partition.as_deref(), asking.at).await.map_err(refused)?;
     let (bar, mut rows) = (progress_bar(), Vec::new());
+    let mut first_missing = 0;
     while let Some(answer) = answers.next().await.map_err(refused)? {
+        first_missing = answer.first_missing;
         if answer.position < answer.as_of {
             bar.set_length(answer.as_of);
             bar.set_position(answer.position);
         } else {
             bar.finish_and_clear();
-            print(answer.partitions, format, &mut rows)?;
+            print(answer.partitions, first_missing, format, &mut rows)?;
         }
     }
-    Ok(finish(rows, format)?)
+    finish(rows, format)?;
+    if first_missing > 0 {
+        warn_incomplete(first_missing);
+    }
+    Ok(())
 }
 
-/// Prints states as JSON, or adds them to the rows of a table.
-fn print(states: Vec<PartitionState>, format: Format, rows: &mut Vec<Vec<String>>) -> Result<(), Failure> {
+/// Prints states as JSON, or adds them to the rows of a table. `first_missing` is 0 if no event is missing.
+fn print(
+    states: Vec<PartitionState>,
+    first_missing: u64,
+    format: Format,
+    rows: &mut Vec<Vec<String>>,
+) -> Result<(), Failure> {
+    let first_missing = Some(first_missing).filter(|first| *first > 0);
     let json = |bytes: &[u8]| serde_json::from_slice::<Box<RawValue>>(bytes).context("a state is no JSON");
     for PartitionState { partition, state, result, as_of } in states {
         let (state, result) = (json(&state)?, result.as_deref().map(json).transpose()?);
         if format == Format::Json {
-            output::json(&ListedState { partition, as_of, state, result })?;
+            output::json(&ListedState { partition, as_of, state, result, first_missing })?;
             continue;
         }
         let name = if partition.is_empty() { "(whole projection)".to_owned() } else { partition };

@@ -23,6 +23,7 @@ const SWITCH: u8 = 10;
 const RETRY: u8 = 11;
 const SKIP: u8 = 12;
 const ASSIGN: u8 = 13;
+const CONFIRM_REBUILD: u8 = 14;
 
 impl Change {
     pub(crate) fn put(&self, out: &mut BytesMut) {
@@ -50,6 +51,10 @@ impl Change {
                 put_bytes(out, definition);
             }
             Change::CancelRebuild { name } => begin(out, CANCEL_REBUILD, name),
+            Change::ConfirmRebuild { name, generation } => {
+                begin(out, CONFIRM_REBUILD, name);
+                out.put_u32_le(*generation);
+            }
             Change::Switch { name, version } => {
                 begin(out, SWITCH, name);
                 out.put_u32_le(*version);
@@ -103,6 +108,7 @@ impl Change {
             | Change::Reset { .. }
             | Change::Delete { .. }
             | Change::CancelRebuild { .. }
+            | Change::ConfirmRebuild { .. }
             | Change::Switch { .. }
             | Change::Skip { .. } => 0,
             Change::Retry { failures, .. } => failures.len() * failed::ENCODED_BYTES_MAX,
@@ -152,6 +158,7 @@ impl Change {
             DELETE => Change::Delete { name },
             REBUILD => Change::Rebuild { name, definition: input.bytes()? },
             CANCEL_REBUILD => Change::CancelRebuild { name },
+            CONFIRM_REBUILD => Change::ConfirmRebuild { name, generation: input.u32()? },
             SWITCH => Change::Switch { name, version: input.u32()? },
             RETRY => {
                 let (version, mut failures) = (input.u32()?, Vec::new());

@@ -7,9 +7,9 @@ use annals_core::projection::{Change, Mode, Partition, View};
 use annals_core::{Moment, Position};
 use annals_proto::annals::v1::projections_server::{Projections, ProjectionsServer};
 use annals_proto::annals::v1::{
-    DescribeReply, FailedReply, PartitionState, PartitionsReply, PartitionsRequest, ProjectionRequest, QueryReply,
-    QueryRequest, RebuildReply, RebuildRequest, RetryReply, RetryRequest, VersionsReply, WaitReply, WaitRequest,
-    describe_reply, failed_reply, query_request, versions_reply,
+    ConfirmRebuildRequest, DescribeReply, FailedReply, PartitionState, PartitionsReply, PartitionsRequest,
+    ProjectionRequest, QueryReply, QueryRequest, RebuildReply, RebuildRequest, RetryReply, RetryRequest, VersionsReply,
+    WaitReply, WaitRequest, describe_reply, failed_reply, query_request, versions_reply,
 };
 use annals_store::{Direction, PageLimit};
 use prost::Message as _;
@@ -86,6 +86,10 @@ impl Projections for Service {
         self.answer(rebuild(&self.0, request).await)
     }
 
+    async fn confirm_rebuild(&self, request: Request<ConfirmRebuildRequest>) -> Result<Response<RebuildReply>, Status> {
+        self.answer(confirm_rebuild(&self.0, request).await)
+    }
+
     async fn cancel_rebuild(&self, request: Request<ProjectionRequest>) -> Result<Response<RebuildReply>, Status> {
         self.answer(cancel_rebuild(&self.0, request).await)
     }
@@ -126,11 +130,14 @@ async fn describe(context: &Shared, request: Request<ProjectionRequest>) -> Resu
         tail: tail.get(),
         lag_ms: u64::try_from(progress.lag.as_millis()).unwrap_or(u64::MAX),
         failed_partitions: projection.live.failed,
+        first_missing: projection.live.first_missing.map_or(0, Position::get),
         rebuild: projection.rebuild.as_ref().map(|rebuild| describe_reply::Rebuilding {
             generation: rebuild.generation.number,
             position: rebuild.generation.checkpoint.position.get(),
             events: rebuild.generation.events,
             fault: rebuild.fault.as_ref().map(|reason| reason.as_str().to_owned()).unwrap_or_default(),
+            first_missing: rebuild.generation.first_missing.map_or(0, Position::get),
+            needs_confirmation: rebuild.needs_confirmation(),
         }),
     })
 }
@@ -143,7 +150,9 @@ async fn partitions(context: &Shared, request: Request<PartitionsRequest>) -> Re
     let mut page =
         waiting::page(context, &name, (prefix, after, PageLimit { records, bytes: PAGE_BYTES }), wanted).await?;
     let next = page.views.last().map(|(last, _)| last.as_str().to_owned());
-    if named(context, &name)?.inline.is_some() {
+    let projection = named(context, &name)?;
+    let first_missing = projection.live.first_missing.map_or(0, Position::get);
+    if projection.inline.is_some() {
         // Documents that were removed while it was attached.
         page.views.retain(|(_, view)| view.state != "{}");
     }
@@ -151,7 +160,7 @@ async fn partitions(context: &Shared, request: Request<PartitionsRequest>) -> Re
         let as_of = page.failures.get(&partition).map_or(page.as_of, |failure| failure.through);
         state(partition.as_str().to_owned(), view, as_of)
     });
-    Ok(PartitionsReply { partitions: partitions.collect(), as_of: page.as_of.get(), next })
+    Ok(PartitionsReply { partitions: partitions.collect(), as_of: page.as_of.get(), next, first_missing })
 }
 
 fn state(partition: String, View { state, result }: View, as_of: Position) -> PartitionState {
@@ -235,11 +244,14 @@ async fn send(
     as_of: Position,
     replies: &mpsc::Sender<Result<QueryReply, Status>>,
 ) -> Result<(), Failure> {
-    let reply =
-        |position: Position, partitions| Ok(QueryReply { as_of: as_of.get(), position: position.get(), partitions });
+    let reply = |query: &LiveQuery, partitions| {
+        let position = query.position().min(as_of).get();
+        let first_missing = query.first_missing().map_or(0, Position::get);
+        Ok(QueryReply { as_of: as_of.get(), position, partitions, first_missing })
+    };
     let mut told = Instant::now();
     while query.position() < as_of {
-        if told.elapsed() >= PROGRESS_EVERY && replies.try_send(reply(query.position(), Vec::new())).is_ok() {
+        if told.elapsed() >= PROGRESS_EVERY && replies.try_send(reply(&query, Vec::new())).is_ok() {
             told = Instant::now();
         }
         query.advance().await?;
@@ -253,7 +265,8 @@ async fn send(
             bytes += state.encoded_len();
             partitions.push(state);
         }
-        if replies.send(reply(as_of, partitions)).await.is_err() || bytes < QUERY_REPLY_BYTES {
+        let states = reply(&query, partitions);
+        if replies.send(states).await.is_err() || bytes < QUERY_REPLY_BYTES {
             return Ok(());
         }
     }
@@ -276,6 +289,25 @@ async fn rebuild(context: &Shared, request: Request<RebuildRequest>) -> Result<R
     let changed = changes::apply(context, change, deadline.patience(&context.config)).await?;
     context.access.audit.administered(&caller, ACT, &name, Decision::Allowed);
     Ok(RebuildReply { generation: changed.map_or(0, |projection| projection.last_generation) })
+}
+
+async fn confirm_rebuild(context: &Shared, request: Request<ConfirmRebuildRequest>) -> Result<RebuildReply, Failure> {
+    const ACT: &str = "projections:confirmRebuild";
+    let caller = context.operator(&request, ACT).await?;
+    let deadline = Deadline::of(request.metadata());
+    let ConfirmRebuildRequest { name, generation } = request.into_inner();
+    let (projection, _) = changes::current(context, &name).await?;
+    let change = Change::ConfirmRebuild { name: projection.name.clone(), generation };
+    let confirmed = changes::apply(context, change, deadline.patience(&context.config)).await?;
+
+    // A rebuild that needed no confirmation, or had one already, may have switched meanwhile.
+    if confirmed.is_none() && changes::current(context, &name).await?.0.live.number != generation {
+        return Err(Failure::ProjectionRefused(format!(
+            "Projection '{name}' is not building generation {generation}: the rebuild was cancelled or replaced."
+        )));
+    }
+    context.access.audit.administered(&caller, ACT, &name, Decision::Allowed);
+    Ok(RebuildReply { generation })
 }
 
 async fn cancel_rebuild(context: &Shared, request: Request<ProjectionRequest>) -> Result<RebuildReply, Failure> {

@@ -1,7 +1,8 @@
 //! `Statistics`: status and progress of projections, in the words that official clients look for.
 
 use annals_core::Position;
-use annals_core::projection::{Mode, Projection, RunStatus};
+use annals_core::projection::{Mode, Projection, Rebuild, RunStatus};
+use annals_proto::HISTORY_WARNING;
 use annals_proto::event_store::client::projections::{StatisticsReq, StatisticsResp, statistics_req, statistics_resp};
 
 use crate::context::Context;
@@ -61,7 +62,7 @@ fn told(context: &Context, projection: &Projection) -> Result<statistics_resp::D
         effective_name: projection.name.to_string(),
         mode: mode_name(projection.mode).to_owned(),
         status: status.to_owned(),
-        state_reason: reason(context, projection),
+        state_reason: with_warnings(reason(context, projection), projection),
         version: projection.version.into(),
         epoch: projection.epoch.into(),
         position: place(through),
@@ -70,6 +71,26 @@ fn told(context: &Context, projection: &Projection) -> Result<statistics_resp::D
         events_processed_after_restart: projection.live.events.cast_signed(),
         ..statistics_resp::Details::default()
     })
+}
+
+/// Appends the warnings about the history of a projection to its reason, on a line that begins with
+/// [`HISTORY_WARNING`]. Official clients have no other field for them.
+fn with_warnings(reason: String, projection: &Projection) -> String {
+    let mut warnings = Vec::new();
+    if let Some(first) = projection.live.first_missing {
+        warnings.push(format!(
+            "its states are incomplete: events of its source were truncated, deleted, expired or scavenged before it \
+             folded them, the first at position {first}"
+        ));
+    }
+    if projection.rebuild.as_ref().is_some_and(Rebuild::needs_confirmation) {
+        warnings.push("its rebuild has met incomplete history, and waits for confirmation".to_owned());
+    }
+    if warnings.is_empty() {
+        return reason;
+    }
+    let separator = if reason.is_empty() { "" } else { "\n" };
+    format!("{reason}{separator}{HISTORY_WARNING}{}", warnings.join("; "))
 }
 
 fn reason(context: &Context, projection: &Projection) -> String {

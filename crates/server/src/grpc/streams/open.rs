@@ -24,6 +24,9 @@ use crate::status::Failure;
 /// The position up to which scavenges may have removed events, in answers about the past.
 const SCAVENGED: &str = "annals-scavenged";
 
+/// The position of the first event that a read of the past, or a state, lacks because it is gone.
+pub(crate) const INCOMPLETE: &str = "annals-incomplete";
+
 /// A bound of the read that is, or may be, inside an append: the response may have only a part of that append.
 const PARTIAL_APPEND: &str = "annals-partial-append";
 
@@ -52,6 +55,9 @@ pub(crate) async fn answer<T>(
     let mut response = stamp.answer(stream::empty());
     if let Some(events) = opened.since_snapshot {
         response.metadata_mut().insert(SINCE_SNAPSHOT, MetadataValue::from(events));
+    }
+    if let Some(first) = opened.first_missing {
+        response.metadata_mut().insert(INCOMPLETE, MetadataValue::from(first.get()));
     }
     if let Some(scavenged) = caveats.scavenged {
         response.metadata_mut().insert(SCAVENGED, MetadataValue::from(scavenged.get()));

@@ -2,6 +2,7 @@
 
 use std::task::{Context, Poll};
 
+use annals_core::Position;
 use bytes::Bytes;
 use tonic::Status;
 
@@ -32,5 +33,7 @@ pub(super) struct Opened {
     pub(super) first: Bytes,
     /// Of a read that begins with a snapshot, the number of events behind that.
     pub(super) since_snapshot: Option<u64>,
+    /// Of a read of the past, the position of the first event that it leaves out because that is gone now.
+    pub(super) first_missing: Option<Position>,
     pub(super) rest: Box<dyn Pages>,
 }

@@ -78,8 +78,17 @@ pub(super) async fn open(
     let first = measured.noted(first).map_err(|failure| failure.decided(reading.as_of))?;
     let stamp = stamp.at(reading.as_of);
     let since_snapshot = is_loaded.then(|| reading.cursor.since_snapshot());
+    let mut first_missing = None;
+    if span != Span::default() {
+        let store = reading.store.clone();
+        let cursor = reading.cursor.clone();
+        first_missing = blocking(move || cursor.first_missing(&store, &span)).await?;
+    }
     let ahead = reading.make_ahead();
-    Ok((stamp, Opened { first, since_snapshot, rest: Box::new(Following { reading, ahead, stamp, measured }) }))
+    Ok((
+        stamp,
+        Opened { first, since_snapshot, first_missing, rest: Box::new(Following { reading, ahead, stamp, measured }) },
+    ))
 }
 
 /// The pages after the first.

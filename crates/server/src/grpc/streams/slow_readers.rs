@@ -330,7 +330,10 @@ mod tests {
 
     fn sending(sizes: &[usize], per_page: usize) -> Sending {
         let rest = Box::new(Log { sizes: sizes.to_vec(), next: 0, per_page });
-        Sending::new(Opened { first: Bytes::new(), since_snapshot: None, rest }, PageBudget::new(1_000_000))
+        Sending::new(
+            Opened { first: Bytes::new(), since_snapshot: None, first_missing: None, rest },
+            PageBudget::new(1_000_000),
+        )
     }
 
     /// Returns the next piece that the connection gets.
@@ -403,8 +406,12 @@ mod tests {
     #[test]
     fn who_takes_nothing_is_parked_and_who_waits_for_more_is_not() {
         let slow_readers = SlowReaders::new(Duration::ZERO, 0);
-        let opened =
-            || Opened { first: Bytes::from_static(b"first"), since_snapshot: None, rest: sending(&[1], 1).pages };
+        let opened = || Opened {
+            first: Bytes::from_static(b"first"),
+            since_snapshot: None,
+            first_missing: None,
+            rest: sending(&[1], 1).pages,
+        };
         let (stalled, waits) = (slow_readers.reader(opened()), slow_readers.reader(opened()));
         waits.sending.lock().since = None;
         assert_eq!(slow_readers.sweep(), 1);

@@ -96,7 +96,7 @@ pub(super) async fn open(
     let confirmation = Answer::Confirmation(SubscriptionConfirmation { subscription_id: id });
     let pages =
         Following { resting: None, making: ReusableBoxFuture::new(subscription.next()), context: context.clone() };
-    Ok(Opened { first: said(confirmation), since_snapshot: None, rest: Box::new(pages) })
+    Ok(Opened { first: said(confirmation), since_snapshot: None, first_missing: None, rest: Box::new(pages) })
 }
 
 /// The pages of a subscription.

@@ -87,7 +87,9 @@ impl Lane {
             self.ledger.caught_up();
         }
         if self.feed.events().is_empty() {
-            if self.passed >= PASSED_MAX || !self.feed.is_drained() {
+            let is_known_incomplete = log.generation(self.number).first_missing.is_some();
+            let has_news = !is_known_incomplete && self.feed.first_missing(self.feed.through(0)).is_some();
+            if self.passed >= PASSED_MAX || !self.feed.is_drained() || has_news {
                 self.checkpoint(log).await?;
             }
             return Ok(0);
@@ -200,6 +202,10 @@ impl Lane {
     async fn try_commit(&mut self, log: &mut Proposals, mut step: Step) -> Result<Result<(), String>, Interruption> {
         let owner = owner::owner(log.context(), self.definition.run_as.as_deref())
             .map_err(|failure| self.stopped_by(failure))?;
+        // Every step comes through here, so no checkpoint passes a missing event without recording it.
+        if log.generation(self.number).first_missing.is_none() {
+            step.first_missing = step.first_missing.or(self.feed.first_missing(step.through));
+        }
         let tracks = self.definition.track_emitted_streams;
         let targets = if tracks || log.projection().epoch > 0 { self.targets.others(&step) } else { BTreeSet::new() };
         if !targets.is_empty() {

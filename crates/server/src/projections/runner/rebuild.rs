@@ -1,12 +1,13 @@
 //! A second generation that follows the live one, and takes its place when it has caught up.
 //!
 //! It never passes the live one, which has emitted for everything up to there. For the last stretch the
-//! live one gets no turn, so that both come to the same checkpoint.
+//! live one gets no turn, so that both come to the same checkpoint. If events of its source are missing, it
+//! keeps following until an operator confirms the switch.
 
 use std::num::NonZero;
 use std::time::Duration;
 
-use annals_core::projection::Change;
+use annals_core::projection::{Change, Rebuild};
 use annals_core::seeded::{self, Bug};
 use tokio::time::Instant;
 
@@ -15,6 +16,9 @@ use super::proposals::{Interruption, Proposals};
 
 /// Batches in a second where the rate is limited.
 const BATCHES_PER_SECOND: u32 = 10;
+
+/// The time between the turns of a rebuild that has caught up and waits for confirmation.
+const UNCONFIRMED_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) struct Rebuilding {
     lane: Lane,
@@ -52,6 +56,10 @@ impl Rebuilding {
             self.lane.advance(log, goal, usize::MAX).await?;
         }
         self.lane.checkpoint(log).await?;
+        if log.projection().rebuild.as_ref().is_some_and(Rebuild::needs_confirmation) {
+            self.due = Instant::now() + UNCONFIRMED_PAUSE;
+            return Ok(());
+        }
         if let Some(live) = live {
             live.checkpoint(log).await?;
         }

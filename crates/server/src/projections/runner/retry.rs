@@ -45,6 +45,7 @@ impl Retrying {
         let finish = |step: &mut Step, through: Position| {
             let behind =
                 (through < checkpoint).then(|| FailedPartition { through, reason: Reason::new(""), failed_with: None });
+            step.first_missing = self.feed.first_missing(through);
             let moved = retried.iter().filter(|(_, own)| *own <= through);
             step.failures = moved.map(|(partition, _)| (partition.clone(), behind.clone())).collect();
         };
