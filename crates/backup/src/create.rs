@@ -8,6 +8,9 @@
 //!
 //! A node that fails on the way is asked again, or another one is: every node has the
 //! same log. In memory is one segment, compressed, and one message.
+//!
+//! The states of projections come before the records, and are as of the position at which the backup ends. So
+//! that position is fixed only once they are complete. A backup that is resumed takes them again.
 
 use std::time::{Duration, SystemTime};
 
@@ -19,9 +22,10 @@ use annals_store::ChainHash;
 use uuid::Uuid;
 
 use crate::error::Error;
-use crate::manifest::{self, FORMAT, Kind, Manifest, Reclaimed, parse_hash};
+use crate::manifest::{self, FORMAT, Kind, Manifest, Reclaimed, StateFile, parse_hash};
 use crate::place::{BackupState, Place};
 use crate::segment::{Builder, Reached, SEGMENT_BYTES};
+use crate::states::StateWriter;
 
 /// Attempts in a row without a single record before it is given up, and the first pause
 /// between them, which doubles.
@@ -70,8 +74,13 @@ pub async fn create(
     }
     let mut manifest = begin(place, wanted, &cluster).await?;
     let resumed_bytes = manifest.record_bytes;
-    let mut taking =
-        Taking { place, builder: Builder::new(reached(&manifest)?)?, manifest: &mut manifest, through: None };
+    let mut taking = Taking {
+        place,
+        builder: Builder::new(reached(&manifest)?)?,
+        manifest: &mut manifest,
+        through: None,
+        states: Vec::new(),
+    };
     let (mut failures, mut pause) = (0, PAUSE);
     let end = loop {
         let before = taking.builder.reached().position;
@@ -93,6 +102,9 @@ pub async fn create(
         return Err(Error::Diverged { position: last.position, expected: end.hash, found: last.hash });
     }
     taking.finish_segment().await?;
+    let states = taking.states;
+    manifest.file_bytes += states.iter().map(|file| file.file_bytes).sum::<u64>();
+    manifest.states = states;
     manifest.ended = rfc3339::exact(now());
     place.put(&format!("{}/{}", manifest.id, manifest::FILE), manifest.encode()?.into()).await?;
     place.remove(&format!("{}/{}", manifest.id, manifest::PROGRESS)).await?;
@@ -177,6 +189,7 @@ async fn begin(place: &Place, wanted: BackupOptions, cluster: &str) -> Result<Ma
         file_bytes: 0,
         reclaimed: None,
         segments: Vec::new(),
+        states: Vec::new(),
     })
 }
 
@@ -207,8 +220,10 @@ struct Taking<'a> {
     place: &'a Place,
     manifest: &'a mut Manifest,
     builder: Builder,
-    /// The position that it ends at, once a node has said so.
+    /// The position that it ends at, once a node has said so and has sent the states as of that position.
     through: Option<u64>,
+    /// The files with those states.
+    states: Vec<StateFile>,
 }
 
 impl Taking<'_> {
@@ -227,22 +242,45 @@ impl Taking<'_> {
             after_hash: if position > Position::START { hash.to_string() } else { String::new() },
             bytes_per_second: wanted.bytes_per_second,
             as_applied: wanted.as_applied,
+            states: self.through.is_none(),
         };
         let mut records = client.backups().records(request).await?;
+        let mut announced_end = None;
+        let mut state_writer: Option<StateWriter<'_>> = None;
         loop {
-            match records.next().await? {
+            let content = records.next().await?;
+
+            // The first message after the states tells that they are complete.
+            if self.through.is_none() && matches!(content, Some(Content::Chunk(_) | Content::End(_))) {
+                if let Some(writer) = state_writer.take() {
+                    self.states = writer.finish().await?;
+                }
+                self.through = announced_end;
+            }
+
+            match content {
                 Some(Content::Begin(begin)) => {
                     if begin.cluster != self.manifest.cluster {
                         let why = format!("the node belongs to cluster {}", begin.cluster);
                         return Err(Error::damaged("what was sent", why));
                     }
-                    self.through = Some(begin.through);
+                    announced_end = Some(begin.through);
+                    if !begin.registry.is_empty() {
+                        state_writer = Some(StateWriter::new(self.place, &self.manifest.id, &begin.registry));
+                    }
                     let last = begin.scavenge.filter(|last| !last.id.is_empty());
                     self.manifest.reclaimed = self.manifest.reclaimed.take().or(last.map(|last| Reclaimed {
                         scavenge: last.id,
                         position: last.cursor,
                         events: last.events,
                     }));
+                }
+                Some(Content::Views(page)) => {
+                    let unexpected = || Error::damaged("what was sent", "it has states without their projections");
+                    let writer = state_writer.as_mut().ok_or_else(unexpected)?;
+                    for view in page.views {
+                        writer.add(&view.key, &view.value).await?;
+                    }
                 }
                 Some(Content::Chunk(chunk)) => {
                     for record in chunk.records {

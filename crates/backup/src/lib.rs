@@ -4,7 +4,7 @@
 //! ([`segment`]) that a [`manifest`] lists. The manifest is written last: without it
 //! there is no backup, only the beginning of one. A *full* backup begins at the start of
 //! the log; an *incremental* one goes on where its parent ended. A [`place`] holds
-//! backups side by side.
+//! backups side by side. Each backup also has the states of all projections as of its last event (`states`).
 //!
 //! Three things vouch for what is in it: each record's own checksums, each file's
 //! SHA-256, and the cluster's chain hash at the end of every file, computed anew from
@@ -28,6 +28,7 @@ mod moved;
 pub mod place;
 pub mod restore;
 pub mod segment;
+mod states;
 pub mod verify;
 
 pub use annals_core::{Cut, Position, Timestamp, rfc3339};

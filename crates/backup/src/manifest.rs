@@ -78,6 +78,23 @@ pub struct Manifest {
     pub reclaimed: Option<Reclaimed>,
     /// The files, in order.
     pub segments: Vec<Segment>,
+    /// The files with the states of projections as of `through`, in order. There are none if the cluster never
+    /// had a projection, and none before the backup is complete.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub states: Vec<StateFile>,
+}
+
+/// A file with states of projections.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StateFile {
+    /// Its name, beside the manifest.
+    pub file: String,
+    /// Its bytes before compression.
+    pub plain_bytes: u64,
+    /// Its own bytes.
+    pub file_bytes: u64,
+    /// SHA-256 of the file, 64 hexadecimal digits.
+    pub sha256: String,
 }
 
 /// See [`Manifest::reclaimed`].
@@ -160,11 +177,14 @@ impl Manifest {
             if segment.first != at + 1 || segment.last < segment.first {
                 return Err(format!("its file {} does not go on after position {at}", segment.file));
             }
-            let is_plain = !segment.file.is_empty() && !segment.file.contains(['/', '\\']) && segment.file != "..";
-            if !is_plain {
-                return Err(format!("{} is no name of a file", segment.file));
-            }
             at = segment.last;
+        }
+        let segments = self.segments.iter().map(|segment| &segment.file);
+        for file in segments.chain(self.states.iter().map(|states| &states.file)) {
+            let is_plain = !file.is_empty() && !file.contains(['/', '\\']) && file != "..";
+            if !is_plain {
+                return Err(format!("{file} is no name of a file"));
+            }
         }
         if at != self.through {
             return Err(format!("its files end at position {at}, not at {}", self.through));
@@ -234,6 +254,7 @@ pub(crate) mod tests {
                 hash: ChainHash::START.to_string(),
                 created: 9,
             }],
+            states: Vec::new(),
         }
     }
 

@@ -6,6 +6,9 @@
 //! reclaimed before they were backed up are stubs here too. Those that were reclaimed later are
 //! whole again, and hidden until the next scavenge.
 //!
+//! Projections get the states of the last backup that does not reach beyond the end of the restore
+//! ([`annals_core::projection::RegistryReplay`]).
+//!
 //! The chain hash is computed twice from the same bytes: here, against the manifests, and
 //! by the state that is being made. The file in which the restore ends is read to its
 //! end, so that also a hash in the midst of it is vouched for.
@@ -22,6 +25,7 @@ use crate::error::Error;
 use crate::manifest::{Manifest, Segment};
 use crate::place::Place;
 use crate::segment::{self, Reached};
+use crate::states;
 use crate::verify::fetch;
 
 /// Bytes of records that are taken in at once.
@@ -60,6 +64,20 @@ pub struct RestoreReport {
     /// True if the restore ends at a time at which the clock of the log was held ([`annals_core::clock`]). The
     /// server's own events at its end may then have been written after that time.
     pub may_pass_time: bool,
+    /// The projections whose states are not those of the old cluster.
+    pub recomputed: Vec<Recomputed>,
+    /// The number of restored events that a scavenge had removed before they were backed up.
+    pub reclaimed: u64,
+}
+
+/// A projection that has to fold events a second time, because no backup has its states as of the end of the
+/// restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Recomputed {
+    /// Its name.
+    pub name: String,
+    /// It has saved states up to this position, and folds the events after it.
+    pub after: Position,
 }
 
 /// Restores these backups, which go on from each other, into an empty directory, as a node at this
@@ -110,7 +128,7 @@ pub async fn restore(
         }
     };
     let (sent, (), worked) = tokio::join!(sending, telling, working);
-    let Taken { restoration, reached, is_clock_held } = worked.map_err(|_| Error::Cancelled)??;
+    let Taken { restoration, reached, is_clock_held, reclaimed } = worked.map_err(|_| Error::Cancelled)??;
     sent?;
     if let Until::Position(wanted) = until
         && reached.position != wanted
@@ -121,10 +139,35 @@ pub async fn restore(
         let found = restoration.chain_hash();
         return Err(Error::Diverged { position: reached.position, expected: reached.hash.to_string(), found });
     }
+    let restoration = restore_states(place, line, restoration).await?;
+    let mut recomputed = Vec::new();
+    for projection in restoration.projections().iter() {
+        if projection.live.recomputed_through == Some(reached.position) {
+            recomputed
+                .push(Recomputed { name: projection.name.to_string(), after: projection.live.checkpoint.position });
+        }
+    }
     let restored = restoration.finish(address).await?;
     let backups = line.iter().map(|manifest| manifest.id.clone()).collect();
     let may_pass_time = is_clock_held && matches!(until, Until::Time(_));
-    Ok(RestoreReport { restored, reached, backups, may_pass_time })
+    Ok(RestoreReport { restored, reached, backups, may_pass_time, recomputed, reclaimed })
+}
+
+/// Takes in the states of the last backup that has some, and does not reach beyond the restored records.
+async fn restore_states(place: &Place, line: &[Manifest], mut restoration: Restoration) -> Result<Restoration, Error> {
+    let end = restoration.position().get();
+    let is_usable = |manifest: &&Manifest| manifest.through <= end && !manifest.states.is_empty();
+    let Some(manifest) = line.iter().rfind(is_usable) else { return Ok(restoration) };
+    for index in 0..manifest.states.len() {
+        let saved = states::read(place, manifest, index).await?;
+        if let Some(registry) = &saved.registry {
+            restoration.restore_registry(registry, Position::new(manifest.through));
+        }
+        let ingested =
+            tokio::task::spawn_blocking(move || restoration.restore_views(saved.views).map(|()| restoration));
+        restoration = ingested.await.map_err(|_| Error::Cancelled)??;
+    }
+    Ok(restoration)
 }
 
 /// Refuses what can be refused before anything is written.
@@ -146,6 +189,8 @@ struct Taken {
     reached: Reached,
     /// True if the last one is an event of the server that has the time of the event before it.
     is_clock_held: bool,
+    /// The number of stubs among them.
+    reclaimed: u64,
 }
 
 /// Takes in file after file, as far as wanted.
@@ -157,6 +202,7 @@ fn take_in(
 ) -> Result<Taken, Error> {
     let (mut read, mut taken) = (Reached::START, Reached::START);
     let mut is_clock_held = false;
+    let mut reclaimed = 0;
     while let Some((segment, file)) = files.blocking_recv() {
         let (mut chunk, mut bytes) = (Vec::new(), 0);
         read = segment::read(&segment, &file, read, |record, reached| {
@@ -164,6 +210,7 @@ fn take_in(
                 return Ok(());
             }
             is_clock_held = record.marks().is_clock_held && record.stream().starts_with('$');
+            reclaimed += u64::from(record.is_reclaimed());
             taken = reached;
             bytes += record.encoded().len();
             chunk.push(record.encoded().clone());
@@ -182,5 +229,5 @@ fn take_in(
             break;
         }
     }
-    Ok(Taken { restoration, reached: taken, is_clock_held })
+    Ok(Taken { restoration, reached: taken, is_clock_held, reclaimed })
 }

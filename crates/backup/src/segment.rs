@@ -25,7 +25,7 @@ const RECORD_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// zstd's own default: a third of the bytes of typical JSON, at some hundreds of MB per
 /// second.
-const LEVEL: i32 = 3;
+pub(crate) const LEVEL: i32 = 3;
 
 /// The end of a stretch of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

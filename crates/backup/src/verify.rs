@@ -8,6 +8,7 @@ use crate::error::Error;
 use crate::manifest::Manifest;
 use crate::place::Place;
 use crate::segment::{self, Reached};
+use crate::states;
 
 /// The result of a verification.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +60,11 @@ pub async fn verify(place: &Place, line: &[Manifest], mut tell: impl FnMut(u64))
             let Reached { position, hash, .. } = verified.reached;
             return Err(Error::Diverged { position, expected: manifest.through_hash.clone(), found: hash });
         }
+        for (index, file) in manifest.states.iter().enumerate() {
+            states::read(place, manifest, index).await?;
+            verified.files += 1;
+            verified.file_bytes += file.file_bytes;
+        }
     }
     Ok(verified)
 }
@@ -69,15 +75,22 @@ pub(crate) async fn fetch(
     manifest: &Manifest,
     segment: &crate::manifest::Segment,
 ) -> Result<bytes::Bytes, Error> {
-    let name = format!("{}/{}", manifest.id, segment.file);
+    fetch_file(place, manifest, &segment.file, segment.file_bytes).await
+}
+
+/// The content of a file of a backup, which must have this many bytes.
+pub(crate) async fn fetch_file(
+    place: &Place,
+    manifest: &Manifest,
+    file: &str,
+    bytes: u64,
+) -> Result<bytes::Bytes, Error> {
+    let name = format!("{}/{file}", manifest.id);
     match place.size(&name).await? {
         None => return Err(Error::damaged(place.name(&name), "it is not there")),
         // Before memory is taken for it.
-        Some(size) if size != segment.file_bytes => {
-            return Err(Error::damaged(
-                place.name(&name),
-                format!("it has {size} bytes instead of {}", segment.file_bytes),
-            ));
+        Some(size) if size != bytes => {
+            return Err(Error::damaged(place.name(&name), format!("it has {size} bytes instead of {bytes}")));
         }
         Some(_) => {}
     }

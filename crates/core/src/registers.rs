@@ -36,6 +36,12 @@ const RULES: &str = "rules";
 const SCAVENGE: &str = "scavenge";
 
 impl Registers {
+    /// The last scavenge that this cluster has started, unlike one that a restore has left
+    /// ([`Scavenge::inherited`]).
+    pub fn own_scavenge(&self) -> Option<Scavenge> {
+        self.scavenge.filter(|last| !last.id.is_nil())
+    }
+
     /// The names of all registers.
     pub const NAMES: [&str; 3] = [LEASE, RULES, SCAVENGE];
 

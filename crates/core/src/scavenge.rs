@@ -173,6 +173,22 @@ pub fn keeps_data(stream: &StreamName) -> bool {
 const VERSION: u8 = 1;
 
 impl Scavenge {
+    /// Returns the register of a restored log whose last stub is at this position. It stands for the scavenges
+    /// of the old cluster, so that readers still learn up to where events may be gone.
+    pub fn inherited(point: Position) -> Scavenge {
+        Scavenge {
+            id: Uuid::nil(),
+            phase: Phase::Stopped,
+            started: Timestamp::default(),
+            ended: Some(Timestamp::default()),
+            point,
+            cursor: Position::START,
+            events: 0,
+            bytes: 0,
+            commands: 0,
+        }
+    }
+
     /// Its bytes.
     pub fn encode(&self, out: &mut impl BufMut) {
         out.put_u8(VERSION);
@@ -283,7 +299,7 @@ pub(crate) fn decide_start<H: Heads>(heads: &H, id: Uuid) -> Result<Decision, H:
 }
 
 pub(crate) fn decide_stop<H: Heads>(heads: &H, id: Option<Uuid>) -> Result<Decision, H::Error> {
-    let last = heads.registers().scavenge;
+    let last = heads.registers().own_scavenge();
     match last.filter(|last| last.is_running() && id.is_none_or(|id| id == last.id)) {
         Some(running) => end(heads, running, Phase::Stopped),
         None => Ok(Decision::of(Outcome::Scavenge(Answer { carried_out: false, last }))),

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use annals_core::Position;
+use annals_core::projection::Registry;
 use annals_store::{CatchUp, CatchUpError, ChainHash, Mark, Options, Store};
 use bytes::Bytes;
 use openraft::storage::RaftLogStorage;
@@ -147,6 +148,25 @@ impl Restoration {
     /// [`RestoreError`]: this attempt is over.
     pub fn ingest(&mut self, records: Vec<Bytes>) -> Result<(), RestoreError> {
         Ok(self.catch_up.ingest(records)?)
+    }
+
+    /// Has projections continue from the registry of a backup that ends at `saved_at`. To be called after the
+    /// last record, which must not be before that position.
+    pub fn restore_registry(&mut self, saved: &Registry, saved_at: Position) {
+        self.catch_up.restore_registry(saved, saved_at);
+    }
+
+    /// Takes in views that were saved with that registry, as they were stored. Blocks.
+    ///
+    /// # Errors
+    /// [`RestoreError`]: this attempt is over.
+    pub fn restore_views(&mut self, saved: Vec<(Bytes, Bytes)>) -> Result<(), RestoreError> {
+        Ok(self.catch_up.restore_views(saved)?)
+    }
+
+    /// The projections that the new cluster begins with.
+    pub fn projections(&self) -> Registry {
+        self.catch_up.restored_registry()
     }
 
     /// Makes it the directory of a node at this `host:port`, the only one of a new

@@ -77,7 +77,7 @@ impl Beside {
 
 /// Returns the last scavenge, whoever started it.
 pub(crate) fn last(context: &Context) -> Option<Scavenge> {
-    context.node.store().registers().scavenge
+    context.node.store().registers().own_scavenge()
 }
 
 /// Starts a scavenge with this id, unless one is running. A repeated call with the same id has no

@@ -28,7 +28,7 @@ pub(crate) fn statistics(context: &Context) -> Map<String, Value> {
     put("es-raft-committed", json!(status.committed));
     put("es-raft-applied", json!(status.applied));
     put("es-raft-durable", json!(status.durable));
-    if let Some(last) = context.node.store().registers().scavenge {
+    if let Some(last) = context.node.store().registers().own_scavenge() {
         put("es-scavenge-id", json!(last.id));
         put("es-scavenge-phase", json!(last.phase.as_str()));
         put("es-scavenge-point", json!(last.point.get()));

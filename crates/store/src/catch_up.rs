@@ -20,9 +20,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use annals_core::projection::RegistryReplay;
+use annals_core::projection::{Registry, RegistryReplay};
 use annals_core::seeded::{self, Bug};
-use annals_core::{Position, Revision, StreamName};
+use annals_core::{Position, Revision, Scavenge, StreamName};
 use bytes::Bytes;
 
 use crate::applied_state::Totals;
@@ -32,6 +32,7 @@ use crate::directory::Failed;
 use crate::effects::Effects;
 use crate::error::{Error, OpenError};
 use crate::idempotency_window::IdempotencyWindow;
+use crate::keys::{Column, Key};
 use crate::record::{Corruption, Record};
 use crate::state::State;
 use crate::store::{Inner, Mark, Store};
@@ -46,6 +47,10 @@ pub struct CatchUp {
     views: Views,
     /// The projections that the records tell of. Whole only if they begin at the start of the log.
     replay: RegistryReplay,
+    /// The projections of a restored log, if they continue from saved views.
+    restored: Option<Registry>,
+    /// The position of the last stub among the records that were taken in.
+    last_stub: Option<Position>,
 }
 
 /// The views of a state in the making.
@@ -170,6 +175,8 @@ impl CatchUp {
             taken_over: false,
             views: Views::Old,
             replay: RegistryReplay::default(),
+            restored: None,
+            last_stub: None,
         })
     }
 
@@ -181,7 +188,16 @@ impl CatchUp {
         store.directory.point_to(number)?;
         store.state.swap(Arc::clone(&state)).home.retire();
         drop(_writer);
-        Ok(CatchUp { store, number, state, taken_over: true, views: Views::Old, replay: RegistryReplay::default() })
+        Ok(CatchUp {
+            store,
+            number,
+            state,
+            taken_over: true,
+            views: Views::Old,
+            replay: RegistryReplay::default(),
+            restored: None,
+            last_stub: None,
+        })
     }
 
     /// The last position that it holds. Later records are to be pulled.
@@ -207,6 +223,9 @@ impl CatchUp {
             let record = Record::from_bytes(bytes).map_err(|source| CatchUpError::Record { position, source })?;
             let stream = verify_follows(&mut effects, &record)?;
             self.replay.event(record.stream(), position, record.id(), record.event_type(), record.data_slice());
+            if record.is_reclaimed() {
+                self.last_stub = Some(position);
+            }
             effects.add(record, stream)?;
         }
         self.state.commit(effects.seal(), None)?;
@@ -343,19 +362,61 @@ impl CatchUp {
         Ok(())
     }
 
-    /// As [`CatchUp::finish`], for records that are a whole log, as in a backup. Everything else is
-    /// as in a new log: no node id was ever taken, and there never was a scavenge. Stubs stay
-    /// stubs. Projections have no views, and fold their events again.
+    /// Has the projections of a restored log continue from a backup, whose registry is as of the position
+    /// `saved_at`. To be called after the last record, and before [`CatchUp::restore_views`].
+    ///
+    /// # Panics
+    /// If `saved_at` is after the last record.
+    pub fn restore_registry(&mut self, saved: &Registry, saved_at: Position) {
+        self.restored = Some(self.replay.registry_from(saved, saved_at));
+    }
+
+    /// Takes in views that were saved with that registry. Those of generations that the restored log does not
+    /// have are left out.
+    ///
+    /// # Errors
+    /// After any of them the catch-up is to be dropped.
+    pub fn restore_views(&mut self, mut saved: Vec<(Bytes, Bytes)>) -> Result<(), CatchUpError> {
+        for (key, value) in &saved {
+            views::verify_stored(key, value).map_err(CatchUpError::View)?;
+        }
+        let registry = self.restored_registry();
+        saved.retain(|(key, _)| {
+            let Some(Key::View(id, number, _) | Key::FailedPartition(id, number, _)) = Key::decode(Column::Views, key)
+            else {
+                return false;
+            };
+            registry.get(id).is_some_and(|projection| projection.generation(number).is_some())
+        });
+        let mut effects = Effects::new(&self.state);
+        effects.put_stored_views(&saved)?;
+        self.state.commit(effects.seal(), None)?;
+        Ok(())
+    }
+
+    /// Returns the projections with which [`CatchUp::finish_alone`] would end now.
+    pub fn restored_registry(&self) -> Registry {
+        self.restored.clone().unwrap_or_else(|| self.replay.registry())
+    }
+
+    /// As [`CatchUp::finish`], for records that are a whole log, as in a backup. No node id was ever taken.
+    /// Stubs stay stubs, and of the scavenges that made them only the last position is known. Without
+    /// [`CatchUp::restore_registry`], projections have no views and fold their events again.
     ///
     /// # Errors
     /// As [`CatchUp::finish`].
     pub fn finish_alone(mut self, mark: Mark) -> Result<(), CatchUpError> {
-        let projections = self.replay.registry();
-        if !projections.is_untouched() {
+        let mut totals = self.state.totals();
+        totals.projections = self.restored_registry();
+        if !totals.projections.is_untouched() {
             self.views = Views::All(0);
         }
-        let residue = Totals { projections, ..self.state.totals() }.residue();
-        self.finish(mark, &residue)
+        // An inline projection writes to the column of the views, also if no view was saved.
+        if !totals.projections.inline().is_empty() {
+            self.state.database.make_views()?;
+        }
+        totals.registers.scavenge = self.last_stub.map(Scavenge::inherited);
+        self.finish(mark, &totals.residue())
     }
 
     /// Checks that the records have led to the same totals as on the other node.

@@ -76,4 +76,4 @@ pub use record::{Corruption, Marks, Record, WriteMark};
 pub use statistics::{ColumnStatistics, Statistics};
 pub use store::{Durable, Mark, Store};
 pub use stream_snapshot::StreamSnapshot;
-pub use views::{StoredViews, ViewAt, ViewError, ViewPage};
+pub use views::{StoredViews, ViewAt, ViewError, ViewExport, ViewPage};

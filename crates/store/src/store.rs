@@ -38,7 +38,7 @@ use crate::record::Record;
 use crate::state::State;
 use crate::statistics::Statistics;
 use crate::stream_snapshot::StreamSnapshot;
-use crate::views::{StoredViews, ViewAt, ViewError, ViewPage};
+use crate::views::{StoredViews, ViewAt, ViewError, ViewExport, ViewPage};
 
 /// A handle on the store. Clones share it.
 #[derive(Clone)]
@@ -322,6 +322,16 @@ impl Store {
     /// [`Error`].
     pub fn stored_views(&self, after: &[u8], limit: PageLimit) -> Result<StoredViews, Error> {
         self.state().stored_views(after, limit)
+    }
+
+    /// Calls `send` with the registry and then with all views, exactly as of one position, while entries are
+    /// applied. A page ends with the view that brings it to `page_bytes`. Ends early if `send` returns false.
+    /// Holds a snapshot of the database until it returns.
+    ///
+    /// # Errors
+    /// [`ViewError`].
+    pub fn export_views(&self, page_bytes: usize, send: impl FnMut(ViewExport) -> bool) -> Result<(), ViewError> {
+        self.state().export_views(page_bytes, send)
     }
 
     /// Looks for events that are gone, from the scavenge's cursor on. Returns the next step to

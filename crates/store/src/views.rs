@@ -75,6 +75,20 @@ pub struct StoredViews {
     pub is_last: bool,
 }
 
+/// A part of a copy of all projections as of one position ([`crate::Store::export_views`]).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ViewExport {
+    /// The first part.
+    Begin {
+        /// The position of the newest event when the copy was taken.
+        tail: Position,
+        /// The registry at that time.
+        registry: Registry,
+    },
+    /// Keys and values of views as they are stored, in the order of the keys. Never empty.
+    Views(Vec<(Bytes, Bytes)>),
+}
+
 /// A view cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ViewError {
@@ -306,6 +320,46 @@ impl State {
         Some(items)
     }
 
+    /// See [`crate::Store::export_views`].
+    pub(crate) fn export_views(
+        &self,
+        page_bytes: usize,
+        mut send: impl FnMut(ViewExport) -> bool,
+    ) -> Result<(), ViewError> {
+        // No view changes between the totals and the snapshot, so both are of the same entry.
+        let unchanged = self.folding.read();
+        self.check_views_are_whole()?;
+        let totals = self.totals();
+        let snapshot = self.database.snapshot();
+        drop(unchanged);
+
+        let has_projections = !totals.projections.is_empty();
+        if !send(ViewExport::Begin { tail: totals.tail, registry: totals.projections }) || !has_projections {
+            return Ok(());
+        }
+        let Some(mut items) = self.scan_views(&snapshot, &[], &keys::VIEWS_END) else { return Ok(()) };
+        let mut page = Vec::new();
+        let mut bytes = 0;
+        while let Some((key, value)) = items.item() {
+            // A damaged view must fail the backup, not the restore.
+            checked(key, value)?;
+            page.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+            bytes += key.len() + value.len();
+            if bytes >= page_bytes {
+                if !send(ViewExport::Views(std::mem::take(&mut page))) {
+                    return Ok(());
+                }
+                bytes = 0;
+            }
+            items.next();
+        }
+        items.status().map_err(reading)?;
+        if !page.is_empty() {
+            send(ViewExport::Views(page));
+        }
+        Ok(())
+    }
+
     /// See [`crate::Store::stored_views`].
     pub(crate) fn stored_views(&self, after: &[u8], limit: PageLimit) -> Result<StoredViews, Error> {
         let (from, moment) = {
@@ -331,8 +385,11 @@ impl State {
     }
 }
 
-/// Checks a view that comes from another node.
-pub(crate) fn verify_stored(key: &[u8], value: &[u8]) -> Result<(), Corruption> {
+/// Checks the key and the checksum of a view that comes from another node or from a backup.
+///
+/// # Errors
+/// [`Corruption`]: it is not what a store has written.
+pub fn verify_stored(key: &[u8], value: &[u8]) -> Result<(), Corruption> {
     if Key::decode(Column::Views, key).is_none() {
         return Err(Corruption::Invalid("its key is malformed"));
     }

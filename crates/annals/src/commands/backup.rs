@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use annals_backup::create::{self, BackupOptions};
 use annals_backup::place::BackupState;
-use annals_backup::restore::{self, Until};
+use annals_backup::restore::{self, Recomputed, RestoreReport, Until};
 use annals_backup::{Error, Kind, Manifest, Place, Position, rfc3339, verify};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -23,8 +23,9 @@ pub(crate) type Arguments = At<Command>;
 pub(crate) enum Command {
     /// Back up a cluster while it serves clients.
     #[command(after_help = "\
-A backup contains every event that was acknowledged before it began. It is complete once
-its manifest is written. The destination is a directory, or s3://BUCKET/PREFIX with
+A backup contains every event that was acknowledged before it began, and the states of all
+projections. It is complete once its manifest is written.
+The destination is a directory, or s3://BUCKET/PREFIX with
 AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and, for other stores than
 Amazon's, AWS_ENDPOINT in the environment.
 
@@ -222,6 +223,10 @@ pub(crate) struct Restored {
     created: Option<Time>,
     /// Ids of the backups that were read, the full one first.
     backups: Vec<String>,
+    /// Names of the projections whose states are recomputed, and may differ from those of the old cluster.
+    recomputed: Vec<String>,
+    /// Events that a scavenge had removed before they were backed up: only their positions are left.
+    reclaimed: u64,
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
@@ -254,12 +259,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 progress.say(position, Some(end), |seconds| rate_of("restored", position, end, seconds))
             };
             let done = restore::restore(&place, &line, &data, &node_address, until, told).await?;
-            if done.may_pass_time {
-                eprintln!(
-                    "warning: no application had written to the cluster at that time, so the server's own events have \
-                     no times of their own: later changes of accounts, settings and projections may be included"
-                );
-            }
+            warn_about(&done, end);
             let (cluster, position) = (done.restored.cluster, done.restored.position);
             if format == Format::Json {
                 return Ok(output::json(&Restored {
@@ -271,6 +271,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                     hash: done.restored.chain_hash.to_string(),
                     created: (position > Position::START).then(|| Time::of_text(rfc3339::exact(done.reached.created))),
                     backups: done.backups,
+                    recomputed: done.recomputed.into_iter().map(|projection| projection.name).collect(),
+                    reclaimed: done.reclaimed,
                 })?);
             }
             output::line(&format!("cluster  {cluster} (new), node 1 at {node_address}"))?;
@@ -278,6 +280,30 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             output::line(&format!("hash     {}, as in the backup", done.restored.chain_hash))?;
             Ok(output::line(&format!("start    annals serve --data {} --node-address {node_address}", data.display()))?)
         }
+    }
+}
+
+/// Prints in which ways a restored cluster may differ from the old one. `end` is the last position of the backup.
+fn warn_about(done: &RestoreReport, end: u64) {
+    if done.may_pass_time {
+        eprintln!(
+            "warning: no application had written to the cluster at that time, so the server's own events have no times \
+             of their own: later changes of accounts, settings and projections may be included"
+        );
+    }
+    if done.reclaimed > 0 && done.reached.position.get() < end {
+        eprintln!(
+            "warning: {} events were scavenged before they were backed up. They are missing, even if they still existed \
+             at position {}",
+            done.reclaimed, done.reached.position
+        );
+    }
+    for Recomputed { name, after } in &done.recomputed {
+        eprintln!(
+            "warning: the states of the projection {name} are recomputed from the events after position {after}, because \
+             no backup has them as of position {}. They lack events that are deleted, truncated or expired",
+            done.reached.position
+        );
     }
 }
 
@@ -299,7 +325,7 @@ async fn create(connection: &Connection, place: &Place, wanted: BackupOptions, f
         Format::Table => {
             output::line(&format!("backup   {}", place.name(&manifest.id)))?;
             output::line(&format!("events   {} to {} ({})", manifest.after + 1, manifest.through, manifest.events))?;
-            output::line(&format!("bytes    {} in {} files", manifest.file_bytes, manifest.segments.len()))?;
+            output::line(&format!("bytes    {} in {} files", manifest.file_bytes, files(&manifest)))?;
             Ok(output::line(&format!("hash     {}", manifest.through_hash))?)
         }
     }
@@ -346,6 +372,10 @@ fn row(manifest: &Manifest, state: &str) -> Vec<String> {
     ]
 }
 
+fn files(manifest: &Manifest) -> usize {
+    manifest.segments.len() + manifest.states.len()
+}
+
 fn last_event(manifest: &Manifest) -> Option<String> {
     let ticks = manifest.through_created;
     (ticks > 0).then(|| rfc3339::exact(annals_backup::Timestamp::from_ticks(ticks)))
@@ -368,7 +398,7 @@ impl From<&Manifest> for Told {
             events: manifest.events,
             record_bytes: manifest.record_bytes,
             file_bytes: manifest.file_bytes,
-            files: manifest.segments.len(),
+            files: files(manifest),
             reclaimed: manifest.reclaimed.as_ref().map(|reclaimed| Reclaimed {
                 scavenge: reclaimed.scavenge.clone(),
                 position: reclaimed.position,

@@ -4,5 +4,6 @@ mod boundaries;
 mod import_times;
 mod incomplete;
 mod node;
+mod states;
 #[path = "../support/mod.rs"]
 mod support;

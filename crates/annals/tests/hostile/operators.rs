@@ -214,7 +214,8 @@ fn backups(victim: &Victim) {
     for (after, through) in [(u64::MAX, 0), (u64::MAX, u64::MAX), (5, 1), (0, u64::MAX), (1 << 63, 1 << 62)] {
         for after_hash in hashes {
             let after_hash = after_hash.to_owned();
-            let records = RecordsRequest { after, through, after_hash, bytes_per_second: 1, as_applied: true };
+            let records =
+                RecordsRequest { after, through, after_hash, bytes_per_second: 1, as_applied: true, states: false };
             let answer =
                 to("annals.v1.Backup/Records").with("grpc-timeout", b"1S").message(&records).answer(victim.port);
             answer.is_no_success();

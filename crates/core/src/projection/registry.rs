@@ -110,16 +110,29 @@ pub struct Generation {
     /// The position of the first event of its source that it could not fold, because that event was truncated,
     /// deleted, expired or scavenged by then. None if it has met no such event.
     pub first_missing: Option<Position>,
+    /// The position at which a restore ended for which no backup had its states. Up to there it has folded
+    /// events a second time, so its states may differ from those of the original cluster.
+    pub recomputed_through: Option<Position>,
 }
 
 /// The flags of an encoded generation. Each of those for a position says that the position follows.
 const RESULTS_DUE: u8 = 1;
 const HAS_MISSING: u8 = 2;
+const IS_RECOMPUTED: u8 = 4;
 
 impl Generation {
     pub(super) fn new(number: u32) -> Generation {
         let (checkpoint, quiet_through) = (Checkpoint::default(), Position::START);
-        Generation { number, checkpoint, quiet_through, events: 0, failed: 0, results_due: false, first_missing: None }
+        Generation {
+            number,
+            checkpoint,
+            quiet_through,
+            events: 0,
+            failed: 0,
+            results_due: false,
+            first_missing: None,
+            recomputed_through: None,
+        }
     }
 
     fn put(&self, out: &mut BytesMut) {
@@ -135,8 +148,11 @@ impl Generation {
         if self.first_missing.is_some() {
             flags |= HAS_MISSING;
         }
+        if self.recomputed_through.is_some() {
+            flags |= IS_RECOMPUTED;
+        }
         out.put_u8(flags);
-        if let Some(position) = self.first_missing {
+        for position in [self.first_missing, self.recomputed_through].into_iter().flatten() {
             out.put_u64_le(position.get());
         }
     }
@@ -148,12 +164,22 @@ impl Generation {
         let events = input.u64()?;
         let failed = input.u32()?;
         let flags = input.u8()?;
-        if flags & !(RESULTS_DUE | HAS_MISSING) != 0 {
+        if flags & !(RESULTS_DUE | HAS_MISSING | IS_RECOMPUTED) != 0 {
             return Err(DecodeError::tag("flags of a generation", flags));
         }
         let results_due = flags & RESULTS_DUE != 0;
         let first_missing = read_position_if(input, flags & HAS_MISSING != 0)?;
-        Ok(Generation { number, checkpoint, quiet_through, events, failed, results_due, first_missing })
+        let recomputed_through = read_position_if(input, flags & IS_RECOMPUTED != 0)?;
+        Ok(Generation {
+            number,
+            checkpoint,
+            quiet_through,
+            events,
+            failed,
+            results_due,
+            first_missing,
+            recomputed_through,
+        })
     }
 }
 
@@ -590,6 +616,7 @@ mod tests {
             failed: 12,
             results_due: true,
             first_missing: (id > 1).then_some(Position::new(15)),
+            recomputed_through: id.is_multiple_of(2).then_some(Position::new(16)),
         };
         Projection {
             id: Id(id),

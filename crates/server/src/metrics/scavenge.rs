@@ -48,7 +48,7 @@ impl Scavenges {
     }
 
     pub(super) fn refresh(&self, store: &Store) {
-        let Some(last) = store.registers().scavenge else { return };
+        let Some(last) = store.registers().own_scavenge() else { return };
         // An error is not logged here, but where it stops something.
         if let Ok(positions) = store.to_give_back() {
             self.to_give_back.set(gauge(positions));

@@ -3,15 +3,19 @@
 //! They are read page by page and sent at `backup_bytes_per_second` at most, so that appends and
 //! reads keep most of the disk. Only two pages are in memory. Records that are reclaimed meanwhile
 //! are sent as they are found, whole or as their stub: the chain hash is the same.
+//!
+//! The states of projections come first, at the same rate. They are read from one snapshot of the store, whose
+//! tail is the end of the range.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_core::Position;
-use annals_proto::annals::v1::records_reply::{Begin, Chunk, Content, End, Scavenge};
+use annals_proto::annals::v1::records_reply::{Begin, Chunk, Content, End, Scavenge, View, Views};
 use annals_proto::annals::v1::{RecordsReply, RecordsRequest};
-use annals_store::{Direction, PageLimit, Store};
+use annals_store::{Direction, PageLimit, Store, ViewError, ViewExport};
+use bytes::Bytes;
 use futures::Stream;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -33,6 +37,38 @@ pub(super) struct RecordRange {
     after: Position,
     through: Position,
     bytes_per_second: u64,
+    /// The views as of `through`, if they were asked for.
+    views: Option<ViewPages>,
+}
+
+/// The parts of an export of views. Dropping it ends the export.
+type ViewPages = mpsc::Receiver<Result<ViewExport, ViewError>>;
+
+/// The projections as of one position.
+struct ExportedStates {
+    tail: Position,
+    /// Encoded; empty if there never was a projection.
+    registry: Bytes,
+    views: ViewPages,
+}
+
+/// Begins to export the projections of a store as they are now.
+async fn export_states(store: Store) -> Result<ExportedStates, Failure> {
+    let (sender, mut views) = mpsc::channel(1);
+    // This thread waits for the client, so it must not be one of those that reads depend on.
+    tokio::task::spawn_blocking(move || {
+        let exported = store.export_views(CHUNK.bytes, |part| sender.blocking_send(Ok(part)).is_ok());
+        if let Err(error) = exported {
+            let _ = sender.blocking_send(Err(error));
+        }
+    });
+    match views.recv().await.transpose()? {
+        Some(ViewExport::Begin { tail, registry }) => {
+            let registry = if registry.is_untouched() { Bytes::new() } else { registry.encode() };
+            Ok(ExportedStates { tail, registry, views })
+        }
+        Some(ViewExport::Views(_)) | None => Err(Failure::Broken),
+    }
 }
 
 /// Checks that this node can send the requested range, and returns it.
@@ -46,7 +82,15 @@ pub(super) async fn look_at(context: &Context, request: RecordsRequest) -> Resul
     let Some(cluster) = status.cluster else {
         return Err(Status::unavailable("this node belongs to no cluster yet"));
     };
-    let tail = store.tail();
+    if request.states && request.through > 0 {
+        return Err(Status::invalid_argument("states are sent only with the log up to its end: leave `through` out"));
+    }
+    let (tail, registry, views) = if request.states {
+        let states = export_states(store.clone()).await.map_err(|failure| refuse_v1(context, &failure))?;
+        (states.tail, states.registry, Some(states.views))
+    } else {
+        (store.tail(), Bytes::new(), None)
+    };
     let after = Position::new(request.after);
     let through = Some(Position::new(request.through)).filter(|through| *through > Position::START).unwrap_or(tail);
     if after > tail {
@@ -70,7 +114,7 @@ pub(super) async fn look_at(context: &Context, request: RecordsRequest) -> Resul
             )));
         }
     }
-    let scavenge = store.registers().scavenge.map(|last| Scavenge {
+    let scavenge = store.registers().own_scavenge().map(|last| Scavenge {
         id: last.id.to_string(),
         cursor: last.cursor.get(),
         events: last.events,
@@ -78,8 +122,8 @@ pub(super) async fn look_at(context: &Context, request: RecordsRequest) -> Resul
     });
     let most = context.config.backup_bytes_per_second;
     let bytes_per_second = Some(request.bytes_per_second).filter(|rate| *rate > 0).unwrap_or(most).min(most);
-    let begin = Begin { cluster: cluster.to_string(), node: status.node, through: through.get(), scavenge };
-    Ok(RecordRange { begin, after, through, bytes_per_second })
+    let begin = Begin { cluster: cluster.to_string(), node: status.node, through: through.get(), scavenge, registry };
+    Ok(RecordRange { begin, after, through, bytes_per_second, views })
 }
 
 /// Sends the range, as long as the client takes it.
@@ -100,8 +144,11 @@ type Replies = mpsc::Sender<Result<RecordsReply, Status>>;
 
 async fn send_all(context: &Context, wanted: RecordRange, replies: &Replies) -> Result<(), Status> {
     let store = context.node.store().clone();
-    let RecordRange { begin, after, through, bytes_per_second } = wanted;
+    let RecordRange { begin, after, through, bytes_per_second, views } = wanted;
     tell(context, replies, Content::Begin(begin)).await?;
+    if let Some(views) = views {
+        send_views(context, views, bytes_per_second, replies).await?;
+    }
     let (mut due, mut next) = (tokio::time::Instant::now(), after.next());
     while next <= through {
         // Unused time, for example while the client took nothing, is not made up for.
@@ -125,6 +172,27 @@ async fn send_all(context: &Context, wanted: RecordRange, replies: &Replies) -> 
     }
     let hash = chain_hash(context, &store, through).await?;
     tell(context, replies, Content::End(End { through: through.get(), hash })).await
+}
+
+async fn send_views(
+    context: &Context,
+    mut pages: ViewPages,
+    bytes_per_second: u64,
+    replies: &Replies,
+) -> Result<(), Status> {
+    while let Some(page) = pages.recv().await {
+        let page = page.map_err(|error| refuse_v1(context, &Failure::from(error)))?;
+        let ViewExport::Views(page) = page else { return Err(refuse_v1(context, &Failure::Broken)) };
+        let bytes: usize = page.iter().map(|(key, value)| key.len() + value.len()).sum();
+        let due = tokio::time::Instant::now() + Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64);
+        let views = page.into_iter().map(|(key, value)| View { key, value }).collect();
+        tell(context, replies, Content::Views(Views { views })).await?;
+        tokio::select! {
+            () = tokio::time::sleep_until(due) => {}
+            () = context.stopping.cancelled() => return Err(refuse_v1(context, &Failure::ShuttingDown)),
+        }
+    }
+    Ok(())
 }
 
 /// Sends one message, as soon as there is room for it. It waits for a client that writes to a slow

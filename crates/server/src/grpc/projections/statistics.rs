@@ -77,6 +77,11 @@ fn told(context: &Context, projection: &Projection) -> Result<statistics_resp::D
 /// [`HISTORY_WARNING`]. Official clients have no other field for them.
 fn with_warnings(reason: String, projection: &Projection) -> String {
     let mut warnings = Vec::new();
+    if let Some(through) = projection.live.recomputed_through {
+        warnings.push(format!(
+            "its states were recomputed by a restore to position {through}, and may differ from those of the old cluster"
+        ));
+    }
     if let Some(first) = projection.live.first_missing {
         warnings.push(format!(
             "its states are incomplete: events of its source were truncated, deleted, expired or scavenged before it \
