@@ -428,7 +428,7 @@ pub(crate) fn indexes_of(
         with(ListKind::EventType, record.event_type())?;
     }
     if let Some(correlation) = correlation_of(record)
-        && !is_projection_bookkeeping(record)
+        && !(level >= Level::SECOND && is_projection_bookkeeping(record))
     {
         with(ListKind::Correlation, &correlation)?;
     }
