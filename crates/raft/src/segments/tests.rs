@@ -323,7 +323,8 @@ fn a_start_finds_damage_to_the_structure_of_an_old_segment() {
     let oldest = directory.path().join(&names(directory.path())[0]);
     let intact = fs::read(&oldest).expect("reads");
     let first_record = frame::front(frame::body_len(&[record(&entry(1, 0, 1_000_000)).encode()]));
-    let damages: [&dyn Fn(&mut Vec<u8>); 3] =
+    type Damage<'a> = &'a dyn Fn(&mut Vec<u8>);
+    let damages: [Damage<'_>; 3] =
         [&|content| content[30] ^= 1, &|content| content[first_record + 12] ^= 1, &|content| {
             content.truncate(10_000_000)
         }];
