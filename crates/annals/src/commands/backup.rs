@@ -301,7 +301,8 @@ fn warn_about(done: &RestoreReport, end: u64) {
     for Recomputed { name, after } in &done.recomputed {
         eprintln!(
             "warning: the states of the projection {name} are recomputed from the events after position {after}, because \
-             no backup has them as of position {}. They lack events that are deleted, truncated or expired",
+             no backup has them as of position {}. If any of those events are deleted, truncated or expired, the \
+             states lack them: `annals projection show {name}` reports that once the node runs",
             done.reached.position
         );
     }

@@ -1,5 +1,6 @@
 //! `annals projection rebuild`.
 
+use std::io::IsTerminal as _;
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -89,15 +90,18 @@ pub(super) async fn run(projections: &Projections, flags: RebuildFlags, format: 
 /// Asks whether states from incomplete history may replace the present ones.
 fn ask(name: &str, first_missing: u64) -> Result<(), Failure> {
     warn_incomplete(first_missing);
-    let consequence = format!("this replaces the states of the projection {name} with states that lack those events");
-    let answer = consent::ask(&consequence, name, "--accept-incomplete");
-    if answer.is_err() {
-        eprintln!(
-            "note: readers still see the old states, and the rebuild waits for: annals projection rebuild {name} \
-             --confirm (or --cancel)"
-        );
+    let still_waiting = || {
+        format!(
+            "not confirmed: the new states lack those events. Readers still see the old states, and the rebuild waits \
+             for `annals projection rebuild {name} --confirm` or `--cancel`"
+        )
+    };
+    if !std::io::stdin().is_terminal() {
+        return Err(Failure::usage(still_waiting()));
     }
-    answer
+    let consequence = format!("this replaces the states of the projection {name} with states that lack those events");
+    consent::ask(&consequence, name, "--confirm")
+        .map_err(|_| Failure::new(Code::Failed, anyhow::anyhow!(still_waiting())))
 }
 
 async fn report(projections: &Projections, name: String, what: &str, format: Format) -> Result<(), Failure> {
