@@ -3,16 +3,18 @@
 //! A snapshot is usable if its stream still shows the last event that it covers. Then no event is
 //! missing between the snapshot and the events that the load returns after it.
 
+use std::ops::Range;
+
 use annals_core::{Position, Revision, State};
 use annals_store::{Record, Store, StreamView};
 
 use crate::Error;
 use crate::view::hides;
 
-/// Snapshots that a load of the past examines, at most.
+/// Snapshots that a search examines, at most.
 const EXAMINED_MAX: usize = 64;
 
-/// Once a load of the past has a usable snapshot, it reads about this many bytes at most in search of
+/// Once a search has a usable snapshot, it reads about this many bytes at most in search of
 /// one that reaches further.
 const EXAMINED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -33,29 +35,40 @@ pub(crate) fn furthest(
     stream: &StreamView,
     as_of: Position,
 ) -> Result<Option<Usable>, Error> {
-    let (State::Live(_), Some(furthest)) = (snapshots.state, snapshots.head.furthest) else { return Ok(None) };
+    let State::Live(_) = snapshots.state else { return Ok(None) };
     let written = store.stream_len_at(&snapshots.stream, as_of)?;
-    if furthest.revision.get() >= written {
-        return furthest_in_the_past(store, snapshots, stream, written);
+
+    // The head knows the furthest snapshot of the present.
+    if let Some(furthest) = snapshots.head.furthest {
+        if furthest.revision.get() >= written {
+            return search(store, snapshots, stream, 0..written);
+        }
+        // A scavenge may have reclaimed it.
+        if let Some(record) = store.record_at(&snapshots.stream, furthest.revision)?
+            && let Some(found) = usable(store, snapshots, stream, &record)?
+        {
+            return Ok(Some(found));
+        }
     }
-    match store.record_at(&snapshots.stream, furthest.revision)? {
-        Some(record) => usable(store, snapshots, stream, &record),
-        // A scavenge has reclaimed it.
-        None => Ok(None),
+
+    // Metadata of the snapshot stream can truncate or expire the furthest snapshot and leave later ones.
+    if snapshots.head.metadata.present {
+        return search(store, snapshots, stream, snapshots.head.first_visible().get()..written);
     }
+    Ok(None)
 }
 
-/// Searches the first `written` snapshots, newest first. The head only knows the furthest snapshot of
-/// the present. Those that were replaced since count until a scavenge reclaims them.
-fn furthest_in_the_past(
+/// Searches the snapshots with these revisions, newest first. Those that were replaced count until a
+/// scavenge reclaims them.
+fn search(
     store: &Store,
     snapshots: &StreamView,
     stream: &StreamView,
-    written: u64,
+    revisions: Range<u64>,
 ) -> Result<Option<Usable>, Error> {
     let mut best: Option<Usable> = None;
     let mut examined_bytes = 0;
-    for revision in (0..written).rev().take(EXAMINED_MAX) {
+    for revision in revisions.rev().take(EXAMINED_MAX) {
         if best.is_some() && examined_bytes >= EXAMINED_BYTES_MAX {
             break;
         }

@@ -488,6 +488,17 @@ fn a_slow_writer_does_not_replace_the_furthest_snapshot() {
 }
 
 #[test]
+fn a_load_uses_the_next_best_snapshot_if_the_furthest_one_is_truncated() {
+    let (store, _directory) = store_to_load(10);
+    save(&store, 8);
+    save(&store, 7);
+    save(&store, 6);
+    write(&store, "$$a", "", r#"{"$tb":6}"#);
+    write(&store, "$$$snapshot-s@a", "", r#"{"$maxCount":3,"$tb":1}"#);
+    assert_eq!(load(&store, None), (vec![7], vec![8, 9]));
+}
+
+#[test]
 fn a_snapshot_stream_shows_the_furthest_snapshot() {
     let (store, _directory) = store_to_load(4);
     save(&store, 3);

@@ -79,7 +79,8 @@ pub(super) async fn open(
     let stamp = stamp.at(reading.as_of);
     let since_snapshot = is_loaded.then(|| reading.cursor.since_snapshot());
     let mut first_missing = None;
-    if span != Span::default() {
+    // A load that finds no snapshot for the truncated events of its stream is incomplete, too.
+    if span != Span::default() || is_loaded {
         let store = reading.store.clone();
         let cursor = reading.cursor.clone();
         first_missing = blocking(move || cursor.first_missing(&store, &span)).await?;
