@@ -212,3 +212,19 @@ fn an_import_goes_on_when_the_node_that_takes_it_is_restarted() {
     let expected: Vec<u64> = (1..=60_000).filter(|number| number % 7 == 3).collect();
     assert_eq!(numbers, expected);
 }
+
+#[test]
+fn a_truncation_is_translated_when_events_are_imported_with_append() {
+    let node = Running::dev(1, &[]);
+    // An export after a scavenge: revisions 0 and 1 are gone, and revision 2 gets revision 0 here.
+    let lines = [
+        json!({ "stream": "a", "revision": 2, "id": uuid::Uuid::new_v4(), "type": "T", "data": {} }),
+        json!({ "stream": "$$a", "revision": 0, "id": uuid::Uuid::new_v4(), "type": "$metadata", "data": { "$tb": 2 } }),
+    ];
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("events.ndjson");
+    std::fs::write(&file, format!("{}\n{}\n", lines[0], lines[1])).expect("written");
+
+    node.run(&["import", "--append", "--file", text(&file)]).exits(0);
+    assert_eq!(node.run(&["stream", "read", "a", "-o", "json"]).exits(0).lines().len(), 1);
+}

@@ -134,8 +134,8 @@ pub struct Import<'a> {
     /// Streams whose events have other revisions here than where they come from.
     moved: HashMap<String, Moved>,
     links: Links,
-    /// A snapshot that waits until the cluster has assigned revisions to all events before it.
-    waiting_snapshot: Option<Incoming>,
+    /// An event that [names a revision](names_a_revision), and waits until the cluster has assigned revisions to all events before it.
+    awaits_revisions: Option<Incoming>,
     unusable_snapshots: u64,
     /// The error that ended the source early, if one did.
     stopped: Option<Error>,
@@ -157,7 +157,7 @@ impl<'a> Import<'a> {
             streams: HashMap::new(),
             moved,
             links: Links::default(),
-            waiting_snapshot: None,
+            awaits_revisions: None,
             unusable_snapshots: 0,
             stopped: None,
             sent: Rolling::new(false),
@@ -250,9 +250,9 @@ impl<'a> Import<'a> {
         let mut bytes = 0;
         while !*is_done || !pending.is_empty() || !gathered.is_empty() {
             if gathered.is_empty() && pending.is_empty() {
-                gathered.extend(self.waiting_snapshot.take());
+                gathered.extend(self.awaits_revisions.take());
             }
-            let is_waiting = self.waiting_snapshot.is_some();
+            let is_waiting = self.awaits_revisions.is_some();
             let is_full = gathered.len() >= BATCH_EVENTS || bytes >= BATCH_BYTES;
             let has_room = pending.len() < WINDOW;
             if has_room && !gathered.is_empty() && (is_full || is_waiting || *is_done || incoming.is_empty()) {
@@ -286,8 +286,8 @@ impl<'a> Import<'a> {
                         self.stopped = Some(error);
                         *is_done = true;
                     }
-                    Some(Ok(next)) if self.placing == Placing::Next && snapshot_parts(&next.event.stream).is_some() => {
-                        self.waiting_snapshot = Some(next);
+                    Some(Ok(next)) if self.placing == Placing::Next && names_a_revision(&next.event) => {
+                        self.awaits_revisions = Some(next);
                     }
                     Some(Ok(next)) => {
                         bytes += next.event.size();
@@ -492,6 +492,14 @@ fn lowered(json: &[u8], first_from: impl Fn(u64) -> u64) -> Option<Vec<u8>> {
     let here = Some(first_from(before)).filter(|here| before < TOMBSTONE && *here < before)?;
     *value.get_mut("$tb")? = here.into();
     serde_json::to_vec(&value).ok()
+}
+
+/// Returns true for a snapshot, and for metadata that truncates a stream. Both name a revision of the source,
+/// which can be translated only when the events before them have their revisions here.
+fn names_a_revision(event: &Traveller) -> bool {
+    let is_metadata = event.stream.starts_with("$$") && event.event_type == METADATA_TYPE;
+    let truncates = is_metadata && lowered(&event.data, |_| 0).is_some();
+    truncates || snapshot_parts(&event.stream).is_some()
 }
 
 #[cfg(test)]
