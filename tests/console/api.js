@@ -64,6 +64,19 @@ module.exports = (shop) => {
     assert.deepEqual((await call(`/api/events/${position}`)).json.data, { base64: "AP8=" });
   });
 
+  test("API: a category reports the deletion of its streams", async () => {
+    await append("removed-soft", [event(0)]);
+    await append("removed-hard", [event(0)]);
+    await annals(["stream", "delete", "removed-soft", "--yes"]);
+    await annals(["stream", "tombstone", "removed-hard", "--yes"]);
+    const { position } = (await append("removed-not", [event(0)])).json;
+    const { events } = (await call(`/api/streams/$ce-removed?at=${position}`)).json;
+    assert.deepEqual(
+      events.map(({ metadata }) => metadata),
+      [{ $o: "removed-soft", $deleted: -1 }, { $o: "removed-hard", $deleted: -1 }, null],
+    );
+  });
+
   test("API: a subscription goes on behind its last event on another node", async () => {
     for (const [n, query] of ["stream=followed-0", "prefix=followed-1"].entries()) {
       const waiting = await open(`/api/subscribe?${query}`);

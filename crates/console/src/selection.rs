@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
+use crate::view::content::member;
 
 /// A page ends with the event that brings it above this size.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
@@ -136,7 +137,9 @@ impl EventSelection {
                 && self.event_type.as_ref().is_none_or(|wanted| *wanted == event.event_type)
                 && self.text.as_ref().is_none_or(|text| String::from_utf8_lossy(&event.data).contains(text))
         };
-        (number, resolved.event.filter(is_selected))
+        // The link is all that tells of a deletion: its target is hidden, or is ordinary metadata.
+        let event = if resolved.link.as_ref().is_some_and(reports_deletion) { resolved.link } else { resolved.event };
+        (number, event.filter(is_selected))
     }
 
     fn query(&self) -> Query {
@@ -203,4 +206,10 @@ pub(crate) async fn find(client: &Client, name: &str, from: Option<u64>) -> Resu
     let [after, until] = [header.position - 1, header.position].map(|position| Some(Place::Position(position)));
     let hidden = read(client, &Query { after, until, ..Query::default() }).await;
     hidden.unwrap_or_default().pop().map(EventSearch::Found).ok_or_else(missing)
+}
+
+/// Returns true for the entry of an index that reports a deleted stream (docs/protocol.md#deleted-streams).
+fn reports_deletion(link: &Recorded) -> bool {
+    let is_index_entry = link.stream.starts_with("$ce-") || link.stream == "$et-$deleted";
+    is_index_entry && member(&link.metadata, "$deleted").is_some()
 }
