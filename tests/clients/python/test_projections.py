@@ -577,6 +577,12 @@ def test_a_loop_that_fans_out_is_stopped_early(p, client, statements):
     assert len(client.get_stream(p.s)) + len(client.get_stream(p.t)) == 1 + 2 + 4 + 8 + 1000
 
 
+def test_a_loop_is_stopped_although_its_script_tampers_with_the_lineage(p):
+    p.append("A")
+    p.emitting("Set.prototype.has = () => false; emit('<S>', 'A', {}, {$via: []}); emit('<T>', 'A', {}, {$via: []})")
+    assert "in a loop" in p.fault()
+
+
 def test_a_loop_that_fans_out_from_many_events_is_stopped_early(p, client):
     p.append(*["A"] * 50)
     p.emitting("for (let i = 0; i < 4; i++) emit('<T>', 'A', {})")

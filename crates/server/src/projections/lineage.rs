@@ -18,12 +18,13 @@
 //! - Reactions to appended events are not counted here. The engine limits those for each event.
 
 use std::collections::HashMap;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
 use annals_core::projection::{Id, STREAMS};
 use annals_projector::messages::Event;
 use bytes::Bytes;
-use serde::Deserialize;
+use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use uuid::Uuid;
 
 /// The longest chain of events in which projections have caused each by the one before.
@@ -69,17 +70,14 @@ impl Volume {
 }
 
 /// The chain of causes that has led to an event.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug)]
 pub(super) struct Lineage {
     /// The position of the appended event at the start of the chain.
-    #[serde(rename = "$origin")]
     origin: u64,
     /// The ids of the projections that wrote the events of the chain, oldest first. Empty for an
     /// appended event.
-    #[serde(rename = "$via")]
     via: Vec<u32>,
     /// True if the event is a link in a `-failed` stream.
-    #[serde(rename = "$deadLetter", default)]
     pub(super) is_dead_letter: bool,
 }
 
@@ -124,6 +122,48 @@ impl Lineage {
         }
         write!(fields, "{writer}]").expect("writing to a string cannot fail");
         fields
+    }
+}
+
+/// Reads `$origin`, `$via` and `$deadLetter` from an event's metadata.
+///
+/// The first occurrence of a key counts, because the server writes its keys before those of the script. A
+/// script can tamper with the engine's own filter, and must not be able to hide its lineage by repeating a key.
+impl<'de> Deserialize<'de> for Lineage {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(LineageVisitor)
+    }
+}
+
+struct LineageVisitor;
+
+impl<'de> Visitor<'de> for LineageVisitor {
+    type Value = Lineage;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object with $origin and $via")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Lineage, A::Error> {
+        let mut origin = None;
+        let mut via = None;
+        let mut is_dead_letter = false;
+        while origin.is_none() || via.is_none() {
+            let key: String = members.next_key()?.ok_or_else(|| A::Error::missing_field("$via"))?;
+            match key.as_str() {
+                "$origin" => origin = Some(members.next_value()?),
+                "$via" => via = Some(members.next_value()?),
+                "$deadLetter" => is_dead_letter = members.next_value()?,
+                _ => {
+                    members.next_value::<IgnoredAny>()?;
+                }
+            }
+        }
+
+        // Everything after the server's keys is the script's.
+        while members.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
+        let (origin, via) = origin.zip(via).expect("the loop ends when both were read");
+        Ok(Lineage { origin, via, is_dead_letter })
     }
 }
 
@@ -256,6 +296,13 @@ mod tests {
 
     fn lineage(origin: u64, via: &[u32]) -> Lineage {
         Lineage { origin, via: via.to_vec(), is_dead_letter: false }
+    }
+
+    #[test]
+    fn a_script_cannot_replace_or_spoil_the_lineage_by_repeating_its_keys() {
+        let metadata = r#"{"$c":9,"$origin":3,"$via":[7,7],"$via":"x","$origin":9,"$deadLetter":true}"#;
+        let read: Lineage = serde_json::from_str(metadata).expect("the server's keys are valid");
+        assert_eq!((read.origin, read.via, read.is_dead_letter), (3, vec![7, 7], false));
     }
 
     #[test]
