@@ -7,12 +7,14 @@
 //! whole again, and hidden until the next scavenge.
 //!
 //! Projections get the states of the last backup that does not reach beyond the end of the restore
-//! ([`annals_core::projection::RegistryReplay`]).
+//! ([`annals_core::projection::RegistryReplay`]). That may be a backup of another line, such as an
+//! earlier full backup, if it is of the same cluster and its chain hash matches the restored records.
 //!
 //! The chain hash is computed twice from the same bytes: here, against the manifests, and
 //! by the state that is being made. The file in which the restore ends is read to its
 //! end, so that also a hash in the midst of it is vouched for.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use annals_core::{Position, Timestamp};
@@ -105,10 +107,16 @@ pub async fn restore(
     let begun = tokio::task::spawn_blocking(move || Restoration::begin(&directory, &what));
     let restoration = begun.await.map_err(|_| Error::Cancelled)??;
 
+    // Any backup of this cluster may have the states. The records show if it is of the same log.
+    let mut with_states = place.complete().await?;
+    with_states
+        .retain(|manifest| !manifest.states.is_empty() && line.iter().any(|own| own.cluster == manifest.cluster));
+    let backup_ends: BTreeSet<u64> = with_states.iter().map(|manifest| manifest.through).collect();
+
     // The next file comes while one is taken in.
     let (files, waiting) = mpsc::channel::<(Segment, Bytes)>(1);
     let (positions, mut told) = mpsc::channel(16);
-    let working = tokio::task::spawn_blocking(move || take_in(restoration, waiting, until, &positions));
+    let working = tokio::task::spawn_blocking(move || take_in(restoration, waiting, until, &backup_ends, &positions));
     let sending = async {
         for manifest in line {
             for segment in &manifest.segments {
@@ -128,7 +136,7 @@ pub async fn restore(
         }
     };
     let (sent, (), worked) = tokio::join!(sending, telling, working);
-    let Taken { restoration, reached, is_clock_held, reclaimed } = worked.map_err(|_| Error::Cancelled)??;
+    let Taken { restoration, reached, is_clock_held, reclaimed, hashes } = worked.map_err(|_| Error::Cancelled)??;
     sent?;
     if let Until::Position(wanted) = until
         && reached.position != wanted
@@ -139,7 +147,14 @@ pub async fn restore(
         let found = restoration.chain_hash();
         return Err(Error::Diverged { position: reached.position, expected: reached.hash.to_string(), found });
     }
-    let restoration = restore_states(place, line, restoration).await?;
+    with_states.retain(|manifest| hashes.get(&manifest.through) == Some(&manifest.through_hash));
+    let is_in_line = |manifest: &Manifest| line.iter().any(|own| own.id == manifest.id);
+    let newest =
+        with_states.iter().max_by_key(|manifest| (manifest.through, is_in_line(manifest), manifest.ended_ticks()));
+    let restoration = match newest {
+        Some(manifest) => restore_states(place, manifest, restoration).await?,
+        None => restoration,
+    };
     let mut recomputed = Vec::new();
     for projection in restoration.projections().iter() {
         if projection.live.recomputed_through == Some(reached.position) {
@@ -153,11 +168,13 @@ pub async fn restore(
     Ok(RestoreReport { restored, reached, backups, may_pass_time, recomputed, reclaimed })
 }
 
-/// Takes in the states of the last backup that has some, and does not reach beyond the restored records.
-async fn restore_states(place: &Place, line: &[Manifest], mut restoration: Restoration) -> Result<Restoration, Error> {
-    let end = restoration.position().get();
-    let is_usable = |manifest: &&Manifest| manifest.through <= end && !manifest.states.is_empty();
-    let Some(manifest) = line.iter().rfind(is_usable) else { return Ok(restoration) };
+/// Takes in the states of a backup that does not reach beyond the restored records.
+async fn restore_states(
+    place: &Place,
+    manifest: &Manifest,
+    mut restoration: Restoration,
+) -> Result<Restoration, Error> {
+    assert!(manifest.through <= restoration.position().get(), "the states of backup {} are too new", manifest.id);
     for index in 0..manifest.states.len() {
         let saved = states::read(place, manifest, index).await?;
         if let Some(registry) = &saved.registry {
@@ -191,6 +208,8 @@ struct Taken {
     is_clock_held: bool,
     /// The number of stubs among them.
     reclaimed: u64,
+    /// The chain hashes at those of their positions at which a backup with states ends.
+    hashes: BTreeMap<u64, String>,
 }
 
 /// Takes in file after file, as far as wanted.
@@ -198,11 +217,13 @@ fn take_in(
     mut restoration: Restoration,
     mut files: mpsc::Receiver<(Segment, Bytes)>,
     until: Until,
+    backup_ends: &BTreeSet<u64>,
     positions: &mpsc::Sender<u64>,
 ) -> Result<Taken, Error> {
     let (mut read, mut taken) = (Reached::START, Reached::START);
     let mut is_clock_held = false;
     let mut reclaimed = 0;
+    let mut hashes = BTreeMap::new();
     while let Some((segment, file)) = files.blocking_recv() {
         let (mut chunk, mut bytes) = (Vec::new(), 0);
         read = segment::read(&segment, &file, read, |record, reached| {
@@ -212,6 +233,9 @@ fn take_in(
             is_clock_held = record.marks().is_clock_held && record.stream().starts_with('$');
             reclaimed += u64::from(record.is_reclaimed());
             taken = reached;
+            if backup_ends.contains(&reached.position.get()) {
+                hashes.insert(reached.position.get(), reached.hash.to_string());
+            }
             bytes += record.encoded().len();
             chunk.push(record.encoded().clone());
             if bytes >= CHUNK {
@@ -229,5 +253,5 @@ fn take_in(
             break;
         }
     }
-    Ok(Taken { restoration, reached: taken, is_clock_held, reclaimed })
+    Ok(Taken { restoration, reached: taken, is_clock_held, reclaimed, hashes })
 }

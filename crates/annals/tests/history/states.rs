@@ -116,6 +116,20 @@ async fn a_restore_between_backups_continues_from_saved_states_and_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_restore_uses_the_states_of_an_earlier_full_backup() {
+    let old = shop().await;
+    let first = old.back_up(&[])["through"].as_u64().expect("a position");
+    check_out(&old, 6).await;
+    old.back_up(&[]);
+
+    let restore = old.restore(&["--to-position", &first.to_string()]);
+    assert_eq!(restore.ran.json()["recomputed"], json!([]));
+    let new = restore.start();
+    check_out(&new, 7).await;
+    assert_eq!(invoices(&new), [1, 2, 3, 4, 5, 6]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn damaged_states_fail_the_verification_and_the_restore() {
     let node = Node::start();
     node.create_projection("invoices", INVOICES).await;
