@@ -225,6 +225,7 @@ fn a_truncation_is_translated_when_events_are_imported_with_append() {
     let file = directory.path().join("events.ndjson");
     std::fs::write(&file, format!("{}\n{}\n", lines[0], lines[1])).expect("written");
 
-    node.run(&["import", "--append", "--file", text(&file)]).exits(0);
+    let imported = node.run(&["import", "--append", "--file", text(&file)]).exits(0);
+    assert!(imported.err.contains("such as a, lack their first events"), "{imported:#?}");
     assert_eq!(node.run(&["stream", "read", "a", "-o", "json"]).exits(0).lines().len(), 1);
 }

@@ -186,6 +186,13 @@ impl<'a> Import<'a> {
         self.unusable_snapshots
     }
 
+    /// Returns the streams of applications whose first events were missing in the source, in no order. They
+    /// begin at revision 0 here, so the cluster cannot tell that their history is incomplete.
+    pub fn incomplete_streams(&self) -> impl Iterator<Item = &str> {
+        let incomplete = self.moved.iter().filter(|(_, moved)| moved.lacks_first_events());
+        incomplete.map(|(stream, _)| stream.as_str()).filter(|stream| !stream.starts_with('$'))
+    }
+
     /// Imports what comes. `tell` is called when events are durable, with the number of all so far
     /// and the place of the last one.
     ///

@@ -205,6 +205,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             import.unusable_snapshots()
         );
     }
+    if let Some(example) = import.incomplete_streams().min() {
+        eprintln!(
+            "warning: {} of the imported streams, such as {example}, lack their first events, which were truncated, \
+             deleted or expired in the source. Projections over them compute from incomplete history, and cannot \
+             report that",
+            import.incomplete_streams().count()
+        );
+    }
     let report = result?;
     let skipped = skipped.map_or(0, |skipped| skipped.events);
     tell(&report, resumed, skipped, arguments.connection.format())?;
