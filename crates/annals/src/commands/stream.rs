@@ -169,7 +169,7 @@ pub(crate) struct Read {
     /// Follow links to the events they point to.
     #[arg(long)]
     resolve_links: bool,
-    /// Begin with the newest snapshot of this name, and go on behind it.
+    /// Begin with the furthest snapshot of this name, and continue after it.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["from", "since", "backwards", "hidden"])]
     snapshot: Option<String>,
     /// Print also events that truncation, age or deletion hide, unless a scavenge has removed them.
