@@ -4,7 +4,7 @@ import time
 
 import pytest
 from harness import sql, until
-from support import Sink, Worker
+from support import Sink, Worker, load
 
 FAILURES = {"500": lambda: (500, {}, []), "404": lambda: (404, {}, []), "closed": lambda: 1 / 0}
 
@@ -26,6 +26,23 @@ def test_an_event_that_fails_while_others_are_accepted_is_parked(failure):
     sink.append(1)
     sink.verify(without=[7])
     sink.wait(parked=1)
+
+
+@pytest.mark.parametrize("is_outage", [False, True])
+def test_a_backlog_that_fills_the_window_does_not_hide_the_other_streams(is_outage):
+    sink, failed = Sink("http", "[errors]\nattempts = 2"), []
+    sink.system.answers[sink.name] = lambda data, _: (is_outage or data["n"] == 0) and (failed.append(data["n"]) or (500, {}, []))
+    # 20 MB wait for the first event. Two events of another stream follow.
+    for n in range(23):
+        data = {"n": n, "s": n // 21, "padding": "x" * (1_000_000 if 0 < n < 21 else 0)}
+        sink.last, sink.count = load([{"stream": f"{sink.name}-{data['s']}", "data": data}]), n + 1
+    Worker()
+    if is_outage:
+        until("the other stream has failed too", lambda: failed.count(21) >= 3)
+        assert set(failed) == {0, 21}
+        del sink.system.answers[sink.name]
+    sink.verify(without=[] if is_outage else [0])
+    assert origins(sink) == ([] if is_outage else [f"0@{sink.name}-0"])
 
 
 def test_an_outage_parks_nothing():

@@ -45,6 +45,26 @@ pub(crate) struct SinkFeed<'a> {
     is_live: bool,
 }
 
+/// Reads the log after a mark, beside the feed, and returns the first wanted event. It waits until there is one.
+pub(crate) async fn find_event(
+    progress: &ConnectorProgress,
+    mapping: EventMapping<'_>,
+    after: ConnectorMark,
+    is_wanted: impl Fn(&Outbound) -> bool,
+) -> Result<Outbound> {
+    let source =
+        Source::All { from: Cursor::At(after.position), filter: Some(mapping.source.filter()), resolve_links: false };
+    let mut events = progress.client.with_own_connection().at_least(after.position).subscribe(source).await?;
+    loop {
+        let Item::Event(resolved) = events.next().await? else { continue };
+        let Some(event) = resolved.event.filter(|event| event.position > after.position) else { continue };
+        let mark = ConnectorMark { position: event.position, ..after };
+        if let Some(outbound) = mapping.map(event, mark).filter(&is_wanted) {
+            return Ok(outbound);
+        }
+    }
+}
+
 impl<'a> SinkFeed<'a> {
     /// Returns the feed behind a mark, and the reading that fills it, which ends only with an error.
     /// The events at the positions for which `is_excluded` holds are left out.

@@ -104,7 +104,7 @@ impl<'a> ConnectorSink<'a> {
         let (mut feed, reading) = SinkFeed::open(progress, self.mapping, &room, report.done, is_excluded);
         let writing = async {
             if let Some(receiver) = target.as_receiver() {
-                return self.deliver_by_key(receiver, &mut feed, stop).await;
+                return self.deliver_by_key(receiver, &mut feed, &is_excluded, stop).await;
             }
             while let Some((batch, through)) = stop.run_until_cancelled(feed.next(target.batch_rule())).await {
                 self.deliver(target, batch, false).await?;

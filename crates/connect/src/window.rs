@@ -9,8 +9,10 @@
 //!   lasts. Neither does an event that fails while there is no other event to compare it with.
 //! - When a failed event is accepted after all, the others may have failed for the same reason. Their next failures
 //!   count as first ones again, so a receiver that comes back only briefly does not get them parked.
+//! - If the backlog of failing keys fills the window, a probe is admitted out of turn: the first undelivered event of
+//!   another key, from further ahead in the log. It does not move the checkpoint, and is not sent again in its turn.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use annals_client::connectors::DeliveredAhead;
@@ -21,6 +23,10 @@ const SPAN_MAX: u64 = 1_000;
 /// Bounds on the undelivered events. They are reached when the key of a failing event has a long backlog.
 const PENDING_MAX: usize = 10_000;
 const PENDING_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Bounds on the undelivered events including probes, and on the probes whose positions are remembered.
+const PENDING_WITH_PROBES_MAX: usize = PENDING_MAX + 100;
+const PENDING_BYTES_WITH_PROBES_MAX: usize = 2 * PENDING_BYTES_MAX;
+const PROBES_MAX: usize = 10_000;
 /// Positions of undelivered events in one report.
 const REPORTED_PENDING_MAX: usize = 1_000;
 /// Failures in a row after which an unhealthy receiver gets a pause, unless more requests than that may be in flight.
@@ -80,6 +86,8 @@ pub(crate) struct DeliveryWindow<T> {
     admitted: u64,
     /// Every selected event up to this position is pending or done.
     through: u64,
+    /// The positions after `through` that were taken out of turn. Each is pending or done.
+    probes: BTreeSet<u64>,
 
     /// The sequence numbers of the last request that was sent, of the last one that was accepted, and of the last
     /// one that suggested an outage.
@@ -125,6 +133,7 @@ impl<T: Clone> DeliveryWindow<T> {
             in_flight: 0,
             admitted: 0,
             through,
+            probes: BTreeSet::new(),
             last_sent: 0,
             last_accepted: 0,
             last_alarm: 0,
@@ -149,6 +158,53 @@ impl<T: Clone> DeliveryWindow<T> {
     /// Adds the next event of the log, which must be after [`Self::through`].
     pub(crate) fn admit(&mut self, position: u64, key: String, bytes: usize, payload: T) {
         assert!(position > self.through, "position {position} is not after {}", self.through);
+        self.insert(position, key, bytes, payload);
+        self.admitted += 1;
+        self.through = position;
+    }
+
+    /// True if the window is full, and only an event of another key can show that the receiver works.
+    pub(crate) fn needs_probe(&self) -> bool {
+        let is_blocked = !self.has_room() && self.failing == self.keys.len();
+        let is_within_bounds = self.pending.len() < PENDING_WITH_PROBES_MAX
+            && self.pending_bytes < PENDING_BYTES_WITH_PROBES_MAX
+            && self.probes.len() < PROBES_MAX;
+        is_blocked && is_within_bounds && !self.is_healthy()
+    }
+
+    /// Returns the keys and the positions that the next probe must not have.
+    pub(crate) fn probe_exclusions(&self) -> (HashSet<String>, BTreeSet<u64>) {
+        (self.keys.keys().cloned().collect(), self.probes.clone())
+    }
+
+    /// Adds an event out of turn. It must be the first undelivered event of its key.
+    pub(crate) fn admit_probe(&mut self, position: u64, key: String, bytes: usize, payload: T) {
+        assert!(!self.keys.contains_key(&key), "a probe does not overtake an event of its key");
+        self.pass_probe(position);
+        self.insert(position, key, bytes, payload);
+    }
+
+    /// Notes that an event was taken out of turn, so that it is not taken again.
+    pub(crate) fn pass_probe(&mut self, position: u64) {
+        assert!(position > self.through, "position {position} is not after {}", self.through);
+        let is_new = self.probes.insert(position);
+        assert!(is_new, "position {position} is a probe only once");
+    }
+
+    /// Moves past the next event of the log if it was a probe. Returns false if it was not.
+    pub(crate) fn reach_probe(&mut self, position: u64) -> bool {
+        if !self.probes.remove(&position) {
+            return false;
+        }
+        if let Some(event) = self.pending.get_mut(&position) {
+            event.index = self.admitted;
+        }
+        self.admitted += 1;
+        self.through = position;
+        true
+    }
+
+    fn insert(&mut self, position: u64, key: String, bytes: usize, payload: T) {
         let queue = self.keys.entry(key.clone()).or_default();
         queue.push_back(position);
         if queue.len() == 1 {
@@ -166,8 +222,6 @@ impl<T: Clone> DeliveryWindow<T> {
         };
         self.pending.insert(position, event);
         self.pending_bytes += bytes;
-        self.admitted += 1;
-        self.through = position;
     }
 
     /// Notes that the log has no further event to send up to a position.
@@ -305,7 +359,7 @@ impl<T: Clone> DeliveryWindow<T> {
 
     /// Returns the position up to which every event is done, inclusive.
     pub(crate) fn done(&self) -> u64 {
-        self.pending.first_key_value().map_or(self.through, |(position, _)| position - 1)
+        self.pending.range(..=self.through).next().map_or(self.through, |(position, _)| position - 1)
     }
 
     /// Returns what is done after the oldest undelivered event. `None` if that is nothing.
@@ -313,7 +367,7 @@ impl<T: Clone> DeliveryWindow<T> {
         if self.span() == self.pending.len() as u64 {
             return None;
         }
-        let mut positions = self.pending.keys().copied();
+        let mut positions = self.pending.range(..=self.through).map(|(position, _)| *position);
         let except = positions.by_ref().take(REPORTED_PENDING_MAX).collect();
         let through = positions.next().map_or(self.through, |unlisted| unlisted - 1);
         Some(DeliveredAhead { through, except })
@@ -483,6 +537,23 @@ mod tests {
         assert!(simulation.parked.is_empty());
         assert_eq!(simulation.window.done(), 6);
         assert_eq!(simulation.window.ahead(), Some(DeliveredAhead { through: 3_000, except: vec![7, 1_007, 2_007] }));
+    }
+
+    #[test]
+    fn a_probe_unblocks_a_full_window_and_does_not_move_the_checkpoint() {
+        let mut simulation = Simulation::new(PENDING_MAX as u64, 1, 16);
+        let probe = simulation.events + 5;
+        simulation.run(|_, _| Some(Blame::Unknown));
+        assert!(simulation.window.needs_probe());
+        simulation.window.admit_probe(probe, "other".to_owned(), 100, probe);
+        assert!(!simulation.window.needs_probe());
+
+        // The backlog is delivered while the probe is still undelivered.
+        simulation.run(|position, _| fails_if(position == probe, Blame::Receiver));
+        assert_eq!(simulation.window.done(), simulation.events);
+        assert!(simulation.window.ahead().is_none_or(|ahead| ahead.through == simulation.events));
+        assert!(simulation.window.reach_probe(probe));
+        assert_eq!(simulation.window.done(), probe - 1);
     }
 
     #[test]

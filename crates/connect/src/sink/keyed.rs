@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use annals_client::connectors::{ConnectorMark, ConnectorState, millis};
 use futures::StreamExt as _;
+use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{ConnectorSink, UNSTORED_MAX};
 use crate::fault::{ConnectorFault, Result};
-use crate::feed::{FeedItem, SinkFeed};
+use crate::feed::{FeedItem, SinkFeed, find_event};
 use crate::mapping::Outbound;
 use crate::metrics::METRICS;
 use crate::seeded::{self, ConnectorBug};
@@ -32,10 +33,12 @@ enum DeliveryPhase {
 
 impl ConnectorSink<'_> {
     /// Sends the events of the feed until `stop` is cancelled, or the connector cannot continue.
+    /// `is_excluded` holds for the positions that the feed leaves out.
     pub(super) async fn deliver_by_key(
         &mut self,
         receiver: &HttpTarget<'_>,
         feed: &mut SinkFeed<'_>,
+        is_excluded: &(dyn Fn(u64) -> bool + Sync),
         stop: &CancellationToken,
     ) -> Result<()> {
         let progress = self.progress;
@@ -44,6 +47,7 @@ impl ConnectorSink<'_> {
         let mut window = OutboundWindow::new(start, receiver.in_flight_max(), attempts);
         let mut requests = FuturesUnordered::new();
         let mut phase = DeliveryPhase::Open;
+        let mut probe_search = None;
 
         loop {
             // Start every request that the window allows.
@@ -72,6 +76,20 @@ impl ConnectorSink<'_> {
                 progress.touch();
             }
 
+            // Look for a probe while the window is blocked. A search ends before the window admits another event,
+            // so the keys that it excludes include every key with an earlier undelivered event.
+            if !is_open || !window.needs_probe() {
+                probe_search = None;
+            } else if probe_search.is_none() {
+                let (keys, probes) = window.probe_exclusions();
+                let is_wanted = move |outbound: &Outbound| {
+                    let position = outbound.event.position;
+                    !keys.contains(&outbound.key) && !probes.contains(&position) && !is_excluded(position)
+                };
+                let after = ConnectorMark { position: window.through(), ..progress.report.lock().done };
+                probe_search = Some(Box::pin(find_event(progress, self.mapping, after, is_wanted)));
+            }
+
             // Wait for a response, the next event, or the end of a pause.
             let due = window.next_due().filter(|_| is_open);
             tokio::select! {
@@ -93,6 +111,12 @@ impl ConnectorSink<'_> {
                     }
                 }
                 () = tokio::time::sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+                Some(found) = OptionFuture::from(probe_search.as_mut()) => {
+                    probe_search = None;
+                    if let Err(fault) = self.admit_probe(&mut window, found).await {
+                        phase = DeliveryPhase::Draining(Err(fault));
+                    }
+                }
             }
 
             self.report_window(&window, window.is_far_ahead());
@@ -119,6 +143,9 @@ impl ConnectorSink<'_> {
                         "Annals has sent position {position} out of order"
                     )));
                 }
+                if window.reach_probe(position) {
+                    return Ok(());
+                }
                 if let Some(why) = &outbound.failure {
                     self.park_in_window(&outbound, why).await?;
                     window.pass(position);
@@ -128,6 +155,18 @@ impl ConnectorSink<'_> {
             }
             FeedItem::Passed(position) => window.pass(position),
             FeedItem::CaughtUp => {}
+        }
+        Ok(())
+    }
+
+    async fn admit_probe(&mut self, window: &mut OutboundWindow, found: Result<Outbound>) -> Result<()> {
+        let outbound = found?;
+        let position = outbound.event.position;
+        if let Some(why) = &outbound.failure {
+            self.park_in_window(&outbound, why).await?;
+            window.pass_probe(position);
+        } else {
+            window.admit_probe(position, outbound.key.clone(), outbound.bytes(), Arc::new(outbound));
         }
         Ok(())
     }
