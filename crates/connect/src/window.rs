@@ -5,8 +5,10 @@
 //! - A status such as 500 does not say whose fault it is, so the other requests decide. The receiver counts as
 //!   healthy if it has accepted a request that was sent after the last first failure of any event. In an outage
 //!   every new event fails, so that is never so.
-//! - Only failures at a healthy receiver use up an event's attempts. So an outage parks nothing, however long it
-//!   lasts. Neither does an event that fails while there is no other event to compare it with.
+//! - Only failures at a healthy receiver use up an event's attempts. So an event is not parked if no later request
+//!   is accepted, however long that lasts.
+//! - A failure without an answer from the receiver itself, such as 502 or a timeout, needs more evidence: an accepted
+//!   request that was sent after the event first failed in that way. One that overlapped may predate an outage.
 //! - When a failed event is accepted after all, the others may have failed for the same reason. Their next failures
 //!   count as first ones again, so a receiver that comes back only briefly does not get them parked.
 //! - If the backlog of failing keys fills the window, a probe is admitted out of turn: the first undelivered event of
@@ -45,8 +47,10 @@ pub(crate) enum Blame {
     Event,
     /// The receiver is unavailable for any event, as with a refused connection or status 429.
     Receiver,
-    /// It could be either, as with status 500 or a timeout.
+    /// It could be either, and the receiver has answered, as with status 500.
     Unknown,
+    /// It could be either, and the receiver itself has not answered, as with status 502 or a timeout.
+    Unanswered,
 }
 
 /// The decision about an event whose request has failed.
@@ -94,6 +98,8 @@ pub(crate) struct DeliveryWindow<T> {
     last_sent: u64,
     last_accepted: u64,
     last_alarm: u64,
+    /// The greatest `unanswered_after` of any event so far.
+    last_unanswered: u64,
     /// The number of events that were accepted after they had failed.
     recoveries: u64,
     /// Failures at an unhealthy receiver since it last accepted a request.
@@ -116,6 +122,8 @@ struct PendingEvent<T> {
     /// Its failures that counted as first ones, and the value of `recoveries` at its last failure.
     alarms: u32,
     seen_recoveries: u64,
+    /// The sequence number of the last request that had been sent when it first failed without an answer.
+    unanswered_after: Option<u64>,
 }
 
 impl<T: Clone> DeliveryWindow<T> {
@@ -137,6 +145,7 @@ impl<T: Clone> DeliveryWindow<T> {
             last_sent: 0,
             last_accepted: 0,
             last_alarm: 0,
+            last_unanswered: 0,
             recoveries: 0,
             failures_in_a_row: 0,
             backoff_until: None,
@@ -169,7 +178,8 @@ impl<T: Clone> DeliveryWindow<T> {
         let is_within_bounds = self.pending.len() < PENDING_WITH_PROBES_MAX
             && self.pending_bytes < PENDING_BYTES_WITH_PROBES_MAX
             && self.probes.len() < PROBES_MAX;
-        is_blocked && is_within_bounds && !self.is_healthy()
+        let has_evidence = self.is_healthy() && self.last_accepted > self.last_unanswered;
+        is_blocked && is_within_bounds && !has_evidence
     }
 
     /// Returns the keys and the positions that the next probe must not have.
@@ -219,6 +229,7 @@ impl<T: Clone> DeliveryWindow<T> {
             attempts: 0,
             alarms: 0,
             seen_recoveries: 0,
+            unanswered_after: None,
         };
         self.pending.insert(position, event);
         self.pending_bytes += bytes;
@@ -289,7 +300,8 @@ impl<T: Clone> DeliveryWindow<T> {
         // Update the receiver's health. The repeated failure of a known suspect says nothing new about it.
         let event = self.pending.get_mut(&ticket.position).expect("an event in flight is pending");
         let is_first_failure = blame != Blame::Event && event.failures == 0;
-        let may_be_relapse = blame == Blame::Unknown
+        let is_ambiguous = matches!(blame, Blame::Unknown | Blame::Unanswered);
+        let may_be_relapse = is_ambiguous
             && event.seen_recoveries < self.recoveries
             && event.alarms < ALARMS_PER_EVENT_MAX
             && self.failing > 1;
@@ -312,8 +324,13 @@ impl<T: Clone> DeliveryWindow<T> {
             Blame::Event => true,
             Blame::Receiver => false,
             Blame::Unknown => self.last_accepted > self.last_alarm,
+            Blame::Unanswered => {
+                let unanswered_after = *event.unanswered_after.get_or_insert(self.last_sent);
+                self.last_unanswered = self.last_unanswered.max(unanswered_after);
+                self.last_accepted > self.last_alarm.max(unanswered_after)
+            }
         };
-        if is_event_at_fault || (is_first_failure && blame == Blame::Unknown) {
+        if is_event_at_fault || (is_first_failure && is_ambiguous) {
             event.attempts += 1;
         }
         if is_event_at_fault && event.attempts >= self.attempts_max {
@@ -322,8 +339,8 @@ impl<T: Clone> DeliveryWindow<T> {
 
         let pause = match blame {
             Blame::Event => REJECTED_PAUSE,
-            Blame::Unknown if is_event_at_fault => backoff(event.attempts),
-            Blame::Unknown | Blame::Receiver => backoff(event.failures),
+            Blame::Unknown | Blame::Unanswered if is_event_at_fault => backoff(event.attempts),
+            Blame::Unknown | Blame::Unanswered | Blame::Receiver => backoff(event.failures),
         };
         self.delayed.insert((now + pause, ticket.position));
 
@@ -479,7 +496,7 @@ mod tests {
     #[test]
     fn a_failing_event_holds_back_only_its_key_and_is_parked_after_its_attempts() {
         for in_flight in [1, 16] {
-            for blame in [Blame::Event, Blame::Unknown] {
+            for blame in [Blame::Event, Blame::Unknown, Blame::Unanswered] {
                 let mut simulation = Simulation::new(900, 300, in_flight);
                 simulation.run(|position, _| fails_if(position == 7, blame));
                 simulation.assert_complete([7]);

@@ -80,7 +80,7 @@ impl SinkTarget for HttpTarget<'_> {
             // A replay has no other events to compare with. It must not block the log, and parking the event
             // again loses nothing.
             return Err(match blame {
-                Blame::Event | Blame::Unknown => ConnectorFault::Refused(fault.to_string()),
+                Blame::Event | Blame::Unknown | Blame::Unanswered => ConnectorFault::Refused(fault.to_string()),
                 Blame::Receiver => fault.about(&outbound.origin()),
             });
         }
@@ -117,7 +117,7 @@ impl HttpTarget<'_> {
 
         let response = request.send().await.map_err(|error| {
             // Without a connection, the receiver has not seen the event.
-            let blame = if error.is_connect() || error.is_builder() { Blame::Receiver } else { Blame::Unknown };
+            let blame = if error.is_connect() || error.is_builder() { Blame::Receiver } else { Blame::Unanswered };
             let why = with_causes(&error);
             let is_misconfigured = error.is_builder() || why.contains(PRIVATE) || why.contains("certificate");
             let fault =
@@ -145,6 +145,7 @@ impl HttpFailure {
         let blame = match (status, pause) {
             (400 | 409 | 413 | 415 | 422, _) => Blame::Event,
             (401 | 410 | 429, _) | (503, Some(_)) => Blame::Receiver,
+            (408 | 502.., _) => Blame::Unanswered,
             _ => Blame::Unknown,
         };
         let fault = match (status, pause) {
