@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 from harness import annals, sql, until
-from support import Connector, Sink, Worker, refusal, system
+from support import Connector, Sink, Worker, load, refusal, system
 
 DEEP = "[" * 20_000 + "]" * 20_000
 NOT_FOR_JSONB = [r'"a\u0000b"', r'"\ud83d"', r'{"\udc00":1}', "1e131072", "1e-16384", DEEP]
@@ -37,6 +37,17 @@ def test_the_table_of_events_takes_every_document():
     assert rows == [f"{'f' if DUPLICATE_KEYS in json else 't'}|{json}|{json}" for json in documents[: -len(PLAIN)]]
     for json in documents[-len(PLAIN) :]:
         assert sql(f"select count(*) from {connector.name} where data = '{json}' and metadata = data") == ["1"]
+
+
+def test_the_table_of_events_takes_a_type_with_nul_and_keeps_the_original():
+    connector = define(system("postgres").head + "table = 'NAME'\n[errors]\nattempts = 1")
+    event = {"stream": f"{connector.name}-1", "data": {}, "metadata": {"$correlationId": "\0"}}
+    last = load([event | {"type": "a\0b"}] * 120 + [event | {"type": r"a\u0000b"}])
+    Worker()
+    connector.wait(lambda status: status["position"] >= last or status["parked"])
+    columns = "type, decode(metadata->>'type_base64', 'base64'), decode(metadata->>'base64', 'base64') like '%correlationId%'"
+    rows = sql(f"select {columns} from {connector.name} order by position")
+    assert rows == [r"a\u0000b|\x610062|t"] * 120 + [r"a\u0000b||t"]
 
 
 def test_arguments_keep_their_values_or_are_parked():

@@ -6,12 +6,15 @@
 mod session;
 mod values;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use annals_client::Recorded;
 use annals_client::connectors::ConnectorMark;
 use async_trait::async_trait;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use futures::future::join_all;
 use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
@@ -188,9 +191,9 @@ impl PostgresTarget<'_> {
         let (data, bytes): (Vec<_>, Vec<_>) = events().map(data_columns).unzip();
         let columns: [(&(dyn ToSql + Sync), Type); 9] = [
             (&Vec::from_iter(events().map(|event| event.position.cast_signed())), Type::INT8_ARRAY),
-            (&Vec::from_iter(events().map(|event| &event.stream)), Type::TEXT_ARRAY),
+            (&Vec::from_iter(events().map(|event| name_column(&event.stream))), Type::TEXT_ARRAY),
             (&Vec::from_iter(events().map(|event| event.revision.cast_signed())), Type::INT8_ARRAY),
-            (&Vec::from_iter(events().map(|event| &event.event_type)), Type::TEXT_ARRAY),
+            (&Vec::from_iter(events().map(|event| name_column(&event.event_type))), Type::TEXT_ARRAY),
             (&Vec::from_iter(events().map(|event| event.id)), Type::UUID_ARRAY),
             (&Vec::from_iter(events().map(|event| event.created)), Type::TIMESTAMPTZ_ARRAY),
             (&data, Type::TEXT_ARRAY),
@@ -329,8 +332,25 @@ fn data_columns(event: &Recorded) -> (Option<&str>, Option<&[u8]>) {
     }
 }
 
-/// Returns the column `metadata`. What `jsonb` cannot hold exactly is wrapped like binary metadata.
+/// Returns the column `stream` or `type`. `text` cannot hold NUL, so it is escaped, and `metadata` has the original.
+fn name_column(name: &str) -> Cow<'_, str> {
+    if name.contains('\0') { Cow::Owned(name.replace('\0', r"\u0000")) } else { Cow::Borrowed(name) }
+}
+
+/// Returns the column `metadata`. What `jsonb` cannot hold exactly is wrapped like binary metadata. So are the
+/// metadata of an event with an escaped name, together with the original of that name.
 fn metadata_column(event: &Recorded) -> Option<String> {
+    let mut wrapper = serde_json::Map::new();
+    for (field, name) in [("stream_base64", &event.stream), ("type_base64", &event.event_type)] {
+        if name.contains('\0') {
+            wrapper.insert(field.to_owned(), STANDARD.encode(name).into());
+        }
+    }
+    if !wrapper.is_empty() {
+        wrapper.insert("base64".to_owned(), STANDARD.encode(&event.metadata).into());
+        return Some(serde_json::Value::Object(wrapper).to_string());
+    }
+
     let json = json_metadata(event)?;
     match JsonbFit::of(&json) {
         JsonbFit::Exact => Some(json),
