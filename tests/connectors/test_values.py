@@ -85,6 +85,46 @@ def test_arguments_keep_their_values_or_are_parked():
     assert sql(f"select coalesce({values}) from typed order by arrival") == [value for *_, value in stored]
 
 
+def test_a_value_that_would_be_rounded_or_lose_its_offset_is_parked():
+    sql("""create domain price as numeric(10, 2); create table exact (arrival serial, euros numeric(10, 2), at timestamp,
+        cash money, price price, double float8, doubles float8[], hundreds numeric(5, -2), named numeric(4, 1))""")
+    stored = [
+        ("euros", "1.230", "1.23"),
+        ("euros", "123e-2", "1.23"),
+        ("at", '"2024-01-01T10:00:00.5Z"', "2024-01-01 10:00:00.5"),
+        ("at", '"2024-01-01 10:00-00:00"', "2024-01-01 10:00:00"),
+        ("cash", "1.23", "1.23"),
+        ("double", '"-Infinity"', "-Infinity"),
+        ("double", '"0.1"', "0.1"),
+        ("hundreds", "1200", "1200"),
+        ("named", "1.2", "1.2"),
+    ]
+    parked = [
+        *[("euros", value) for value in ["1.239", '" +.001"']],
+        *[("at", f'"2024-01-01T10:00:00{zone}"') for zone in ["+05:00", "-00:30", "+10", " Europe/Paris"]],
+        *[("cash", value) for value in ["1.239", '"$1,000.239"']],
+        ("price", "1.239"),
+        ("double", '"9007199254740993"'),
+        ("doubles", '"{9007199254740993}"'),
+        ("hundreds", "1250"),
+        ("named", "1.26"),
+        ("updated", "1.26"),
+    ]
+    columns = ["euros", "at", "cash", "price", "double", "doubles", "hundreds"]
+    rules = {
+        "insert into exact values (default, $1, $2, $3, $4, $5, $6, $7)": columns,
+        'insert into exact (euros, "named") values (coalesce(null, null::numeric), $1)': ["named"],
+        "update exact set euros = 1, named = $1 where false": ["updated"],
+    }
+    on = "".join(f"[[target.on]]\nsql = '{text}'\nargs = {[f'.data.{name}' for name in names]}\n" for text, names in rules.items())
+    connector = define(f"{system('postgres').head}{on}[errors]\nattempts = 1")
+    caught_up = append(connector, [f'{{"{column}":{value}}}' for column, value, *_ in parked + stored])
+    caught_up(Worker())
+    assert [event["origin"] for event in connector("parked")] == [f"{n}@{connector.name}-1" for n in range(len(parked))]
+    value = "concat(euros, at, cash::numeric, double, hundreds, named)"
+    assert sql(f"select {value} from exact where {value} <> '' order by arrival") == [value for *_, value in stored]
+
+
 def test_a_column_is_widened_while_the_connector_runs():
     sink, _ = Sink("postgres"), Worker()
     sink.append(1)

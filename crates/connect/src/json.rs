@@ -170,6 +170,17 @@ pub(crate) fn plain_integer(text: &str) -> Option<String> {
     Some(format!("{sign}{significant}{}", "0".repeat(zeros as usize)))
 }
 
+/// Returns the decimal places that a number needs: 1 for `1.50`, and -2 for `1200`. `None` if it is not a number.
+pub(crate) fn decimal_places(text: &str) -> Option<i64> {
+    let number = NumberParts::parse(text)?;
+    let digits = [number.integer, number.fraction].concat();
+    let significant = digits.trim_end_matches('0');
+    if significant.is_empty() {
+        return Some(i64::MIN);
+    }
+    Some(significant.len() as i64 - number.integer.len() as i64 - number.exponent)
+}
+
 /// Converts a number to a floating-point type. A fraction becomes the nearest value of the type.
 ///
 /// Returns `None` if the number is out of range, or is an integer that would be read back as another one.

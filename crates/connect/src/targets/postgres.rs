@@ -3,6 +3,7 @@
 //! The checkpoint's row names its owner. Each transaction begins by updating that row, so whoever takes over
 //! waits for a commit that is under way, and the worker before can begin no other.
 
+mod assignments;
 mod session;
 mod values;
 
@@ -19,6 +20,7 @@ use futures::future::join_all;
 use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
+use self::assignments::direct_assignments;
 use self::session::{PostgresSession, fault, is_plannable, type_with_oid};
 use self::values::{JsonbFit, ParameterType, SqlArgument};
 use super::SinkTarget;
@@ -255,6 +257,18 @@ impl PostgresTarget<'_> {
         for oid in oids {
             parameters.push((type_with_oid(oid), self.session.resolve(oid).await?));
         }
+
+        // A column such as `numeric(10, 2)` has a scale that the type of its parameter lacks.
+        if let Some((table, assignments)) = direct_assignments(&rule.sql) {
+            for (index, column) in assignments {
+                if let Some((_, resolved)) = parameters.get_mut(index)
+                    && resolved.scalar == Some(Type::NUMERIC)
+                {
+                    let scale = self.session.column_scale(table, &column).await?;
+                    resolved.scale = resolved.scale.into_iter().chain(scale).min();
+                }
+            }
+        }
         Ok(parameters)
     }
 
@@ -286,7 +300,7 @@ impl PostgresTarget<'_> {
     }
 
     /// Warns of columns such as `numeric(10, 2)` in the tables to which rules write numbers. PostgreSQL does not
-    /// say which column a parameter goes to, so the worker cannot reject a value that is rounded there.
+    /// say which column a parameter goes to, so the worker can reject only the values that are assigned directly.
     async fn rounding_columns(&self) -> Result<Vec<String>> {
         let mut takes_numeric = false;
         for rule in self.rules {
@@ -305,8 +319,9 @@ impl PostgresTarget<'_> {
         let mut warnings = Vec::new();
         for row in self.session.client.query_typed(query, &[]).await.map_err(fault)? {
             let column: String = row.try_get(0).map_err(fault)?;
-            warnings
-                .push(format!("{column}, so PostgreSQL rounds values with more decimal places; `numeric` keeps them"));
+            warnings.push(format!(
+                "{column}, so values with more decimal places are rejected or rounded; `numeric` keeps them"
+            ));
         }
         Ok(warnings)
     }

@@ -13,6 +13,7 @@ use tokio_postgres::types::{Kind, Oid, Type};
 use tokio_postgres::{Client, Config, Error};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::assignments::AssignedColumn;
 use super::values::ParameterType;
 use crate::definition::PostgresSettings;
 use crate::fault::{ConnectorFault, Result, misconfigured, with_causes};
@@ -104,15 +105,17 @@ impl PostgresSession {
             return Ok(known);
         }
 
-        let lookup = "select typbasetype, typelem, typcategory = 'A' from pg_catalog.pg_type where oid = $1";
+        let lookup = "select typbasetype, typelem, typcategory = 'A', typtypmod from pg_catalog.pg_type where oid = $1";
         let mut oid = declared;
         let mut is_array = false;
+        let mut modifier = -1;
         loop {
             let row = self.client.query_typed_one(lookup, &[(&oid, Type::OID)]).await.map_err(fault)?;
             let base: Oid = row.try_get(0).map_err(fault)?;
             let element: Oid = row.try_get(1).map_err(fault)?;
             let is_array_category: bool = row.try_get(2).map_err(fault)?;
             if base != 0 {
+                modifier = modifier.max(row.try_get::<_, i32>(3).map_err(fault)?);
                 oid = base;
             } else if is_array_category && element != 0 {
                 oid = element;
@@ -121,10 +124,44 @@ impl PostgresSession {
                 break;
             }
         }
-        let resolved = ParameterType { scalar: Type::from_oid(oid), is_array };
+        let scalar = Type::from_oid(oid);
+        let scale = match scalar {
+            Some(Type::NUMERIC) => numeric_scale(modifier),
+            Some(Type::MONEY) => {
+                // It depends on `lc_monetary`.
+                let row = self.client.query_typed_one("select scale(0::money::numeric)", &[]).await.map_err(fault)?;
+                Some(row.try_get(0).map_err(fault)?)
+            }
+            _ => None,
+        };
+        let resolved = ParameterType { scalar, is_array, scale };
         self.types.lock().insert(declared, resolved.clone());
         Ok(resolved)
     }
+
+    /// Returns the decimal places of a column, if it is `numeric` or an array of that, and limits them.
+    pub(super) async fn column_scale(&self, table: &str, column: &AssignedColumn<'_>) -> Result<Option<i32>> {
+        let (name, offset) = match column {
+            AssignedColumn::Named(name) => (Some(*name), 0),
+            AssignedColumn::At(index) => (None, i64::try_from(*index).unwrap_or(i64::MAX)),
+        };
+        let lookup = "select case when atttypid in ('numeric'::regtype, 'numeric[]'::regtype) \
+            then atttypmod else -1 end \
+            from pg_catalog.pg_attribute where attrelid = to_regclass($1) and attnum > 0 and not attisdropped \
+            and ($2 is null or attname = (parse_ident($2))[1]) order by attnum offset $3 limit 1";
+        let rows = self
+            .client
+            .query_typed(lookup, &[(&table, Type::TEXT), (&name, Type::TEXT), (&offset, Type::INT8)])
+            .await
+            .map_err(fault)?;
+        let Some(row) = rows.first() else { return Ok(None) };
+        Ok(numeric_scale(row.try_get(0).map_err(fault)?))
+    }
+}
+
+/// Returns the scale in a type modifier of `numeric`: after an offset of 4, the low 11 bits, with a sign.
+fn numeric_scale(modifier: i32) -> Option<i32> {
+    (modifier >= 4).then(|| (((modifier - 4) & 0x7ff) ^ 0x400) - 0x400)
 }
 
 /// Returns a type for the library that only has an OID. That is enough for an argument in the text format.

@@ -22,6 +22,8 @@ pub(super) struct ParameterType {
     /// The type itself, or that of its elements. `None` if it is not built in, such as an enum.
     pub(super) scalar: Option<Type>,
     pub(super) is_array: bool,
+    /// The decimal places to which `numeric` or `money` rounds, if they are known.
+    pub(super) scale: Option<i32>,
 }
 
 /// An argument in PostgreSQL's text format. `None` is SQL's null.
@@ -67,7 +69,13 @@ impl ParameterType {
             _ if !self.is_array => self.scalar_text(value)?,
             Val::Arr(elements) => self.array_text(elements)?.0,
             // The definition has written the literal itself, such as `{1,2}`.
-            Val::TStr(_) => expression::text(value),
+            Val::TStr(_) => {
+                let literal = expression::text(value);
+                for element in literal.split(['{', '}', ',', '"']) {
+                    self.check_unchanged(element)?;
+                }
+                literal
+            }
             _ => return Err(format!("{value} is not an array")),
         };
         if text.contains('\0') {
@@ -85,14 +93,32 @@ impl ParameterType {
             return Ok(value.to_string());
         }
         let text = expression::text(value);
-        let (Val::Num(_), Some(scalar)) = (value, &self.scalar) else { return Ok(text) };
-        let inexact = || format!("{text} does not fit the type {scalar} exactly");
-        match *scalar {
-            Type::INT2 | Type::INT4 | Type::INT8 => expression::integer_text(value).ok_or_else(inexact),
-            Type::FLOAT4 if json::to_float::<f32>(&text).is_none() => Err(inexact()),
-            Type::FLOAT8 if json::to_float::<f64>(&text).is_none() => Err(inexact()),
-            _ => Ok(text),
+        if let (Val::Num(_), Some(scalar @ (Type::INT2 | Type::INT4 | Type::INT8))) = (value, self.scalar.clone()) {
+            return expression::integer_text(value).ok_or_else(|| inexact(&text, &scalar));
         }
+        self.check_unchanged(&text)?;
+        Ok(text)
+    }
+
+    /// Rejects text that PostgreSQL would accept as another value. A number may also come from a JSON string.
+    fn check_unchanged(&self, text: &str) -> Result<(), String> {
+        let Some(scalar) = &self.scalar else { return Ok(()) };
+        let is_rounded = |number: &str| {
+            json::decimal_places(number).zip(self.scale).is_some_and(|(places, scale)| places > i64::from(scale))
+        };
+        let is_changed = match *scalar {
+            Type::FLOAT4 => unsigned_number(text).is_some_and(|number| json::to_float::<f32>(&number).is_none()),
+            Type::FLOAT8 => unsigned_number(text).is_some_and(|number| json::to_float::<f64>(&number).is_none()),
+            Type::NUMERIC => unsigned_number(text).is_some_and(|number| is_rounded(&number)),
+            Type::MONEY => {
+                // Leave out the currency symbol and the separators of thousands.
+                let amount = text.replace(|character: char| !character.is_ascii_digit() && character != '.', "");
+                is_rounded(&format!("0{amount}"))
+            }
+            Type::TIMESTAMP | Type::TIME => has_other_zone_than_utc(text),
+            _ => false,
+        };
+        if is_changed { Err(inexact(text, scalar)) } else { Ok(()) }
     }
 
     /// Returns the literal of an array, and the length of each of its dimensions.
@@ -120,6 +146,34 @@ impl ParameterType {
     }
 }
 
+fn inexact(text: &str, scalar: &Type) -> String {
+    format!("{text:.100} does not fit the type {scalar} exactly")
+}
+
+/// Returns the magnitude of a decimal number in PostgreSQL's syntax, such as ` +.5`. `None` for others, such as `NaN`.
+fn unsigned_number(text: &str) -> Option<String> {
+    let unsigned = text.trim().trim_start_matches(['+', '-']).replace('_', "");
+    let number = format!("0{unsigned}");
+    json::decimal_places(&number).map(|_| number)
+}
+
+/// True if the time of day is followed by a time zone that is not UTC. Types without a time zone would ignore it.
+fn has_other_zone_than_utc(text: &str) -> bool {
+    // The time of day has a colon, or follows the `T` of ISO 8601.
+    let is_time_marker = |pair: &[u8]| pair[0].is_ascii_digit() && matches!(pair[1], b':' | b'T' | b't');
+    let Some(marker_at) = text.as_bytes().windows(2).position(is_time_marker) else { return false };
+    let suffix =
+        text[marker_at + 2..].trim_start_matches(|next: char| next.is_ascii_digit() || matches!(next, ':' | '.'));
+
+    let is_neutral = |word: &str| {
+        let is_year = word.bytes().all(|byte| byte.is_ascii_digit());
+        let is_known = ["am", "pm", "ad", "bc"].contains(&word);
+        let zone = word.trim_end_matches(['+', '-', '0', ':']);
+        is_year || is_known || ["", "z", "utc", "gmt"].contains(&zone)
+    };
+    !suffix.to_ascii_lowercase().split_whitespace().all(is_neutral)
+}
+
 impl ToSql for SqlArgument {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn std::error::Error + Sync + Send>> {
         let Some(text) = &self.0 else { return Ok(IsNull::Yes) };
@@ -144,7 +198,7 @@ mod tests {
 
     fn encode(scalar: Type, is_array: bool, json: &str) -> Option<String> {
         let value = jaq_json::read::parse_single(json.as_bytes()).expect("the test has valid JSON");
-        ParameterType { scalar: Some(scalar), is_array }.encode(&value).ok()?.0
+        ParameterType { scalar: Some(scalar), is_array, scale: None }.encode(&value).ok()?.0
     }
 
     #[test]
