@@ -125,7 +125,8 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
 
     let new = Served::start(&data, port).ready();
     assert_eq!(hash(&url(port), position), incremental["hash"].as_str().expect("a hash"));
-    for (stream, events) in [("order-1", 300), ("order-3", 50), ("$ce-order", 650)] {
+    // The category has a link for each event, and one for the deletion.
+    for (stream, events) in [("order-1", 300), ("order-3", 50), ("$ce-order", 651)] {
         let read = new.run(&["stream", "read", stream, "-o", "json"]).exits(0);
         assert_eq!(read.lines().len(), events, "{stream}");
     }
