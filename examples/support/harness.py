@@ -175,6 +175,8 @@ def main(steps, demo, *prefixes):
     try:
         steps()
         events = [event for prefix in prefixes for event in annals("export", "--prefix", prefix)]
+        # An export carries the snapshots of its streams. Those are whole states, not events.
+        events = [event for event in events if not event["stream"].startswith("$snapshot-")]
         size, name = max((len(json.dumps([event["data"], event.get("metadata")])), event["type"]) for event in events)
         check(f"the largest event is small: {name}, {size} bytes", size < 1000)
     except Exception:

@@ -387,7 +387,7 @@ async fn an_index_is_a_stream_of_links() {
     delete(&channel, &a).await.expect("deleted");
     let resolved = read(&channel, resolving(forwards(&index))).await.expect("readable");
     let visible: Vec<bool> = events_of(&resolved).iter().map(|event| event.event.is_some()).collect();
-    assert_eq!(visible, [false, false, true, false], "the links stay");
+    assert_eq!(visible, [false, false, true, false, true], "the links stay, and one more reports the deletion");
 }
 
 #[tokio::test]

@@ -196,7 +196,11 @@ impl Reference {
             IndexName::Correlation(id) => {
                 let is_number = placed.event.properties().has_numeric_id();
                 let found = if is_number { metadata::correlation_number } else { metadata::correlation_id };
-                found(placed.event.metadata()).as_ref() == Some(id)
+                // Projections derive ids of version 8. Their writes to metadata and results are not indexed.
+                let is_internal = placed.stream.is_metastream() || placed.stream.as_str().starts_with("$projections-");
+                let is_derived = placed.event.id().uuid().get_version_num() == 8;
+                let is_bookkeeping = is_internal && is_derived && self.is_at_second_level(placed);
+                !is_bookkeeping && found(placed.event.metadata()).as_ref() == Some(id)
             }
             IndexName::Streams => placed.revision == Revision::FIRST && !placed.stream.is_system(),
         };
