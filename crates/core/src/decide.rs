@@ -166,7 +166,7 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
     for (target, ids) in append.targets.iter().zip(&ids) {
         let head = heads.head(&target.stream)?;
         let state = state_of(heads, &target.stream, &head)?;
-        found.push((look(heads, target, ids, &head, state)?, head, state));
+        found.push((look(heads, target, ids, &head, state)?, head.last, state));
     }
 
     // A write is repeated only as a whole. What it merely checked may have
@@ -182,7 +182,7 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
         let last_target = append.events.last().map_or(0, |(target, _)| *target as usize);
         let position = at(&found[last_target].0).map_or(heads.tail(), |(_, position)| position);
         let revisions =
-            found.iter().map(|(finding, head, _)| at(finding).map(|(revision, _)| revision).or(head.last)).collect();
+            found.iter().map(|(finding, last, _)| at(finding).map(|(revision, _)| revision).or(*last)).collect();
         return Ok(Decision::of(Outcome::Appended(Appended { position, revisions, repeated: true })));
     }
 
@@ -211,7 +211,7 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
         .targets
         .iter()
         .zip(&found)
-        .map(|(target, (_, head, _))| place.heads.get(&target.stream).map_or(head.last, |head| head.last))
+        .map(|(target, (_, last, _))| place.heads.get(&target.stream).map_or(*last, |head| head.last))
         .collect();
     for target in append.targets.iter().filter(|target| target.role == Role::Write) {
         place.undelete(target, append)?;
