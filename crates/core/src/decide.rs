@@ -159,6 +159,9 @@ enum TargetCheck {
 
 fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Error> {
     let mut ids: Vec<Vec<EventId>> = vec![Vec::new(); append.targets.len()];
+    if let [only_target] = ids.as_mut_slice() {
+        only_target.reserve_exact(append.events.len());
+    }
     for (target, event) in &append.events {
         ids[*target as usize].push(event.id);
     }
@@ -432,10 +435,10 @@ impl<'a, H: Heads> Placing<'a, H> {
 
     /// Places an event. Returns its revision.
     pub(crate) fn event(&mut self, stream: &StreamName, event: Event) -> Result<Revision, H::Error> {
-        if !self.heads.contains_key(stream) {
-            self.heads.insert(stream.clone(), self.known.head(stream)?);
-        }
-        let head = self.heads.get_mut(stream).expect("inserted above");
+        let head = match self.heads.get_mut(stream) {
+            Some(head) => head,
+            None => self.heads.entry(stream.clone()).or_insert(self.known.head(stream)?),
+        };
         self.tail = self.tail.next();
         let placed =
             Placed { stream: stream.clone(), revision: Revision::after(head.last), position: self.tail, event };
