@@ -48,6 +48,11 @@ def refused(text: str):
     return pytest.raises(KurrentDBClientError, match=re.escape(text))
 
 
+# The limits for loops are counted by the node that runs a projection. In a cluster, a new projection begins on
+# the leader and moves to another node within half a second, where it has the whole limit again.
+RUNNERS = 2 if os.environ.get("ANNALS_CLUSTER_URL") else 1
+
+
 class Projection:
     """A projection with streams of its own."""
 
@@ -574,7 +579,8 @@ def test_a_loop_that_fans_out_is_stopped_early(p, client, statements):
     p.emitting(statements)
     assert "in a loop" in p.fault()
     # Three rounds precede the loop, which may write 1,000 events.
-    assert len(client.get_stream(p.s)) + len(client.get_stream(p.t)) == 1 + 2 + 4 + 8 + 1000
+    in_loop = len(client.get_stream(p.s)) + len(client.get_stream(p.t)) - (1 + 2 + 4 + 8)
+    assert 1000 <= in_loop <= 1000 * RUNNERS
 
 
 def test_a_loop_is_stopped_although_its_script_tampers_with_the_lineage(p):
@@ -588,7 +594,7 @@ def test_a_loop_that_fans_out_from_many_events_is_stopped_early(p, client):
     p.emitting("for (let i = 0; i < 4; i++) emit('<T>', 'A', {})")
     assert "feeds itself" in p.fault()
     # Each origin alone could write 4 + 16 + 64 + 1,000 events.
-    assert client.get_current_version(p.t) < 50 * (84 + 40) + 20_000
+    assert client.get_current_version(p.t) < 50 * (84 + 40) + 20_000 * RUNNERS
 
 
 def test_two_projections_that_each_emit_one_event_are_stopped_early(p, q, client):
@@ -597,14 +603,14 @@ def test_two_projections_that_each_emit_one_event_are_stopped_early(p, q, client
         projection.emitting("emit('<S>', 'A', {})")
     p.append("A")
     assert "feeds itself" in p.fault() and "feeds itself" in q.fault()
-    assert len(client.get_stream(p.s)) + len(client.get_stream(p.t)) < 4000
+    assert len(client.get_stream(p.s)) + len(client.get_stream(p.t)) < 4000 * RUNNERS
 
 
 def test_a_loop_is_limited_in_bytes(p, client):
     p.append("A")
     p.emitting("emit('<S>', 'A', ['x'.repeat(1 << 20)])")
     assert "16 MiB in a loop" in p.fault()
-    assert client.get_current_version(p.s) == 3 + 15
+    assert 15 <= client.get_current_version(p.s) - 3 <= 15 * RUNNERS
 
 
 @cases(
