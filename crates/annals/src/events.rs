@@ -50,30 +50,27 @@ impl Events {
                         }
                     })?;
                 }
-                output::line(&self.row(resolved))
+                self.print_row(resolved)
             }
         }
     }
 
-    fn row(&self, resolved: &Resolved) -> String {
-        let Some(place) = resolved.original() else { return "(nothing)".to_owned() };
+    fn print_row(&self, resolved: &Resolved) -> io::Result<()> {
+        let Some(place) = resolved.original() else { return output::line("(nothing)") };
         let number = match self.numbering {
             Numbering::Revision => place.revision,
             Numbering::Position => place.position,
         };
         let Some(event) = &resolved.event else {
-            return format!(
-                "{number:>8}  {}  the event that {} links to is gone",
-                rfc3339(place.created),
-                place.stream
-            );
+            let created = rfc3339(place.created);
+            return output::line(&format!("{number:>8}  {created}  the event that {} links to is gone", place.stream));
         };
         let stream = match self.numbering {
             Numbering::Revision => String::new(),
             Numbering::Position => format!("{:<24}  ", event.stream),
         };
-        let event_type = colour::paint(&io::stdout(), colour::NAME, &format!("{:<24}", event.event_type));
-        format!("{number:>8}  {}  {stream}{event_type}  {}", rfc3339(event.created), data(event))
+        let before = format!("{number:>8}  {}  {stream}", rfc3339(event.created));
+        output::styled(&before, colour::NAME, &format!("{:<24}", event.event_type), &format!("  {}", data(event)))
     }
 }
 

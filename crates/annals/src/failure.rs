@@ -57,10 +57,12 @@ impl Failure {
         if self.error.chain().any(is_broken_pipe) {
             return ExitCode::SUCCESS;
         }
-        let error = colour::paint(&std::io::stderr(), colour::BAD, "error");
+        // The label has a colour, which must not be escaped. The lock keeps the line in one piece.
+        let _stderr = std::io::stderr().lock();
+        std::eprint!("{}", colour::paint(&std::io::stderr(), colour::BAD, "error"));
         match codes::of(&self.error) {
-            Some(code) => eprintln!("{error}[{code}]: {:#}\n  what to do: annals explain {code}", self.error),
-            None => eprintln!("{error}: {:#}", self.error),
+            Some(code) => eprintln!("[{code}]: {:#}\n  what to do: annals explain {code}", self.error),
+            None => eprintln!(": {:#}", self.error),
         }
         ExitCode::from(self.code as u8)
     }

@@ -1,12 +1,14 @@
 //! Logs of a node: on standard error, and the last lines in memory ([`Logs`]), where remote clients
 //! can read them. The log level can be changed while the node runs.
 //!
-//! Two rules hold whatever the operator sets:
+//! Three rules hold whatever the operator sets:
 //!
 //! - **No secrets.** Below `info` the libraries that carry requests log the contents: HTTP/2
 //!   frames, header fields, TLS messages, and with them passwords and tokens. Those lines are always
 //!   dropped ([`CARRIERS`]) and cannot be turned on, because more people read a log than a password
 //!   file. The contents can be seen on the network, by those with access to it.
+//! - **No forged lines.** Names and header values come from clients. Line breaks and other unsafe characters in
+//!   them are escaped, whichever way a log statement formats them.
 //! - **No flood.** Each kind of line has a limit per second (`log_lines_per_second_max`), and
 //!   further ones are only counted: a client that causes lines must not be able to fill the disk.
 
@@ -17,6 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Once, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use annals_client::printable;
 use annals_server::config::LogFormat;
 use annals_server::logs::{LogRecord, Severity};
 use annals_server::{Config, Logs, telemetry};
@@ -24,7 +27,9 @@ use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, reload};
@@ -59,8 +64,7 @@ pub(crate) fn start(config: &Config) -> Result<Logs, Failure> {
     logs.control(&config.log, move |configured, set| {
         handle.reload(filters(configured, set)?).map_err(|error| error.to_string())
     });
-    let lines =
-        tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
+    let lines = tracing_subscriber::fmt::layer().with_ansi(std::io::stderr().is_terminal());
     let throttle = Throttle::new(config.log_lines_per_second_max, logs.clone());
     // Every layer is asked for every line. The filter of a single layer could not refuse a line
     // that is being written.
@@ -70,8 +74,10 @@ pub(crate) fn start(config: &Config) -> Result<Logs, Failure> {
         .with(throttle)
         .with(Keeper(logs.clone()));
     match config.log_format {
-        LogFormat::Text => registry.with(lines.with_target(false)).init(),
-        LogFormat::Json => registry.with(lines.json().flatten_event(true)).init(),
+        LogFormat::Text => {
+            registry.with(lines.with_writer(std::io::stderr).with_target(false).fmt_fields(EscapedFields)).init()
+        }
+        LogFormat::Json => registry.with(lines.with_writer(|| EscapedJson).json().flatten_event(true)).init(),
     }
     // Panics go to the log, where people look first.
     std::panic::set_hook(Box::new(|panic| {
@@ -81,6 +87,32 @@ pub(crate) fn start(config: &Config) -> Result<Logs, Failure> {
         std::process::abort();
     }));
     Ok(logs)
+}
+
+/// Formats the message and the fields of a line of text, and escapes the result.
+struct EscapedFields;
+
+impl<'writer> FormatFields<'writer> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&printable::line(&text))
+    }
+}
+
+/// Writes lines of JSON to standard error, and escapes the unsafe characters that JSON allows in strings.
+struct EscapedJson;
+
+impl std::io::Write for EscapedJson {
+    fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
+        // The library passes one whole line to each call.
+        std::io::stderr().write_all(printable::json(&String::from_utf8_lossy(line)).as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        std::io::stderr().flush()
+    }
 }
 
 /// Builds the filter for log lines: the configured directives, then those set at run time, which
@@ -296,6 +328,19 @@ mod tests {
         // Fifty lines may fall into two seconds.
         assert!((3..=6).contains(&count("often")), "{text}");
         assert_eq!((count("watched"), count("rarely")), (50, 1), "{text}");
+    }
+
+    #[test]
+    fn a_value_cannot_forge_a_line_however_it_is_formatted() {
+        let written = Written::default();
+        let writer = written.clone();
+        let lines = tracing_subscriber::fmt::layer().with_writer(move || writer.clone()).with_ansi(false);
+        let subscriber = tracing_subscriber::registry().with(lines.fmt_fields(EscapedFields));
+        let hostile = "a\nERROR forged\u{1b}[2J\u{202e}";
+        tracing::subscriber::with_default(subscriber, || tracing::warn!(%hostile, plain = hostile, "in {hostile}"));
+        let text = String::from_utf8(written.0.lock().expect("nobody panics").clone()).expect("text");
+        assert_eq!(text.matches("forged").count(), 3, "{text}");
+        assert!(!text.trim_end().contains(printable::is_unsafe), "{text:?}");
     }
 
     /// Returns the lines that a subscriber with these filters logs. `work` may change the filters.

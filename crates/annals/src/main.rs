@@ -4,6 +4,10 @@
 //! commands: 0 done, 1 failed, 2 usage, 3 not found, 4 conflict, 5 unavailable, 6 unhealthy.
 #![forbid(unsafe_code)]
 
+// It comes first, because its macros apply to the modules after it.
+#[macro_use]
+mod messages;
+
 mod codes;
 mod colour;
 mod commands;

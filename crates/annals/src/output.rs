@@ -2,17 +2,21 @@
 //!
 //! Everything that is printed as JSON has a type, the type has a schema, and the schemas are
 //! checked in (`schemas.rs`), so programs can rely on the shape of the output.
+//!
+//! Names, events and errors come from other people. So every function here, except `bytes`, escapes the characters
+//! on which a terminal would act. The module `messages` does the same for standard error.
 
 use std::fmt;
 use std::io::{self, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use annals_client::printable;
 use annals_server::time::rfc3339;
 use comfy_table::{ContentArrangement, Table, presets};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::colour;
+use crate::colour::{self, Style};
 
 /// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -25,23 +29,38 @@ pub(crate) enum Format {
 
 /// Prints one line of JSON.
 pub(crate) fn json<T: Serialize + JsonSchema>(value: &T) -> io::Result<()> {
-    line(&serde_json::to_string(value)?)
+    write_line(&printable::json(&serde_json::to_string(value)?))
 }
 
-/// Prints one line.
+/// Prints one line. A line break in it is escaped, so that no value can forge another line.
 pub(crate) fn line(text: &str) -> io::Result<()> {
-    let mut out = io::stdout().lock();
-    out.write_all(text.as_bytes())?;
-    out.write_all(b"\n")?;
-    out.flush()
+    write_line(&printable::line(text))
+}
+
+/// Prints text that has several lines, such as a script or a page of the documentation.
+pub(crate) fn lines(text: &str) -> io::Result<()> {
+    write_line(&printable::lines(text))
+}
+
+/// Prints one line with a part that has a style, if standard output gets colours.
+pub(crate) fn styled(before: &str, style: Style, part: &str, after: &str) -> io::Result<()> {
+    let part = colour::paint(&io::stdout(), style, &printable::line(part));
+    write_line(&format!("{}{part}{}", printable::line(before), printable::line(after)))
 }
 
 /// Prints the first line of a table.
 pub(crate) fn heading(text: &str) -> io::Result<()> {
-    line(&colour::paint(&io::stdout(), colour::HEADING, text))
+    styled("", colour::HEADING, text, "")
 }
 
-/// Prints text that already ends with a newline.
+fn write_line(escaped: &str) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    out.write_all(escaped.as_bytes())?;
+    out.write_all(b"\n")?;
+    out.flush()
+}
+
+/// Prints bytes as they are. They must be the program's own, with nothing from a server or a file.
 pub(crate) fn bytes(text: &[u8]) -> io::Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(text)?;
@@ -52,7 +71,10 @@ pub(crate) fn bytes(text: &[u8]) -> io::Result<()> {
 pub(crate) fn table(header: &[&str], rows: Vec<Vec<String>>) -> io::Result<()> {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled).set_header(header);
-    table.add_rows(rows);
+    for row in &rows {
+        // Escaped before the widths of the columns are measured.
+        table.add_row(row.iter().map(|cell| printable::line(cell)));
+    }
     let text = table.to_string();
     let mut lines = text.lines().map(|line| line.trim_end().trim_start_matches(' '));
     heading(lines.next().unwrap_or_default())?;

@@ -44,7 +44,7 @@ impl Progress {
             state.set_len(total.unwrap_or(u64::MAX));
             state.set_pos(done);
         });
-        self.bar.set_message(text);
+        self.bar.set_message(annals_client::printable::line(&text).into_owned());
     }
 }
 

@@ -110,8 +110,8 @@ pub enum InvalidConnectionString {
     /// No host, or something that is none.
     #[error("\"{0}\" is not a host or host:port")]
     Host(String),
-    /// A `%` that is not followed by two hexadecimal digits, or bytes that are not UTF-8.
-    #[error("the user information cannot be percent-decoded; write % as %25 and @ as %40")]
+    /// A `%` that is not followed by two hexadecimal digits, bytes that are not UTF-8, or a `?` in a password.
+    #[error("the user information cannot be percent-decoded; write % as %25, ? as %3F and @ as %40")]
     UserInformation,
     /// An option without `=`.
     #[error("the option \"{0}\" has no value; write {0}=…")]
@@ -138,14 +138,14 @@ impl FromStr for Settings {
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
         let text = text.trim();
-        let (scheme, rest) = text.split_once("://").ok_or_else(|| Invalid::NoScheme(text.to_owned()))?;
+        let (scheme, rest) = text.split_once("://").ok_or_else(|| Invalid::NoScheme(without_credentials(text)))?;
         let lower = scheme.to_ascii_lowercase();
         let (base, discover) = match lower.strip_suffix("+discover") {
             Some(base) => (base, true),
             None => (lower.as_str(), false),
         };
         if !SCHEMES.contains(&base) {
-            return Err(Invalid::Scheme(scheme.to_owned()));
+            return Err(Invalid::Scheme(without_credentials(scheme)));
         }
         let (authority, query) = match rest.split_once('?') {
             Some((authority, query)) => (authority, query),
@@ -157,15 +157,50 @@ impl FromStr for Settings {
             Some((user, hosts)) => (Some(user), hosts),
             None => (None, authority),
         };
+        let parsed = Settings::from_parts(user_information, hosts, query, discover);
+
+        // After a `?` that is not encoded, parts of a password are taken for hosts and options. Errors and warnings
+        // would repeat those.
+        let ignores_at_sign = |settings: &Settings| {
+            let is_ignored = |option: &str| settings.ignored.iter().any(|name| option.starts_with(name));
+            query.split('&').any(|option| option.contains('@') && is_ignored(option))
+        };
+        match &parsed {
+            Err(_) if query.contains('@') => Err(Invalid::UserInformation),
+            Ok(settings) if ignores_at_sign(settings) => Err(Invalid::UserInformation),
+            Ok(_) | Err(_) => parsed,
+        }
+    }
+}
+
+/// Returns a connection string, valid or not, without its user and password.
+pub fn without_credentials(text: &str) -> String {
+    let is_scheme = |scheme: &str| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'+');
+    let start = text.find("://").filter(|end| is_scheme(&text[..*end])).map_or(0, |end| end + "://".len());
+    let (scheme, rest) = text.split_at(start);
+    if let Some((_, hosts)) = rest.rsplit_once('@') {
+        return format!("{scheme}{hosts}");
+    }
+
+    // `user:password` without a host looks like `host:port` with an invalid port.
+    match rest.split_once(':') {
+        Some((name, after)) if !name.starts_with('[') => {
+            let port = after.split([',', '/', '?']).next().unwrap_or_default();
+            if port.parse::<u32>().is_ok() { text.to_owned() } else { format!("{scheme}{name}:…") }
+        }
+        Some(_) | None => text.to_owned(),
+    }
+}
+
+impl Settings {
+    fn from_parts(user_information: Option<&str>, hosts: &str, query: &str, discover: bool) -> Result<Self, Invalid> {
         let hosts = hosts.split(',').map(host).collect::<Result<Vec<_>, _>>()?;
         let mut settings = Settings::defaults(hosts, discover);
         settings.credentials = user_information.map(credentials).transpose()?;
         settings.options(query)?;
         Ok(settings)
     }
-}
 
-impl Settings {
     fn defaults(hosts: Vec<Host>, discover: bool) -> Self {
         Settings {
             discover: discover || hosts.len() > 1,
@@ -227,7 +262,7 @@ impl Settings {
 }
 
 fn host(text: &str) -> Result<Host, Invalid> {
-    let invalid = || Invalid::Host(text.to_owned());
+    let invalid = || Invalid::Host(without_credentials(text));
     let (name, port) = match text.strip_prefix('[') {
         Some(rest) => {
             let (name, port) = rest.split_once(']').ok_or_else(invalid)?;
@@ -390,6 +425,23 @@ mod tests {
         assert_eq!(refuse("kurrentdb://u:%zz@h"), Invalid::UserInformation);
         assert_eq!(refuse("kurrentdb://u:%f@h"), Invalid::UserInformation);
         assert_eq!(refuse("kurrentdb://u:%ff@h"), Invalid::UserInformation);
+    }
+
+    #[test]
+    fn no_error_repeats_a_password() {
+        for text in [
+            "admin:hunter2@h:2113",
+            "admin:hunter2://x@h",
+            "esdb:/admin:hunter2@h",
+            "esdb://admin:hunter2",
+            "esdb://admin:hunter2?x@h",
+            "esdb://admin:1?hunter2@h",
+            "esdb://admin:1?hunter2=x@h",
+        ] {
+            let error = refuse(text);
+            assert!(!format!("{error} {error:?}").contains("hunter2"), "{text}: {error}");
+        }
+        assert!(parse("esdb://h?tlsCaFile=/home/a@b/ca.crt").tls_ca_file.is_some());
     }
 
     #[test]

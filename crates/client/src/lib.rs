@@ -15,6 +15,7 @@ mod events;
 mod groups;
 mod logs;
 mod maintenance;
+pub mod printable;
 mod projections;
 mod read;
 mod snapshots;

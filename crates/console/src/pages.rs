@@ -96,7 +96,8 @@ async fn make_again(mut visit: Visit) -> Result<String> {
     let path: Vec<&str> = names.iter().map(String::as_str).collect();
     visit.admit().await?;
     let _turn = visit.console.budget.turn(&visit.client).await;
-    Ok(page(&visit, &path).await?.body.0 + &as_of(&visit).0)
+    let html = page(&visit, &path).await?.body.0 + &as_of(&visit).0;
+    Ok(crate::view::words::without_reordering(html))
 }
 
 async fn page(visit: &Visit, path: &[&str]) -> Result<WebPage> {

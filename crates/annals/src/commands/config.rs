@@ -44,7 +44,7 @@ Examples:
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (option, file) = match &arguments.command {
         Command::Explain { option, file } => (option, file),
-        Command::Limits => return Ok(output::line(annals_server::limits::table::markdown().trim_end())?),
+        Command::Limits => return Ok(output::lines(annals_server::limits::table::markdown().trim_end())?),
     };
     let figment = layers::layers(file, Flags::default())?;
     explain(&figment, option.as_deref())?;

@@ -395,8 +395,9 @@ fn list(all: Vec<ConnectorInfo>, with_error: bool, format: Format) -> Result<(),
     )?;
     for own in described.iter().filter(|own| with_error || own.state != "running") {
         if let Some(error) = &own.error {
+            output::line("")?;
             output::line(&format!(
-                "\nlast error of {}{}: {error}",
+                "last error of {}{}: {error}",
                 own.name,
                 if own.state == "running" { " (over now)" } else { "" }
             ))?;

@@ -164,8 +164,7 @@ fn tell(findings: &[Finding], format: Format) -> Result<(), Failure> {
                     Grade::Warn => colour::WARNING,
                     Grade::Fail => colour::BAD,
                 };
-                let grade = colour::paint(&std::io::stdout(), style, grade.as_str());
-                output::line(&format!("{grade}  {:<12}  {found}", check.name))?;
+                output::styled("", style, grade.as_str(), &format!("  {:<12}  {found}", check.name))?;
                 if !advice.is_empty() {
                     output::line(&format!("                    {advice} (annals explain {})", check.code))?;
                 }

@@ -61,7 +61,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Failure::new(Code::NotFound, anyhow::anyhow!(text))
     })?;
     match arguments.output {
-        Format::Table => output::line(page.trim_end())?,
+        Format::Table => output::lines(page.trim_end())?,
         Format::Json => output::json(&Explained {
             code: (*code).to_owned(),
             title: title(page).to_owned(),

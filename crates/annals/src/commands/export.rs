@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use annals_backup::history::{EventSelection, Reader};
 use annals_backup::line::{self, Rolling, Traveller};
+use annals_client::printable;
 use annals_client::{Client, Place};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -104,6 +105,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         None => Box::new(io::stdout()),
         Some(file) => Box::new(file.try_clone()?),
     };
+    let is_terminal = file.is_none() && io::IsTerminal::is_terminal(&io::stdout());
     let mut out = BufWriter::with_capacity(1024 * 1024, out);
     let continues_file = match &file {
         Some(file) => file.metadata()?.len() > 0,
@@ -131,7 +133,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         };
         let (position, revision) = (event.position, event.revision);
         let event = Traveller::from(event);
-        out.write_all(line::encode(&event, Some(position))?.as_bytes())?;
+        let encoded = line::encode(&event, Some(position))?;
+        // A file or a pipe gets the data byte for byte, because an import must reproduce them.
+        let encoded = if is_terminal { printable::json(&encoded) } else { encoded.as_str().into() };
+        out.write_all(encoded.as_bytes())?;
         out.write_all(b"\n")?;
         hash.add(&event, revision);
         (events, last) = (events + 1, position);

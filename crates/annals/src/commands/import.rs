@@ -160,7 +160,7 @@ pub(crate) struct Imported {
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let target = arguments.connection.client()?;
     let source = match (&arguments.from, &arguments.file) {
-        (Some(url), _) => without_password(url),
+        (Some(url), _) => annals_client::connection_string::without_credentials(url),
         (None, Some(file)) => file.display().to_string(),
         (None, None) => return Err(Failure::usage("name the source of the events: --file or --from")),
     };
@@ -321,14 +321,6 @@ fn kept(arguments: &Arguments, source: &str) -> Result<Kept, Failure> {
         )));
     }
     Ok(kept)
-}
-
-/// Removes user and password from a connection string.
-fn without_password(url: &str) -> String {
-    match (url.split_once("://"), url.rsplit_once('@')) {
-        (Some((scheme, _)), Some((_, rest))) => format!("{scheme}://{rest}"),
-        _ => url.to_owned(),
-    }
 }
 
 fn open(path: &Path) -> Result<File, Failure> {

@@ -8,6 +8,7 @@ use annals_proto::annals::v1::{LogLevelReply, LogLine};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::colour;
 use crate::duration::time;
 use crate::failure::Failure;
 use crate::output::{self, Format, Time};
@@ -71,11 +72,10 @@ pub(crate) async fn run(command: Command, logs: &Logs, format: Format) -> Result
             Ok(tell_level(&reply, format)?)
         }
         Command::Logs { last, follow, level } => {
-            let colours = crate::colour::is_on(&std::io::stdout());
             let mut lines = logs.lines(last, &level, follow).await?;
             while let Some(line) = lines.next().await? {
                 match format {
-                    Format::Table => output::line(&text(&line, colours))?,
+                    Format::Table => print_line(&line)?,
                     Format::Json => output::json(&object(&line))?,
                 }
             }
@@ -139,30 +139,22 @@ fn tell_level(reply: &LogLevelReply, format: Format) -> std::io::Result<()> {
     output::line(&format!("node {node} logs {directives} until {until}, then {configured} as configured"))
 }
 
-fn text(line: &LogLine, colours: bool) -> String {
-    let colour = match line.level.as_str() {
-        "error" => "31",
-        "warn" => "33",
-        "info" => "32",
-        _ => "34",
-    };
-    let level = line.level.to_uppercase();
-    let level = if colours { format!("\x1b[{colour}m{level:>5}\x1b[0m") } else { format!("{level:>5}") };
-    let mut text = String::new();
+fn print_line(line: &LogLine) -> std::io::Result<()> {
     if line.missed > 0 {
-        text.push_str(&format!("… {} lines left out: they came faster than they could be read\n", line.missed));
+        output::line(&format!("… {} lines left out: they came faster than they could be read", line.missed))?;
     }
-    text.push_str(&format!("{} {level} {}: {}", Time::of_ticks(line.time), line.target, plain(&line.message)));
+    let style = match line.level.as_str() {
+        "error" => colour::BAD,
+        "warn" => colour::WARNING,
+        "info" => colour::GOOD,
+        _ => colour::NAME,
+    };
+    let time = format!("{} ", Time::of_ticks(line.time));
+    let mut text = format!(" {}: {}", line.target, line.message);
     for field in &line.fields {
-        text.push_str(&format!(" {}={}", field.name, plain(&field.value)));
+        text.push_str(&format!(" {}={}", field.name, field.value));
     }
-    text
-}
-
-/// Escapes control characters, on which a terminal would act: a line may contain text from clients.
-fn plain(text: &str) -> String {
-    let shown = |c: char| if c.is_control() && c != '\n' { c.escape_default().to_string() } else { c.to_string() };
-    text.chars().map(shown).collect()
+    output::styled(&time, style, &format!("{:>5}", line.level.to_uppercase()), &text)
 }
 
 fn object(line: &LogLine) -> Logged {

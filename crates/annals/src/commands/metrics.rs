@@ -50,7 +50,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let Command::List { output } = &arguments.command;
     let metrics = Metrics::new();
     match output {
-        Format::Table => output::line(metrics.markdown().trim_end())?,
+        Format::Table => output::lines(metrics.markdown().trim_end())?,
         Format::Json => {
             for metric in metrics.declarations() {
                 output::json(&Metric {

@@ -49,7 +49,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
     }
     let next = "  cargo test\n  annals dev     # in another terminal\n  cargo run      # README.md has requests to try";
-    Ok(output::line(&format!("{name} is created. Next:\n\n  cd {}\n{next}", directory.display()))?)
+    Ok(output::lines(&format!("{name} is created. Next:\n\n  cd {}\n{next}", directory.display()))?)
 }
 
 fn is_package(name: &str) -> bool {

@@ -13,6 +13,7 @@ mod states;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use annals_client::printable::shell_name;
 use annals_client::{Client, Error, Lifetime, Lifetimes, ProjectionInfo, Projections};
 use annals_proto::annals::v1::DescribeReply;
 use anyhow::Context as _;
@@ -265,13 +266,16 @@ fn started(info: &ProjectionInfo, what: &str, script: Option<(&str, &Path)>, for
     }
     changed(info.name.clone(), what, Some(&info.status), format)?;
     if !info.reason.is_empty() {
-        eprintln!("warning: {}\nsee: annals projection show {}", info.reason, info.name);
+        eprintln!("warning: {}\nsee: annals projection show {}", info.reason, shell_name(&info.name));
     }
     warn_about_history(info);
     if let (Format::Table, true, Some(percent)) = (format, info.is_running(), info.progress)
         && percent < 100.0
     {
-        output::line(&format!("it has read {percent:.0} % of the log; see: annals projection show {}", info.name))?;
+        output::line(&format!(
+            "it has read {percent:.0} % of the log; see: annals projection show {}",
+            shell_name(&info.name)
+        ))?;
     }
     Ok(())
 }
@@ -318,7 +322,7 @@ async fn versions(projections: &Projections, name: &str, format: Format) -> Resu
         }
         let by = if version.user.is_empty() { String::new() } else { format!(" by {}", version.user) };
         let mark = if current { " (current)" } else { "" };
-        output::line(&format!("// {revision}: {created}{by}{mark}\n{}\n", version.script.trim_end()))?;
+        output::lines(&format!("// {revision}: {created}{by}{mark}\n{}\n", version.script.trim_end()))?;
     }
     Ok(())
 }
@@ -337,7 +341,7 @@ fn print(state: Value, format: Format) -> std::io::Result<()> {
     if line == "{}" {
         eprintln!("note: it is empty or not there; `annals projection partitions` lists the states");
     }
-    if line.chars().count() <= LINE_CHARS_MAX { output::line(&line) } else { output::line(&format!("{state:#}")) }
+    if line.chars().count() <= LINE_CHARS_MAX { output::line(&line) } else { output::lines(&format!("{state:#}")) }
 }
 
 fn list(all: &[ProjectionInfo], format: Format) -> std::io::Result<()> {
@@ -384,17 +388,17 @@ fn show(
     if let Some(rebuild) = rebuild {
         let fault = rebuild_fault.map(|fault| format!(", stands still:\n{fault}")).unwrap_or_default();
         let text = format!("rebuild     at position {} of {tail}{fault}", rebuild.position);
-        output::line(&text.replace('\n', "\n            "))?;
+        output::lines(&text.replace('\n', "\n            "))?;
     }
     failed::advise(&info.reason);
     if !info.reason.is_empty() {
-        output::line(&format!("reason      {}", info.reason.replace('\n', "\n            ")))?;
+        output::lines(&format!("reason      {}", info.reason.replace('\n', "\n            ")))?;
     }
     if !info.warning.is_empty() {
         output::line(&format!("warning     {}", info.warning))?;
     }
     match script {
-        Some(script) => output::line(&format!("\n{}", script.trim_end())),
+        Some(script) => output::lines(&format!("\n{}", script.trim_end())),
         None => Ok(()),
     }
 }

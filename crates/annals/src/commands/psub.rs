@@ -416,7 +416,7 @@ fn info(info: &SubscriptionInfo, format: Format) -> std::io::Result<()> {
         or_none(&info.last_checkpointed_event_position),
         or_none(&info.last_known_event_position)
     ))?;
-    output::line(&format!(
+    output::lines(&format!(
         "events      {} wait, {} of them retried, {} in flight, {} parked; {} a second\n",
         info.read_buffer_count,
         info.retry_buffer_count,

@@ -55,7 +55,7 @@ pub(crate) fn run(arguments: &Arguments, cli: Clap) -> Result<(), Failure> {
         ReferencePage::Schemas => return schemas(out),
         ReferencePage::Man => return Ok(clap_mangen::generate_to(cli, out)?),
     };
-    Ok(output::line(page.trim_end())?)
+    Ok(output::lines(page.trim_end())?)
 }
 
 fn commands(cli: Clap) -> String {

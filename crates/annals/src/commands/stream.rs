@@ -321,7 +321,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 let json = String::from_utf8_lossy(&json);
                 match format {
                     Format::Json => Ok(output::json(&object(&json)?)?),
-                    Format::Table => Ok(output::line(&json)?),
+                    Format::Table => Ok(output::lines(&json)?),
                 }
             }
             None => Err(Failure::new(Code::NotFound, anyhow::anyhow!("stream \"{stream}\" has no metadata"))),

@@ -81,9 +81,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Format::Table => table(&found),
     };
     if to_stdout {
-        writeln!(io::stderr(), "{text}")?
+        writeln!(io::stderr(), "{}", annals_client::printable::lines(&text))?
     } else {
-        output::line(&text)?
+        output::lines(&text)?
     };
     match found.problems.count {
         0 => Ok(()),
@@ -127,7 +127,7 @@ impl Audience for VerifyAudience {
         if record.is_reclaimed() {
             line["reclaimed"] = json!(true);
         }
-        serde_json::to_writer(&mut *dump, &line)?;
+        dump.write_all(annals_client::printable::json(&line.to_string()).as_bytes())?;
         dump.write_all(b"\n")
     }
 

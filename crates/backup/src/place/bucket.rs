@@ -21,6 +21,10 @@ impl Bucket {
     pub(super) fn open(text: &str) -> Result<Bucket, Error> {
         let path = text.strip_prefix("s3://").unwrap_or_default();
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+        if bucket.contains(['@', ':']) {
+            let advice = "the address of a bucket has no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+            return Err(Error::Invalid(advice.into()));
+        }
         if bucket.is_empty() {
             return Err(Error::Invalid("write the bucket: s3://BUCKET or s3://BUCKET/PREFIX".into()));
         }

@@ -23,7 +23,8 @@ impl WebPage {
     }
 
     pub(crate) fn respond(&self, visit: &Visit, status: StatusCode) -> Response {
-        visit.console.budget.hold(&visit.client, self.whole(visit).0).map(|bytes| (status, Html(bytes))).into_response()
+        let html = super::words::without_reordering(self.whole(visit).0);
+        visit.console.budget.hold(&visit.client, html).map(|bytes| (status, Html(bytes))).into_response()
     }
 
     fn whole(&self, visit: &Visit) -> Markup {

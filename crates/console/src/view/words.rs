@@ -77,12 +77,48 @@ pub(crate) fn excerpt(bytes: &[u8], most: usize) -> String {
 
 /// Quotes a text for a shell.
 pub(crate) fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
+    annals_client::printable::shell_word(text)
+}
+
+/// Makes the characters visible that would reorder the text of a page, so that one name cannot look like another.
+/// Attributes and text areas are left as they are, because forms send them back.
+pub(crate) fn without_reordering(html: String) -> String {
+    let reorders = |character: char| !character.is_ascii() && annals_client::printable::is_unsafe(character);
+    if !html.contains(reorders) {
+        return html;
+    }
+
+    // Values are escaped, so each `<` begins a tag and each `>` ends one.
+    let mut shown = String::with_capacity(html.len());
+    let mut is_form_value = false;
+    for (offset, character) in html.char_indices() {
+        match character {
+            '<' => is_form_value = true,
+            '>' => is_form_value = html[..offset].rsplit('<').next().is_some_and(|tag| tag.starts_with("textarea")),
+            _ if reorders(character) && !is_form_value => {
+                // This spelling keeps JSON and JavaScript valid.
+                shown.push_str(&format!("\\u{:04x}", u32::from(character)));
+                continue;
+            }
+            _ => {}
+        }
+        shown.push(character);
+    }
+    shown
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_cannot_reorder_a_page_and_forms_keep_their_values() {
+        let name = "a\u{202e}>b";
+        let page = html! { p { (name) } input value=(name); textarea rows="1" { (name) } i { (name) } };
+        let shown = without_reordering(page.0);
+        assert_eq!(shown.matches(r"a\u202e").count(), 2, "{shown}");
+        assert_eq!(shown.matches("a\u{202e}").count(), 2, "{shown}");
+    }
 
     #[test]
     fn numbers_are_short() {

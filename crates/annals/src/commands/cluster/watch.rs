@@ -21,7 +21,8 @@ pub(super) async fn run(mut settings: Settings, format: Format) -> Result<(), Fa
         let answer = Client::new(settings.clone()).cluster().status().await;
         if format == Format::Table {
             let before = if io::stdout().is_terminal() { CLEAR } else { "\n" };
-            output::line(&format!("{before}time      {}", Time::from(SystemTime::now())))?;
+            output::bytes(before.as_bytes())?;
+            output::line(&format!("time      {}", Time::from(SystemTime::now())))?;
         }
         match answer {
             Ok(status) => {

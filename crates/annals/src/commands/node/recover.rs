@@ -121,7 +121,7 @@ pub(super) fn run(arguments: &Arguments, format: Format) -> Result<(), Failure> 
             recovered_at_index: recovered.index,
         })?);
     }
-    output::line(&format!(
+    output::lines(&format!(
         "\ndone: node {} is the only member of cluster {}, from entry {} on\n\
          next: start it at {address}, then empty the other nodes' directories, start them, and `annals cluster add` each",
         recovered.node, recovered.cluster, recovered.index

@@ -152,7 +152,7 @@ pub(super) async fn run(command: DryRun, client: &Client, format: Format) -> Res
     }
     finish(&folding, read, folded)?;
     if emits {
-        output::line("\nThis script emits events: create it with --emit.")?;
+        output::lines("\nThis script emits events: create it with --emit.")?;
     }
     Ok(())
 }
@@ -263,7 +263,7 @@ fn difference(before: &Option<bytes::Bytes>, after: &Option<bytes::Bytes>) -> St
 /// Prints the states at the end.
 fn finish(folding: &Folding, read: usize, folded: usize) -> std::io::Result<()> {
     let events = if read == 1 { "event" } else { "events" };
-    output::line(&format!("\n{read} {events} read, {folded} folded\n"))?;
+    output::lines(&format!("\n{read} {events} read, {folded} folded\n"))?;
     let transforms = folding.source().transforms_state;
     let row = |stored: &StoredState| {
         let name = if stored.partition.is_empty() { "(whole projection)" } else { &stored.partition };

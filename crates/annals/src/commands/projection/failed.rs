@@ -71,6 +71,7 @@ pub(super) async fn warn(projections: &Projections, name: &str, partition: &str)
     let Ok(info) = projections.info(name).await else { return };
     let failed = if info.reason.is_empty() { Vec::new() } else { projections.failed(name).await.unwrap_or_default() };
     if info.is_faulted() || failed.iter().any(|own| own.partition == partition) {
+        let name = annals_client::printable::shell_name(name);
         eprintln!("warning: this state is old, because an event has failed; see: annals projection failed {name}");
     }
 }
