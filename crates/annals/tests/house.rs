@@ -154,3 +154,49 @@ fn no_queue_is_unbounded() {
         assert!(!text.contains("unbounded_channel"), "{}: bound it in the unit that hurts", file.display());
     }
 }
+
+/// Searches for the usual ways to classify an error by its text. It is a net for mistakes, and no proof: a variable
+/// with another name passes.
+#[test]
+fn no_decision_is_made_from_the_text_of_an_error() {
+    const TEXTS: [&str; 7] = ["message()", "to_string()", "message", "why", "reason", "detail", "error"];
+    const TESTS: [&str; 7] =
+        [".contains(", ".starts_with(", ".ends_with(", ".strip_prefix(", ".split_once(", ".rsplit_once(", " == "];
+    // Each has no other source of the information.
+    const EXCEPTIONS: [(&str, &str); 5] = [
+        // KurrentDB and earlier releases mark a missing leader only by a fixed message.
+        ("client/src/error_code.rs", "status.message() == NOT_READY"),
+        // The official protocol has one string for a reason and warnings. The server keeps the separator unambiguous.
+        ("client/src/projections.rs", "HISTORY_WARNING"),
+        // The log stores the reason of a projection's failure as text. This selects a hint.
+        ("annals/src/commands/projection/failed.rs", "'emit' is not allowed"),
+        // The Kafka library has the broker's code only in its message.
+        ("connect/src/kafka.rs", "REFUSALS"),
+        // QuickJS has no class for this error.
+        ("projector/src/script.rs", "out of memory"),
+    ];
+
+    let mut files = Vec::new();
+    sources(&root().join("crates"), &mut files);
+    let has_part = |file: &Path, name: &str| file.components().any(|part| part.as_os_str() == name);
+    files.retain(|file| has_part(file, "src") && !has_part(file, "simulation") && !file.ends_with("tests.rs"));
+    let mut found = Vec::new();
+    for file in &files {
+        let text = std::fs::read_to_string(file).expect("a readable file");
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let lists_codes = file.ends_with("proto/src/error_code.rs") || file.ends_with("annals/src/codes.rs");
+        for line in code.lines().filter(|line| !line.trim_start().starts_with("//")) {
+            let is_used = |text: &str, test: &str| {
+                // Typed values, such as an enum named `reason`, are compared too.
+                line.contains(&format!("{text}{test}")) && (test != " == " || text.starts_with("message"))
+            };
+            let examines_text = TEXTS.iter().any(|text| TESTS.iter().any(|test| is_used(text, test)));
+            let spells_code = !lists_codes && line.split('"').any(|part| part.len() == 8 && part.starts_with("ANN-"));
+            let is_exception = EXCEPTIONS.iter().any(|(name, mark)| file.ends_with(name) && line.contains(mark));
+            if (examines_text || spells_code) && !is_exception {
+                found.push(format!("{}: {}", file.display(), line.trim()));
+            }
+        }
+    }
+    assert!(found.is_empty(), "use ErrorCode, a structured detail or find_cause: {found:#?}");
+}

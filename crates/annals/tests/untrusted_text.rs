@@ -5,6 +5,7 @@ mod support;
 
 use annals_client::printable::is_unsafe;
 use serde_json::{Value, json};
+use support::secure::Certs;
 use support::{Ran, Running, run};
 
 /// Sets the window's title, clears the screen in 7-bit and 8-bit form, and reverses the text after it.
@@ -59,4 +60,32 @@ fn an_invalid_connection_string_is_rejected_without_its_password() {
         let ran = run(&["stream", "ls", "--server", server]).exits(2);
         assert!(!ran.err.contains("hunter2"), "{}", ran.err);
     }
+}
+
+#[test]
+fn a_name_in_the_text_of_an_error_does_not_change_its_code() {
+    let node = Running::dev(1, &[]);
+    for name in ["ANN-2010", "ANN-2011", "speaks TLS only"] {
+        let ran = node.run(&["psub", "info", name, "group"]).exits(3);
+        assert!(ran.err.starts_with("error[ANN-2004]: "), "{}", ran.err);
+    }
+}
+
+#[test]
+fn a_client_with_tls_is_told_that_the_server_has_none() {
+    let node = Running::dev(1, &[]);
+    let ran = run(&["stream", "ls", "--server", &node.url().replace("tls=false", "tls=true")]).exits(5);
+    assert!(ran.err.contains("add tls=false"), "{}", ran.err);
+}
+
+#[test]
+fn a_client_is_told_what_it_lacks_for_a_server_with_tls() {
+    let certs = Certs::new("127.0.0.1", "admin");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let node = support::secure::one(&certs, directory.path());
+
+    let in_clear_text = node.run(&["stream", "ls"]);
+    assert!(in_clear_text.err.starts_with("error[ANN-1005]: "), "{in_clear_text:#?}");
+    let without_ca = run(&["stream", "ls", "--server", &node.url().replace("tls=false", "tls=true")]).exits(5);
+    assert!(without_ca.err.contains("with tlsCaFile"), "{without_ca:#?}");
 }

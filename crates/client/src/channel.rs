@@ -15,6 +15,7 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
+use crate::error::find_cause;
 use crate::{Error, Host, NodePreference, Settings};
 
 /// HTTP/2 flow control: enough to read at full speed over some distance.
@@ -161,20 +162,22 @@ impl Connector {
         }
         endpoint.connect().await.map_err(|error| {
             let why = causes(&error);
-            Error::NoNode(format!("cannot connect to {host}: {why}{}", self.hint(&why)))
+            Error::NoNode(format!("cannot connect to {host}: {why}{}", self.hint(&error)))
         })
     }
 
     /// The most likely remedy for this failure to connect.
-    fn hint(&self, why: &str) -> &'static str {
-        if !self.settings.tls {
-            ""
-        } else if why.contains("UnknownIssuer") && self.settings.tls_ca_file.is_none() {
-            " (name the certificate of the server's CA with tlsCaFile)"
-        } else if why.contains("InvalidContentType") {
-            " (the server seems to run without TLS: add tls=false)"
-        } else {
-            ""
+    fn hint(&self, error: &tonic::transport::Error) -> &'static str {
+        match find_cause::<rustls::Error>(error) {
+            Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer))
+                if self.settings.tls_ca_file.is_none() =>
+            {
+                " (name the certificate of the server's CA with tlsCaFile)"
+            }
+            Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
+                " (the server seems to run without TLS: add tls=false)"
+            }
+            Some(_) | None => "",
         }
     }
 

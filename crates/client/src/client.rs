@@ -30,9 +30,6 @@ use crate::{
 /// the leader once while we look for it.
 const REDIRECTS_MAX: usize = 3;
 
-/// The refusal of a node that knows no leader.
-const NOT_READY: &str = "Server Is Not Ready";
-
 /// Bytes of one message that is accepted, as the official clients have it.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 17 * 1024 * 1024;
 
@@ -160,10 +157,10 @@ impl Client {
             append_resp::Result::WrongExpectedVersion(wrong) => {
                 use append_resp::wrong_expected_version::CurrentRevisionOption as Current;
                 let actual = match wrong.current_revision_option {
-                    Some(Current::CurrentRevision(revision)) => format!("revision {revision}"),
-                    Some(Current::CurrentNoStream(_)) | None => "no stream".to_owned(),
+                    Some(Current::CurrentRevision(revision)) => Some(revision),
+                    Some(Current::CurrentNoStream(_)) | None => None,
                 };
-                Err(Error::WrongExpectedVersion { stream: stream.to_owned(), expected: expected.to_string(), actual })
+                Err(Error::WrongExpectedVersion { stream: stream.to_owned(), expected, actual })
             }
         }
     }
@@ -395,7 +392,7 @@ impl Client {
                 }
                 _ => {
                     self.lost(&status).await;
-                    if (status.code(), status.message()) != (Code::Unavailable, NOT_READY) {
+                    if !crate::error_code::is_not_ready(&status) {
                         return Err(status.into());
                     }
                     status.into()

@@ -6,18 +6,20 @@ use annals_proto::kurrentdb::protocol::v2::streams::errors::{self as v2, consist
 use prost::Message;
 use tonic::{Code, Status};
 
+use crate::Expected;
+
 /// The reason for which a call did not succeed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The stream was not in the state that was expected. Nothing was written.
-    #[error("stream \"{stream}\" is not as expected: expected {expected}, found {actual}")]
+    #[error("stream \"{stream}\" is not as expected: expected {expected}, found {}", found(*.actual))]
     WrongExpectedVersion {
         /// The stream.
         stream: String,
         /// The expected state.
-        expected: String,
-        /// The state that was found: a revision, or `no stream`.
-        actual: String,
+        expected: Expected,
+        /// The revision of the stream's last event. None if it has no event.
+        actual: Option<u64>,
     },
     /// There is no such stream, or all its events are deleted.
     #[error("stream \"{0}\" is not found")]
@@ -122,11 +124,11 @@ impl From<Status> for Error {
             Some("stream-deleted") => Error::StreamDeleted(stream()),
             Some("stream-not-found") => Error::StreamNotFound(stream()),
             Some("wrong-expected-version") => {
-                let number = |name| state(trailer(&status, name).and_then(|text| text.parse().ok()).unwrap_or(-1));
+                let number = |name| trailer(&status, name).and_then(|text| text.parse::<i64>().ok()).unwrap_or(-1);
                 Error::WrongExpectedVersion {
                     stream: stream(),
-                    expected: number("expected-version"),
-                    actual: number("actual-version"),
+                    expected: expected(number("expected-version")),
+                    actual: u64::try_from(number("actual-version")).ok(),
                 }
             }
             _ if status.code() == Code::Unauthenticated => Error::Unauthenticated,
@@ -135,14 +137,36 @@ impl From<Status> for Error {
     }
 }
 
-/// Describes the state of a stream that the protocol gives as a number.
-fn state(number: i64) -> String {
+/// Converts an expected state that the protocol gives as a number.
+fn expected(number: i64) -> Expected {
     match number {
-        -1 | -5 => "no stream".to_owned(),
-        -2 => "any state".to_owned(),
-        -4 => "an existing stream".to_owned(),
-        revision => format!("revision {revision}"),
+        -2 => Expected::Any,
+        -4 => Expected::Exists,
+        // The other negative numbers stand for a stream that does not exist or is deleted.
+        revision => u64::try_from(revision).map_or(Expected::NoStream, Expected::Exactly),
     }
+}
+
+/// Returns the state of a stream with this last revision, for display.
+fn found(last: Option<u64>) -> Expected {
+    last.map_or(Expected::NoStream, Expected::Exactly)
+}
+
+/// Returns the first error of a type among an error and its causes. Use it to classify errors of other libraries,
+/// whose text may change, and may quote a name that somebody else has chosen.
+pub fn find_cause<'a, T: std::error::Error + 'static>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a T> {
+    let mut next = Some(error);
+    while let Some(cause) = next {
+        if let Some(found) = cause.downcast_ref::<T>() {
+            return Some(found);
+        }
+        // The `source` of an I/O error skips the error that it wraps.
+        next = match cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref) {
+            Some(wrapped) => Some(wrapped),
+            None => cause.source(),
+        };
+    }
+    None
 }
 
 /// Returns the refusal that the details of a second-generation status tell.
@@ -161,9 +185,11 @@ fn refusal_v2(status: &Status) -> Option<Error> {
     let stream = first.stream().to_owned();
     Some(match first.actual_state() {
         TOMBSTONED => Error::StreamDeleted(stream),
-        actual => {
-            Error::WrongExpectedVersion { stream, expected: state(first.expected_state()), actual: state(actual) }
-        }
+        actual => Error::WrongExpectedVersion {
+            stream,
+            expected: expected(first.expected_state()),
+            actual: u64::try_from(actual).ok(),
+        },
     })
 }
 

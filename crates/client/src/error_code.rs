@@ -1,44 +1,68 @@
 //! The codes of failed calls, each with a page in `docs/errors`.
 //!
-//! A code never changes its meaning and is never given to something else. Several
-//! errors share one where the way out is the same.
+//! A server sends the code in a trailer. Without one, as from KurrentDB or the transport, it follows from the status.
 
-use tonic::Code;
+use std::time::Duration;
+
+use annals_proto::{ErrorCode, ErrorTrailers};
+use tonic::{Code, Status};
 
 use crate::Error;
+use crate::error::find_cause;
 
-/// Messages of nodes that know no leader, to clients and to operators.
-const LEADERLESS: [&str; 2] = ["Server Is Not Ready", "no leader could be reached"];
+/// The protocol's fixed message of a node without a leader. It has no other mark on servers without our trailers.
+const NOT_READY: &str = "Server Is Not Ready";
 
 impl Error {
-    /// The code under which this error is explained, if it has one.
-    pub fn code(&self) -> Option<&'static str> {
+    /// Returns the code under which this error is explained, if it has one.
+    pub fn code(&self) -> Option<ErrorCode> {
         Some(match self {
-            Error::WrongExpectedVersion { .. } => "ANN-2002",
-            Error::StreamNotFound(_) => "ANN-2004",
-            Error::StreamDeleted(_) => "ANN-2003",
-            Error::Unauthenticated => "ANN-2006",
-            Error::AccessDenied(_) => "ANN-2005",
-            Error::NoNode(_) => "ANN-2001",
-            Error::NoLeader { .. } => "ANN-3002",
-            Error::Tls(_) => "ANN-1005",
-            Error::NotLeader { .. } => "ANN-2007",
+            Error::WrongExpectedVersion { .. } => ErrorCode::WrongExpectedRevision,
+            Error::StreamNotFound(_) => ErrorCode::NotFound,
+            Error::StreamDeleted(_) => ErrorCode::StreamDeleted,
+            Error::Unauthenticated => ErrorCode::Unauthenticated,
+            Error::AccessDenied(_) => ErrorCode::AccessDenied,
+            Error::NoNode(_) => ErrorCode::Unavailable,
+            Error::NoLeader { .. } => ErrorCode::NoLeader,
+            Error::Tls(_) => ErrorCode::TlsSetup,
+            Error::NotLeader { .. } => ErrorCode::NotLeader,
             Error::Protocol(_) => return None,
-            Error::Status(status) if LEADERLESS.contains(&status.message()) => "ANN-3002",
-            // What HTTP/2 calls insufficient security: clear text where TLS is spoken.
-            Error::Status(status) if status.message().contains("speaks TLS only") => "ANN-1005",
-            // Said in the text, because the status code means more than this.
-            Error::Status(status) if status.message().contains("ANN-2010") => "ANN-2010",
-            Error::Status(status) if status.message().contains("ANN-2011") => "ANN-2011",
-            Error::Status(status) => match status.code() {
-                Code::Unavailable | Code::DeadlineExceeded | Code::Aborted | Code::Cancelled => "ANN-2001",
-                Code::NotFound => "ANN-2004",
-                Code::PermissionDenied => "ANN-2005",
-                Code::Unauthenticated => "ANN-2006",
-                Code::ResourceExhausted => "ANN-2008",
-                Code::InvalidArgument | Code::OutOfRange => "ANN-2009",
-                _ => return None,
-            },
+            Error::Status(status) => return ErrorTrailers::of(status).code.or_else(|| code_of_status(status)),
         })
     }
+
+    /// Returns the time to wait before a retry, if the server has rejected the call for a reason that may pass.
+    /// The call was certainly not applied then.
+    pub fn retry_after(&self) -> Option<Duration> {
+        let Error::Status(status) = self else { return None };
+        ErrorTrailers::of(status).retry_after
+    }
+}
+
+/// Returns true if the node has no leader, so the call was not applied and can be made again.
+pub(crate) fn is_not_ready(status: &Status) -> bool {
+    let trailers = ErrorTrailers::of(status);
+    match trailers.code {
+        Some(code) => code == ErrorCode::NoLeader && trailers.retry_after.is_some(),
+        None => status.code() == Code::Unavailable && status.message() == NOT_READY,
+    }
+}
+
+fn code_of_status(status: &Status) -> Option<ErrorCode> {
+    // A port with TLS answers clear text with this error of HTTP/2.
+    if find_cause::<h2::Error>(status).and_then(h2::Error::reason) == Some(h2::Reason::INADEQUATE_SECURITY) {
+        return Some(ErrorCode::TlsSetup);
+    }
+    if is_not_ready(status) {
+        return Some(ErrorCode::NoLeader);
+    }
+    Some(match status.code() {
+        Code::Unavailable | Code::DeadlineExceeded | Code::Aborted | Code::Cancelled => ErrorCode::Unavailable,
+        Code::NotFound => ErrorCode::NotFound,
+        Code::PermissionDenied => ErrorCode::AccessDenied,
+        Code::Unauthenticated => ErrorCode::Unauthenticated,
+        Code::ResourceExhausted => ErrorCode::LimitExceeded,
+        Code::InvalidArgument | Code::OutOfRange => ErrorCode::InvalidRequest,
+        _ => return None,
+    })
 }

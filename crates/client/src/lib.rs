@@ -22,6 +22,7 @@ mod snapshots;
 mod subscribe;
 mod users;
 
+pub use annals_proto::ErrorCode;
 pub use append_many::{AppendedMany, StreamAppend};
 pub use backup::{Answers, Backups, Importing, Records};
 pub use client::{Appended, Client, Deleted};

@@ -3,7 +3,7 @@
 pub(crate) mod kafka;
 pub(crate) mod webhook;
 
-use annals_client::{Error, NewEvent};
+use annals_client::{Error, ErrorCode, NewEvent};
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -30,5 +30,5 @@ fn inbound(
 
 /// True if the cluster will never take one of the events of an append.
 fn is_refusal(error: &Error) -> bool {
-    matches!(error.code(), Some("ANN-2003" | "ANN-2009"))
+    matches!(error.code(), Some(ErrorCode::StreamDeleted | ErrorCode::InvalidRequest))
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use annals_client::Client;
+use annals_client::ErrorCode;
 use axum::body::Body;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -113,7 +114,7 @@ impl BodyBudget {
             let chunk = chunk.map_err(|error| HttpProblem::invalid(format!("the body was not received: {error}")))?;
             if whole.len() + chunk.len() > limit {
                 let why = format!("the body has more than {limit} bytes");
-                return Err(HttpProblem::new(StatusCode::PAYLOAD_TOO_LARGE, "ANN-2009", why));
+                return Err(HttpProblem::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::InvalidRequest, why));
             }
             if whole.len() + chunk.len() > SMALL_BYTES {
                 let (mut own, of_node) = self.bytes.try_take(client, chunk.len())?;
@@ -138,7 +139,11 @@ impl BodyBudget {
 }
 
 fn overloaded() -> HttpProblem {
-    HttpProblem::new(StatusCode::TOO_MANY_REQUESTS, "ANN-2008", "this node holds too much for HTTP clients; try again")
+    HttpProblem::new(
+        StatusCode::TOO_MANY_REQUESTS,
+        ErrorCode::LimitExceeded,
+        "this node holds too much for HTTP clients; try again",
+    )
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use annals_client::Client;
+use annals_client::ErrorCode;
 use futures::future::BoxFuture;
 use http::HeaderMap;
 use tonic::transport::Channel;
@@ -29,7 +30,7 @@ pub trait ServingNode: Send + Sync {
 /// A finding of `annals doctor`.
 pub struct Complaint {
     /// The code that explains it.
-    pub code: &'static str,
+    pub code: ErrorCode,
     /// False for a warning.
     pub is_failure: bool,
     /// The finding.

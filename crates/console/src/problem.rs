@@ -1,11 +1,12 @@
 //! Errors, as problem details (RFC 9457).
 
+use annals_client::ErrorCode;
 use annals_client::{Error, Kind};
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 pub(crate) type Result<T> = std::result::Result<T, HttpProblem>;
 
@@ -20,36 +21,46 @@ pub(crate) struct HttpProblem {
     /// The cause, for people.
     pub(crate) detail: String,
     /// The code for `annals explain`.
-    pub(crate) code: Option<&'static str>,
+    #[serde(serialize_with = "code_as_text")]
+    #[schemars(with = "Option<String>")]
+    pub(crate) code: Option<ErrorCode>,
     /// With 412: the revision of the stream's last event. Absent if it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     actual_revision: Option<u64>,
 }
 
+fn code_as_text<S: Serializer>(code: &Option<ErrorCode>, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+    code.map(ErrorCode::as_str).serialize(serializer)
+}
+
 impl HttpProblem {
-    pub(crate) fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
+    pub(crate) fn new(status: StatusCode, code: ErrorCode, detail: impl Into<String>) -> Self {
         let title = status.canonical_reason().unwrap_or_default();
         HttpProblem { status: status.as_u16(), title, detail: detail.into(), code: Some(code), actual_revision: None }
     }
 
     pub(crate) fn invalid(detail: impl Into<String>) -> Self {
-        HttpProblem::new(StatusCode::BAD_REQUEST, "ANN-2009", detail)
+        HttpProblem::new(StatusCode::BAD_REQUEST, ErrorCode::InvalidRequest, detail)
     }
 
     pub(crate) fn not_found(detail: impl Into<String>) -> Self {
-        HttpProblem::new(StatusCode::NOT_FOUND, "ANN-2004", detail)
+        HttpProblem::new(StatusCode::NOT_FOUND, ErrorCode::NotFound, detail)
     }
 
     pub(crate) fn forbidden(detail: impl Into<String>) -> Self {
-        HttpProblem::new(StatusCode::FORBIDDEN, "ANN-2005", detail)
+        HttpProblem::new(StatusCode::FORBIDDEN, ErrorCode::AccessDenied, detail)
     }
 
     pub(crate) fn unauthenticated() -> Self {
-        HttpProblem::new(StatusCode::UNAUTHORIZED, "ANN-2006", "this needs the name and the password of an account")
+        HttpProblem::new(
+            StatusCode::UNAUTHORIZED,
+            ErrorCode::Unauthenticated,
+            "this needs the name and the password of an account",
+        )
     }
 
     pub(crate) fn wrong_method() -> Self {
-        HttpProblem::new(StatusCode::METHOD_NOT_ALLOWED, "ANN-2009", "this method is not possible here")
+        HttpProblem::new(StatusCode::METHOD_NOT_ALLOWED, ErrorCode::InvalidRequest, "this method is not possible here")
     }
 
     pub(crate) fn status(&self) -> StatusCode {
@@ -60,23 +71,24 @@ impl HttpProblem {
 impl From<Error> for HttpProblem {
     fn from(error: Error) -> Self {
         let status = match (error.code(), error.kind()) {
-            (Some("ANN-2002"), _) => StatusCode::PRECONDITION_FAILED,
-            (Some("ANN-2003"), _) => StatusCode::GONE,
-            (Some("ANN-2005"), _) => StatusCode::FORBIDDEN,
-            (Some("ANN-2006"), _) => return HttpProblem::unauthenticated(),
-            (Some("ANN-2008"), _) => StatusCode::TOO_MANY_REQUESTS,
-            (Some("ANN-2009"), _) => StatusCode::BAD_REQUEST,
-            (Some("ANN-2010"), _) => StatusCode::INSUFFICIENT_STORAGE,
+            (Some(ErrorCode::WrongExpectedRevision), _) => StatusCode::PRECONDITION_FAILED,
+            (Some(ErrorCode::StreamDeleted), _) => StatusCode::GONE,
+            (Some(ErrorCode::AccessDenied), _) => StatusCode::FORBIDDEN,
+            (Some(ErrorCode::Unauthenticated), _) => return HttpProblem::unauthenticated(),
+            (Some(ErrorCode::LimitExceeded), _) => StatusCode::TOO_MANY_REQUESTS,
+            (Some(ErrorCode::InvalidRequest | ErrorCode::InvalidScript), _) => StatusCode::BAD_REQUEST,
+            (Some(ErrorCode::DiskFull), _) => StatusCode::INSUFFICIENT_STORAGE,
             (_, Kind::NotFound) => StatusCode::NOT_FOUND,
             (_, Kind::Conflict) => StatusCode::CONFLICT,
             (_, Kind::Unavailable) => StatusCode::SERVICE_UNAVAILABLE,
             (_, Kind::Failed) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         let actual_revision = match &error {
-            Error::WrongExpectedVersion { actual, .. } => actual.trim_start_matches("revision ").parse().ok(),
+            Error::WrongExpectedVersion { actual, .. } => *actual,
             _ => None,
         };
-        HttpProblem { code: error.code(), actual_revision, ..HttpProblem::new(status, "", error.to_string()) }
+        let title = status.canonical_reason().unwrap_or_default();
+        HttpProblem { status: status.as_u16(), title, detail: error.to_string(), code: error.code(), actual_revision }
     }
 }
 

@@ -28,8 +28,11 @@
 
 #![forbid(unsafe_code)]
 
+mod error_code;
+
 use prost::bytes::Bytes;
 
+pub use error_code::{ErrorCode, ErrorTrailers};
 use event_store::client::streams::append_req::proposed_message::MetadataEntry;
 pub use generated::*;
 

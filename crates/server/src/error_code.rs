@@ -3,6 +3,7 @@
 //! A code never changes its meaning and is never reused. Several errors share one if the remedy is
 //! the same.
 
+use annals_proto::ErrorCode;
 use annals_raft::OpenError;
 use annals_store::OpenError as StateError;
 
@@ -11,14 +12,14 @@ use crate::run::RunError;
 
 impl RunError {
     /// Returns the code under which this error is explained.
-    pub fn code(&self) -> &'static str {
+    pub fn code(&self) -> ErrorCode {
         match self {
             RunError::Config(invalid) => invalid.code(),
-            RunError::Tls(_) => "ANN-1005",
-            RunError::Listen { .. } => "ANN-1004",
-            RunError::AdminPassword { .. } => "ANN-1010",
-            RunError::LocalToken { .. } => "ANN-1011",
-            RunError::Outdated(_) => "ANN-1009",
+            RunError::Tls(_) => ErrorCode::TlsSetup,
+            RunError::Listen { .. } => ErrorCode::CannotListen,
+            RunError::AdminPassword { .. } => ErrorCode::AdminPassword,
+            RunError::LocalToken { .. } => ErrorCode::FileAccess,
+            RunError::Outdated(_) => ErrorCode::OutdatedDisk,
             RunError::Open { source, .. } => open(source),
         }
     }
@@ -26,24 +27,24 @@ impl RunError {
 
 impl ConfigError {
     /// Returns the code under which this error is explained.
-    pub fn code(&self) -> &'static str {
+    pub fn code(&self) -> ErrorCode {
         match self {
-            ConfigError::Insecure { .. } | ConfigError::InsecurePeer { .. } => "ANN-1002",
-            ConfigError::HalfTls | ConfigError::OnlyCa | ConfigError::NoCa { .. } => "ANN-1005",
-            _ => "ANN-1001",
+            ConfigError::Insecure { .. } | ConfigError::InsecurePeer { .. } => ErrorCode::TlsRequired,
+            ConfigError::HalfTls | ConfigError::OnlyCa | ConfigError::NoCa { .. } => ErrorCode::TlsSetup,
+            _ => ErrorCode::InvalidConfiguration,
         }
     }
 }
 
-fn open(error: &OpenError) -> &'static str {
+fn open(error: &OpenError) -> ErrorCode {
     match error {
-        OpenError::Config(_) => "ANN-1001",
-        OpenError::OtherAddress { .. } => "ANN-1003",
-        OpenError::InUse { .. } | OpenError::Store(StateError::InUse { .. }) => "ANN-1006",
-        OpenError::Store(StateError::Format { .. } | StateError::Rules { .. }) => "ANN-1008",
-        OpenError::LogBehindWitness { .. } | OpenError::Outdated { .. } => "ANN-1009",
-        OpenError::Io { .. } | OpenError::Store(StateError::Io { .. }) => "ANN-1011",
-        OpenError::Damaged { .. } | OpenError::Store(_) => "ANN-1007",
-        OpenError::Raft(_) => "ANN-1012",
+        OpenError::Config(_) => ErrorCode::InvalidConfiguration,
+        OpenError::OtherAddress { .. } => ErrorCode::ForeignDisk,
+        OpenError::InUse { .. } | OpenError::Store(StateError::InUse { .. }) => ErrorCode::DataInUse,
+        OpenError::Store(StateError::Format { .. } | StateError::Rules { .. }) => ErrorCode::UnknownFormat,
+        OpenError::LogBehindWitness { .. } | OpenError::Outdated { .. } => ErrorCode::OutdatedDisk,
+        OpenError::Io { .. } | OpenError::Store(StateError::Io { .. }) => ErrorCode::FileAccess,
+        OpenError::Damaged { .. } | OpenError::Store(_) => ErrorCode::DataDamaged,
+        OpenError::Raft(_) => ErrorCode::ReplicationStart,
     }
 }

@@ -9,6 +9,8 @@
 //! - **v2 calls**: a rich status whose details are `[ErrorInfo, specific]` in this order. The v1
 //!   trailers about the leader are added, because half of the clients read only those.
 //!
+//! The statuses of calls also have the trailers of [`ErrorTrailers`], by which our own programs classify them.
+//!
 //! The codes make a promise: [`Failure::TimedOut`] means that an append may have been carried out.
 //! Every other failure of an append means that it was not and never will be.
 
@@ -17,11 +19,13 @@ mod v1;
 pub(crate) mod v2;
 
 use std::fmt::{self, Write as _};
+use std::time::Duration;
 
 use annals_core::filter::{self, TooCostly};
 use annals_core::group::GroupName;
 use annals_core::rules::Level;
 use annals_core::{Actual, EventId, Expected, Position, StreamName, UnexpectedOutcome, Violation, event, stream_name};
+use annals_proto::{ErrorCode, ErrorTrailers};
 use annals_raft::{AppendError, BarrierError};
 use prost::Message;
 use prost_types::Any;
@@ -31,12 +35,6 @@ use crate::request_body::CANCELLED_BY_CLIENT;
 
 /// The longest reason that is sent to a client, in characters.
 const WHY_CHARS_MAX: usize = 500;
-
-/// The code under which `docs/errors` explains that appends are refused because the disk is nearly
-/// full. It is part of the text, where users of official clients see it.
-const DISK_FULL: &str = "ANN-2010";
-/// The same for what the log's rules are too old for.
-const RULES_TOO_OLD: &str = "ANN-2011";
 
 /// The reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +46,8 @@ pub(crate) enum Failure {
         /// The error, for people.
         why: String,
     },
+    /// A script cannot be loaded, whatever the events are. Has the error of the script.
+    InvalidScript(String),
     /// An event of a v1 append lacks `type` or `content-type`.
     MissingMetadata,
     /// A position is not valid.
@@ -213,13 +213,12 @@ pub(crate) enum Failure {
 impl Failure {
     /// Returns the failure for an invalid request.
     pub(crate) fn invalid(field: impl Into<String>, why: impl Into<String>) -> Self {
-        let mut why = why.into();
-        // The text may quote the client's input, which may have megabytes.
-        if let Some((end, _)) = why.char_indices().nth(WHY_CHARS_MAX) {
-            why.truncate(end);
-            why.push('…');
-        }
-        Failure::Invalid { field: field.into(), why }
+        Failure::Invalid { field: field.into(), why: shortened(why.into()) }
+    }
+
+    /// Returns the failure for a script that cannot be loaded.
+    pub(crate) fn invalid_script(why: String) -> Self {
+        Failure::InvalidScript(shortened(why))
     }
 
     /// Returns the failure for an internal error. The error is logged here, because the client is
@@ -300,7 +299,7 @@ impl Failure {
             Failure::Behind { .. } | Failure::ProjectionBehind { .. } => "behind",
             Failure::Conflict(_) | Failure::Inconsistent(_) => "wrong_expected_version",
             Failure::StreamDeleted { .. } => "stream_deleted",
-            Failure::SessionTwice(_) => "invalid",
+            Failure::SessionTwice(_) | Failure::InvalidScript(_) => "invalid",
             Failure::IndexNotFound(_)
             | Failure::ScavengeNotFound(_)
             | Failure::GroupNotFound(_)
@@ -317,10 +316,60 @@ impl Failure {
         }
     }
 
+    /// Returns the error code, and the delay before a retry. The delays are those of `RetryInfo` in v2.
+    pub(crate) fn trailers(&self) -> ErrorTrailers {
+        let retry = |code, seconds| ErrorTrailers { code: Some(code), retry_after: Some(Duration::from_secs(seconds)) };
+        let code = match self {
+            Failure::Decided { failure, .. } => return failure.trailers(),
+            Failure::NotReady => return retry(ErrorCode::NoLeader, 5),
+            Failure::Overloaded => return retry(ErrorCode::Unavailable, 5),
+            Failure::DiskFull { .. } => return retry(ErrorCode::DiskFull, 5),
+            Failure::TooManySubscriptions { .. } => return retry(ErrorCode::LimitExceeded, 5),
+            Failure::TooManyCalls { .. } => return retry(ErrorCode::LimitExceeded, 1),
+            Failure::Invalid { .. }
+            | Failure::MissingMetadata
+            | Failure::InvalidPosition
+            | Failure::EventTooLarge { .. }
+            | Failure::AppendTooLarge { .. }
+            | Failure::AnswerTooLarge { .. }
+            | Failure::SessionTwice(_)
+            | Failure::SessionEmpty => ErrorCode::InvalidRequest,
+            Failure::InvalidScript(_) => ErrorCode::InvalidScript,
+            Failure::MessageTooLarge(_) | Failure::ProjectionLimit(_) => ErrorCode::LimitExceeded,
+            Failure::AccessDenied { .. } => ErrorCode::AccessDenied,
+            Failure::Unauthenticated => ErrorCode::Unauthenticated,
+            Failure::NotLeader { .. } => ErrorCode::NotLeader,
+            Failure::RulesTooOld { .. } => ErrorCode::RulesTooOld,
+            Failure::Conflict(_) | Failure::Inconsistent(_) => ErrorCode::WrongExpectedRevision,
+            Failure::StreamDeleted { .. } => ErrorCode::StreamDeleted,
+            Failure::ShuttingDown
+            | Failure::TimedOut(_)
+            | Failure::Interrupted
+            | Failure::Behind { .. }
+            | Failure::ProjectionBehind { .. }
+            | Failure::GroupDropped(_) => ErrorCode::Unavailable,
+            Failure::UserNotFound(_)
+            | Failure::IndexNotFound(_)
+            | Failure::ScavengeNotFound(_)
+            | Failure::GroupNotFound(_)
+            | Failure::ProjectionNotFound(_) => ErrorCode::NotFound,
+            // No page explains these. Their status code says what a program needs.
+            Failure::Received { .. }
+            | Failure::UserConflict(_)
+            | Failure::GroupFailed { .. }
+            | Failure::GroupExists(_)
+            | Failure::MaximumSubscribers(_)
+            | Failure::ProjectionExists(_)
+            | Failure::ProjectionRefused(_)
+            | Failure::Broken => return ErrorTrailers::default(),
+        };
+        ErrorTrailers { code: Some(code), retry_after: None }
+    }
+
     /// Returns the text for people. Some clients parse some of these texts.
     pub(crate) fn message(&self) -> String {
         match self {
-            Failure::Invalid { why, .. } => why.clone(),
+            Failure::Invalid { why, .. } | Failure::InvalidScript(why) => why.clone(),
             Failure::MissingMetadata => "Required metadata properties are missing: type,content-type".to_owned(),
             Failure::InvalidPosition => "Trying to read from an invalid position.".to_owned(),
             Failure::MessageTooLarge(message) | Failure::Received { message, .. } => message.clone(),
@@ -355,12 +404,14 @@ impl Failure {
                 let free = free / 1024 / 1024;
                 format!(
                     "Refused: the leader's disk has only {free} MiB left. Grow the volume, or make room as \
-                     `annals explain {DISK_FULL}` says."
+                     `annals explain {}` says.",
+                    ErrorCode::DiskFull
                 )
             }
             Failure::RulesTooOld { what, needed } => format!(
                 "The rules of this log are too old for {what}, which need level {needed}: run `annals cluster raise`, as \
-                 `annals explain {RULES_TOO_OLD}` says."
+                 `annals explain {}` says.",
+                ErrorCode::RulesTooOld
             ),
             Failure::TimedOut(detail) => format!("Operation timed out: {detail}"),
             Failure::ProjectionBehind { wanted, through } => {
@@ -534,6 +585,15 @@ fn v1_number(expected: Expected) -> i64 {
             expected.wire_number()
         }
     }
+}
+
+/// Limits a reason, which may quote megabytes of the client's input.
+fn shortened(mut why: String) -> String {
+    if let Some((end, _)) = why.char_indices().nth(WHY_CHARS_MAX) {
+        why.truncate(end);
+        why.push('…');
+    }
+    why
 }
 
 fn describe(actual: Actual) -> String {

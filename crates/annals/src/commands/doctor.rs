@@ -12,6 +12,7 @@ mod names;
 use std::path::PathBuf;
 
 use annals_client::Client;
+use annals_client::ErrorCode;
 use annals_console::Complaint;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -72,7 +73,7 @@ impl Grade {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Check {
     name: &'static str,
-    code: &'static str,
+    code: ErrorCode,
 }
 
 /// Finding of a check.
@@ -154,7 +155,7 @@ fn tell(findings: &[Finding], format: Format) -> Result<(), Failure> {
             Format::Json => output::json(&Found {
                 check: check.name.to_owned(),
                 grade: *grade,
-                code: (*grade != Grade::Pass).then(|| check.code.to_owned()),
+                code: (*grade != Grade::Pass).then(|| check.code.to_string()),
                 found: found.clone(),
                 advice: (!advice.is_empty()).then(|| (*advice).to_owned()),
             })?,

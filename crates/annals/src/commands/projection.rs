@@ -240,13 +240,18 @@ async fn settle(projections: &Projections, name: &str) -> Result<ProjectionInfo,
         // One that ends by itself is done when its status says so.
         let has_caught_up = info.mode == "Continuous"
             && !info.status.ends_with("/Building")
-            && !info.reason.contains("catching up")
-            && info.progress.is_some_and(|percent| percent >= 100.0);
+            && info.progress.is_some_and(|percent| percent >= 100.0)
+            && (info.reason.is_empty() || !has_retried_partitions(projections, name).await);
         if !info.is_running() || has_caught_up || began.elapsed() >= SETTLED_WITHIN {
             return Ok(info);
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// Returns true if partitions that had failed are still catching up. If that cannot be read, nothing waits for them.
+async fn has_retried_partitions(projections: &Projections, name: &str) -> bool {
+    projections.failed(name).await.is_ok_and(|failed| failed.iter().any(|partition| partition.retried))
 }
 
 /// Prints the outcome of a command that starts a projection.
@@ -256,11 +261,8 @@ async fn settle(projections: &Projections, name: &str) -> Result<ProjectionInfo,
 fn started(info: &ProjectionInfo, what: &str, script: Option<(&str, &Path)>, format: Format) -> Result<(), Failure> {
     if info.is_faulted() {
         let place = script.and_then(|(script, file)| problem::pointer(&info.reason, script, file));
-        let hint = if info.reason.contains("'emit' is not allowed") {
-            "\nto allow it: annals projection edit --emit"
-        } else {
-            ""
-        };
+        let hint =
+            if failed::is_about_emitting(&info.reason) { "\nto allow it: annals projection edit --emit" } else { "" };
         let text = format!("the projection {} {what}, and has failed: {}", info.name, info.reason);
         return Err(Failure::new(Code::Failed, anyhow::anyhow!("{text}{}{hint}", place.unwrap_or_default())));
     }

@@ -7,7 +7,7 @@ use std::collections::btree_map::Entry;
 use std::time::{Duration, Instant};
 
 use annals_client::connectors::{self, ConnectorEntry, ConnectorState};
-use annals_client::{Expected, NewEvent, StreamAppend};
+use annals_client::{ErrorCode, Expected, NewEvent, StreamAppend};
 use bytes::Bytes;
 use jaq_json::Val;
 use krafka::consumer::Consumer;
@@ -158,7 +158,7 @@ impl KafkaSource<'_> {
         ));
         let appended = match self.progress.client.append_many(&parts).await {
             // A key may lead to a stream on which the worker has no right.
-            Err(error) if super::is_refusal(&error) || error.code() == Some("ANN-2005") => {
+            Err(error) if super::is_refusal(&error) || error.code() == Some(ErrorCode::AccessDenied) => {
                 return Err(ConnectorFault::Refused(error.to_string()));
             }
             other => other?,

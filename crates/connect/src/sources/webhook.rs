@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use annals_client::connectors::ConnectorEntry;
-use annals_client::{Client, Expected};
+use annals_client::{Client, ErrorCode, Expected};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
@@ -104,7 +104,7 @@ impl Webhooks {
                 Ok((StatusCode::CREATED, Json(json!({ "position": appended.position }))).into_response())
             }
             Err(error) if super::is_refusal(&error) => Err(invalid(error.to_string())),
-            Err(error) if error.code() == Some("ANN-2008") => {
+            Err(error) if error.code() == Some(ErrorCode::LimitExceeded) => {
                 Err(refusal(StatusCode::TOO_MANY_REQUESTS, "send it again"))
             }
             Err(error) => {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use annals_client::connectors::millis;
+use annals_client::error::find_cause;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
@@ -118,8 +119,10 @@ impl HttpTarget<'_> {
         let response = request.send().await.map_err(|error| {
             // Without a connection, the receiver has not seen the event.
             let blame = if error.is_connect() || error.is_builder() { Blame::Receiver } else { Blame::Unanswered };
+            let is_private = matches!(find_cause(&error), Some(ConnectorFault::Misconfigured(_)));
+            let is_untrusted = matches!(find_cause(&error), Some(rustls::Error::InvalidCertificate(_)));
+            let is_misconfigured = error.is_builder() || is_private || is_untrusted;
             let why = with_causes(&error);
-            let is_misconfigured = error.is_builder() || why.contains(PRIVATE) || why.contains("certificate");
             let fault =
                 if is_misconfigured { ConnectorFault::Misconfigured(why) } else { ConnectorFault::Unreachable(why) };
             HttpFailure { fault, blame }

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use lapin::options::{BasicPublishOptions, ExchangeDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::uri::AMQPUri;
-use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, ExchangeKind};
+use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, ErrorKind, ExchangeKind};
 
 use super::SinkTarget;
 use crate::checkpoint::{self, TargetCheckpoint};
@@ -18,6 +18,8 @@ use crate::mapping::Outbound;
 use crate::progress::ConnectorProgress;
 
 const PERSISTENT: u8 = 2;
+/// The reply code for a message that is too large. Nothing else that this module sends has a precondition.
+const PRECONDITION_FAILED: u16 = 406;
 /// A broker that is just starting may never answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 
@@ -112,7 +114,7 @@ async fn answered<T>(what: &str, call: impl Future<Output = lapin::Result<T>>) -
 }
 
 fn fault(error: lapin::Error) -> ConnectorFault {
-    if error.to_string().contains("message size") {
+    if matches!(error.kind(), ErrorKind::ProtocolError(cause) if cause.get_id() == PRECONDITION_FAILED) {
         // The broker has closed the channel. Each further attempt would repeat the messages before that one.
         ConnectorFault::Stop(error.to_string())
     } else if error.is_amqp_soft_error() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use annals_client::ErrorCode;
 use annals_client::{Lifetime, Place, QueryScript};
 use bytes::Bytes;
 use maud::{Markup, html};
@@ -160,10 +161,7 @@ async fn dry_run(visit: &Visit, script: &str, present: Option<&str>) -> Result<M
     let last = visit.given.number("last")?.unwrap_or(0);
     let (new, first_missing) = match fold(visit, QueryScript::Text(script), last).await {
         Ok(folded) => folded,
-        Err(problem)
-            if problem.status == 403
-                || problem.detail.contains("SyntaxError") && !problem.detail.contains("cannot be folded") =>
-        {
+        Err(problem) if matches!(problem.code, Some(ErrorCode::AccessDenied | ErrorCode::InvalidScript)) => {
             return Err(problem);
         }
         Err(problem) => return Ok(html! { h3 { "The dry run has failed" } (parts::problem(&problem)) }),

@@ -1,5 +1,6 @@
 //! `POST /api/streams/{name}`.
 
+use annals_client::ErrorCode;
 use annals_client::{Client, Expected, NewEvent, Place};
 use axum::body::{Body, HttpBody as _};
 use axum::response::{IntoResponse as _, Response};
@@ -39,7 +40,7 @@ pub(super) async fn append(
     if !kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json")) {
         return Err(HttpProblem::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "ANN-2009",
+            ErrorCode::InvalidRequest,
             "send Content-Type: application/json",
         ));
     }
@@ -95,7 +96,7 @@ fn event(body: &Bytes, given: ApiNewEvent<'_>, id: Uuid) -> Result<NewEvent> {
     let metadata = given.metadata.map(|metadata| body.slice_ref(metadata.get().as_bytes())).unwrap_or_default();
     if data.len() + metadata.len() + given.r#type.len() > EVENT_BYTES_MAX {
         let why = format!("an event has at most {EVENT_BYTES_MAX} bytes");
-        return Err(HttpProblem::new(StatusCode::PAYLOAD_TOO_LARGE, "ANN-2009", why));
+        return Err(HttpProblem::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::InvalidRequest, why));
     }
     Ok(NewEvent { id: given.id.unwrap_or(id), event_type: given.r#type, json: !given.binary, metadata, data })
 }

@@ -30,7 +30,7 @@ pub(super) async fn page(visit: &Visit) -> WebPage {
                         Some(page @ ("connectors" | "groups" | "projections")) => a href={ "/" (page) } { "see why" },
                         _ => (complaint.advice),
                     }
-                    " (" a href=(links::path("explain", complaint.code)) { (complaint.code) } ")"
+                    " (" a href=(links::path("explain", complaint.code.as_str())) { (complaint.code) } ")"
                 }
             }
             h2 {

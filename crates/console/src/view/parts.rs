@@ -119,7 +119,7 @@ pub(crate) fn problem(problem: &HttpProblem) -> Markup {
     html! {
         p.notice.bad role="alert" {
             (clip(&problem.detail, 2_000))
-            @if let Some(code) = problem.code { " (" a href=(links::path("explain", code)) { (code) } ")" }
+            @if let Some(code) = problem.code { " (" a href=(links::path("explain", code.as_str())) { (code) } ")" }
         }
     }
 }

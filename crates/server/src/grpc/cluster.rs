@@ -339,7 +339,8 @@ fn named(request: NodeRequest) -> Result<u64, Status> {
 pub(super) fn refused(error: &AdminError) -> Status {
     let text = error.to_string();
     match error {
-        AdminError::NoLeader | AdminError::Unreachable(_) | AdminError::ShuttingDown => Status::unavailable(text),
+        AdminError::NoLeader => annals_proto::ErrorCode::NoLeader.attach(Status::unavailable(text)),
+        AdminError::Unreachable(_) | AdminError::ShuttingDown => Status::unavailable(text),
         AdminError::NotFound(_) => Status::not_found(text),
         AdminError::Refused(_) => Status::failed_precondition(text),
         AdminError::Unknown(_) => Status::deadline_exceeded(text),

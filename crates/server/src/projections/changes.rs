@@ -29,7 +29,7 @@ use crate::status::Failure;
 /// An empty script passes, because KurrentDB accepts it: see [`fault_if_empty`].
 ///
 /// # Errors
-/// [`Failure::Invalid`] has the error of the script.
+/// [`Failure::InvalidScript`] has the error of the script.
 pub(crate) async fn check(
     context: &Context,
     name: &str,
@@ -73,7 +73,8 @@ pub(super) fn check_length(definition: &Definition) -> Result<(), Failure> {
 /// Returns the refusal of the request that brought a script.
 pub(super) fn refusal(error: NotFolded) -> Failure {
     match error {
-        NotFolded::Script(why) | NotFolded::Empty(why) | NotFolded::Event(why) => Failure::invalid("query", why),
+        NotFolded::Script(why) => Failure::invalid_script(why),
+        NotFolded::Empty(why) | NotFolded::Event(why) => Failure::invalid("query", why),
         NotFolded::Failure(failure) => failure,
     }
 }

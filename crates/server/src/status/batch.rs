@@ -56,6 +56,7 @@ impl Failure {
                 ),
             ),
             Failure::Invalid { .. }
+            | Failure::InvalidScript(_)
             | Failure::MissingMetadata
             | Failure::InvalidPosition
             | Failure::MessageTooLarge(_)

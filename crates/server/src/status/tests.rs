@@ -53,6 +53,7 @@ fn conflict() -> Failure {
 fn all() -> Vec<Failure> {
     vec![
         Failure::invalid("field", "why"),
+        Failure::invalid_script("why".into()),
         Failure::MissingMetadata,
         Failure::InvalidPosition,
         Failure::MessageTooLarge("large".into()),
@@ -94,9 +95,22 @@ fn assert_v1(failure: &Failure, code: Code, message: &str, trailers: &[(&str, &s
     }
     found.sort();
     let mut expected: Vec<_> = trailers.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let ours = failure.trailers();
+    expected.extend(ours.code.map(|code| ("annals-error-code".to_owned(), code.to_string())));
+    expected.extend(ours.retry_after.map(|delay| ("annals-retry-after-ms".to_owned(), delay.as_millis().to_string())));
     expected.sort();
     assert_eq!(found, expected, "{failure:?}");
     assert!(status.details().is_empty(), "Python trips over rich statuses of v1 calls");
+}
+
+#[test]
+fn the_error_code_arrives_in_both_generations() {
+    for failure in all() {
+        assert_eq!(ErrorTrailers::of(&failure.v1()), failure.trailers(), "{failure:?}");
+        assert_eq!(ErrorTrailers::of(&failure.v2(Recipient::default())), failure.trailers(), "{failure:?}");
+    }
+    let full = ErrorTrailers::of(&Failure::DiskFull { free: 5 }.decided(Position::new(1)).v1());
+    assert_eq!(full, ErrorTrailers { code: Some(ErrorCode::DiskFull), retry_after: Some(Duration::from_secs(5)) });
 }
 
 #[test]

@@ -16,9 +16,11 @@ impl Failure {
             trailers.insert(name, trailer(value));
         };
         let code = match self {
-            Failure::Invalid { .. } | Failure::InvalidPosition | Failure::SessionTwice(_) | Failure::SessionEmpty => {
-                Code::InvalidArgument
-            }
+            Failure::Invalid { .. }
+            | Failure::InvalidScript(_)
+            | Failure::InvalidPosition
+            | Failure::SessionTwice(_)
+            | Failure::SessionEmpty => Code::InvalidArgument,
             Failure::MissingMetadata => {
                 put("exception", "missing-required-metadata-property");
                 put("required-metadata-properties", "type,content-type");
@@ -122,6 +124,7 @@ impl Failure {
             Failure::Broken => Code::Unknown,
             Failure::Decided { failure, .. } => return failure.v1(),
         };
+        self.trailers().write(&mut trailers);
         Status::with_metadata(code, self.message(), trailers)
     }
 }

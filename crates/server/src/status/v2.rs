@@ -47,9 +47,10 @@ impl Failure {
         let mut trailers = MetadataMap::new();
         let (code, rich) = match self {
             Failure::Invalid { field, why } => (Code::InvalidArgument, bad_request(field, why)),
-            Failure::MissingMetadata | Failure::InvalidPosition | Failure::IndexNotFound(_) => {
-                (Code::InvalidArgument, bad_request("", &self.message()))
-            }
+            Failure::MissingMetadata
+            | Failure::InvalidScript(_)
+            | Failure::InvalidPosition
+            | Failure::IndexNotFound(_) => (Code::InvalidArgument, bad_request("", &self.message())),
             Failure::MessageTooLarge(message) => (Code::ResourceExhausted, bad_request("message", message)),
             Failure::AnswerTooLarge { .. } => (Code::OutOfRange, server("SERVER_MALFUNCTION", None)),
             Failure::Received { code, .. } => (*code, server("SERVER_MALFUNCTION", None)),
@@ -160,6 +161,7 @@ impl Failure {
             | Failure::Broken => (Code::Internal, server("SERVER_MALFUNCTION", None)),
             Failure::Decided { failure, .. } => return failure.v2(recipient),
         };
+        self.trailers().write(&mut trailers);
         let message = self.v2_message();
         let info =
             rpc::ErrorInfo { reason: rich.reason.to_owned(), domain: rich.domain.to_owned(), ..Default::default() };

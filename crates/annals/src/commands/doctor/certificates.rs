@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use annals_client::ErrorCode;
 use annals_client::{Host, Settings};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -22,7 +23,7 @@ use x509_parser::extensions::GeneralName;
 
 use super::{Check, Finding};
 
-const CHECK: Check = Check { name: "certificate", code: "ANN-3010" };
+const CHECK: Check = Check { name: "certificate", code: ErrorCode::DoctorCertificate };
 
 const DAY: i64 = 24 * 3_600;
 

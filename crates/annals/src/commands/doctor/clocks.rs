@@ -6,10 +6,11 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_client::Cluster;
+use annals_client::ErrorCode;
 
 use super::{Check, Finding};
 
-const CHECK: Check = Check { name: "clocks", code: "ANN-3011" };
+const CHECK: Check = Check { name: "clocks", code: ErrorCode::DoctorClocks };
 
 /// Difference in seconds that is too large for machines with a time service.
 const OFTEN: f64 = 1.0;
@@ -67,7 +68,7 @@ pub(super) fn compare(clocks: &[(u64, Clock)]) -> Option<Finding> {
 
 /// Compares the time of the newest event, in ticks of 100 ns, with all these clocks.
 pub(super) fn newest_event(ticks: u64, now: SystemTime, clocks: &[(u64, Clock)]) -> Option<Finding> {
-    const CHECK: Check = Check { name: "newest-event", code: "ANN-3018" };
+    const CHECK: Check = Check { name: "newest-event", code: ErrorCode::DoctorNewestEvent };
     const TICKS_PER_SECOND: f64 = 1e7;
     if ticks == 0 {
         return None;

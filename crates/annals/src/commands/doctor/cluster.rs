@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use annals_client::ErrorCode;
 use annals_client::connectors::ConnectorInfo;
 use annals_client::connectors::ConnectorState::{Paused, Running, Starting};
 use annals_client::{Client, Host, Lifetimes, ProjectionInfo, Settings};
@@ -22,11 +23,11 @@ const PAGE_PATIENCE: Duration = Duration::from_secs(2);
 /// Maximum number of entries that a member may be behind under load.
 const LAG_MAX: u64 = 10_000;
 
-const SERVER: Check = Check { name: "server", code: "ANN-3001" };
-const VERSIONS: Check = Check { name: "versions", code: "ANN-3005" };
-const LAG: Check = Check { name: "lag", code: "ANN-3007" };
-const PROJECTIONS: Check = Check { name: "projections", code: "ANN-3020" };
-const GROUPS: Check = Check { name: "groups", code: "ANN-3008" };
+const SERVER: Check = Check { name: "server", code: ErrorCode::DoctorServer };
+const VERSIONS: Check = Check { name: "versions", code: ErrorCode::DoctorVersions };
+const LAG: Check = Check { name: "lag", code: ErrorCode::DoctorLag };
+const PROJECTIONS: Check = Check { name: "projections", code: ErrorCode::DoctorProjections };
+const GROUPS: Check = Check { name: "groups", code: ErrorCode::DoctorGroups };
 
 pub(super) async fn look(settings: &Settings) -> Vec<Finding> {
     // These checks come first: they explain why nothing answers.
@@ -38,8 +39,8 @@ pub(super) async fn look(settings: &Settings) -> Vec<Finding> {
         Ok(status) => status,
         Err(error) => {
             let advice = error.code().map_or("look at the node's log", |code| match code {
-                "ANN-2006" => "give credentials: annals explain ANN-2006",
-                "ANN-2005" => "use an account in $ops or $admins",
+                ErrorCode::Unauthenticated => "give credentials: annals explain ANN-2006",
+                ErrorCode::AccessDenied => "use an account in $ops or $admins",
                 _ => "is it running, and is this its address? annals explain ANN-2001",
             });
             findings.push(Finding::fail(SERVER, error.to_string(), advice));
@@ -121,7 +122,7 @@ pub(super) async fn look_from_inside(
 }
 
 fn leader(status: &StatusReply) -> Finding {
-    const CHECK: Check = Check { name: "leader", code: "ANN-3002" };
+    const CHECK: Check = Check { name: "leader", code: ErrorCode::NoLeader };
     match status.leader {
         0 => Finding::fail(
             CHECK,
@@ -133,7 +134,7 @@ fn leader(status: &StatusReply) -> Finding {
 }
 
 fn voters(status: &StatusReply) -> Finding {
-    const CHECK: Check = Check { name: "voters", code: "ANN-3003" };
+    const CHECK: Check = Check { name: "voters", code: ErrorCode::DoctorVoters };
     let voters = status.nodes.iter().filter(|node| node.voter).count();
     let found = format!("{voters} of {} members", status.nodes.len());
     match voters {
@@ -167,7 +168,7 @@ async fn members(settings: &Settings, status: &StatusReply) -> Vec<ProbedMember>
 }
 
 fn reachable(members: &[ProbedMember]) -> Vec<Finding> {
-    const CHECK: Check = Check { name: "member", code: "ANN-3004" };
+    const CHECK: Check = Check { name: "member", code: ErrorCode::DoctorMember };
     let found = |member: &ProbedMember| match &member.answer {
         Ok(answer) => Finding::pass(CHECK, format!("node {} answers at {}", answer.node, member.node.address)),
         Err(error) => Finding::fail(
@@ -197,7 +198,7 @@ fn versions(members: &[ProbedMember]) -> Option<Finding> {
 
 /// Reports rules that all members know and that do not hold yet. None if a member does not tell.
 fn rules(members: &[ProbedMember]) -> Option<Finding> {
-    const CHECK: Check = Check { name: "rules", code: "ANN-3019" };
+    const CHECK: Check = Check { name: "rules", code: ErrorCode::DoctorRules };
     let answers: Option<Vec<&StatusReply>> = members.iter().map(|member| member.answer.as_ref().ok()).collect();
     let answers = answers?;
     let level = answers.iter().map(|answer| answer.rules_level).max()?;
@@ -212,7 +213,7 @@ fn rules(members: &[ProbedMember]) -> Option<Finding> {
 
 /// Returns a finding for each member that reports its disk.
 fn disks(members: &[ProbedMember]) -> Vec<Finding> {
-    const CHECK: Check = Check { name: "disk", code: "ANN-3012" };
+    const CHECK: Check = Check { name: "disk", code: ErrorCode::DoctorDiskSpace };
     let found = |member: &ProbedMember| {
         let answer = member.answer.as_ref().ok()?;
         let disk = answer.nodes.iter().find(|node| node.id == answer.node)?.disk?;
@@ -235,7 +236,7 @@ fn disks(members: &[ProbedMember]) -> Vec<Finding> {
 }
 
 fn stable(first: &StatusReply, later: &StatusReply) -> Finding {
-    const CHECK: Check = Check { name: "elections", code: "ANN-3006" };
+    const CHECK: Check = Check { name: "elections", code: ErrorCode::DoctorElections };
     if first.term == later.term {
         return Finding::pass(CHECK, "none while looking");
     }
@@ -281,7 +282,7 @@ fn projections(all: &[ProjectionInfo]) -> Finding {
 }
 
 fn connectors(all: &[ConnectorInfo]) -> Finding {
-    const CHECK: Check = Check { name: "connectors", code: "ANN-3021" };
+    const CHECK: Check = Check { name: "connectors", code: ErrorCode::DoctorConnectors };
     let ailing: Vec<&str> = all
         .iter()
         .filter(|own| !own.parked.is_empty() || !matches!(own.report.state, Starting | Running | Paused))

@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use annals_client::ErrorCode;
 use rustix::fs::statfs;
 use rustix::process::{Resource, getrlimit};
 
@@ -36,9 +37,9 @@ const REMOTE: &[(i64, &str)] = &[
 /// File systems whose files are gone with the container or the machine.
 const FLEETING: &[(i64, &str)] = &[(0x0102_1994, "tmpfs"), (0x794c_7630, "overlayfs")];
 
-const DATA: Check = Check { name: "data", code: "ANN-3017" };
-const DESCRIPTORS: Check = Check { name: "descriptors", code: "ANN-3015" };
-const HUGE_PAGES: Check = Check { name: "huge pages", code: "ANN-3016" };
+const DATA: Check = Check { name: "data", code: ErrorCode::DoctorData };
+const DESCRIPTORS: Check = Check { name: "descriptors", code: ErrorCode::DoctorDescriptors };
+const HUGE_PAGES: Check = Check { name: "huge pages", code: ErrorCode::DoctorHugePages };
 
 pub(super) fn look(data: &Path) -> Vec<Finding> {
     let mut findings = vec![descriptors()];
@@ -71,7 +72,7 @@ fn descriptors() -> Finding {
 }
 
 fn file_system(data: &Path) -> Finding {
-    const CHECK: Check = Check { name: "file system", code: "ANN-3013" };
+    const CHECK: Check = Check { name: "file system", code: ErrorCode::DoctorFileSystem };
     let kind = match statfs(data) {
         Ok(found) => found.f_type,
         Err(error) => return Finding::fail(CHECK, format!("cannot read it: {error}"), "look at the mount"),
@@ -93,7 +94,7 @@ fn file_system(data: &Path) -> Finding {
 }
 
 fn space(data: &Path) -> Finding {
-    const CHECK: Check = Check { name: "disk space", code: "ANN-3012" };
+    const CHECK: Check = Check { name: "disk space", code: ErrorCode::DoctorDiskSpace };
     let found = match statfs(data) {
         Ok(found) => found,
         Err(error) => return Finding::fail(CHECK, format!("cannot read it: {error}"), "look at the mount"),
@@ -120,7 +121,7 @@ pub(super) fn gib(bytes: u64) -> f64 {
 }
 
 fn flushes(data: &Path) -> Finding {
-    const CHECK: Check = Check { name: "flushes", code: "ANN-3014" };
+    const CHECK: Check = Check { name: "flushes", code: ErrorCode::DoctorFlushes };
     let mut took = match time_flushes(data) {
         Ok(took) => took,
         Err(error) => {

@@ -3,12 +3,13 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use annals_client::ErrorCode;
 use annals_client::Host;
 use tokio::net::lookup_host;
 
 use super::{Check, Finding};
 
-const CHECK: Check = Check { name: "names", code: "ANN-3009" };
+const CHECK: Check = Check { name: "names", code: ErrorCode::DoctorNames };
 
 /// Time limit for a resolver.
 const PATIENCE: Duration = Duration::from_secs(5);

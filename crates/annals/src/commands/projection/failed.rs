@@ -76,9 +76,15 @@ pub(super) async fn warn(projections: &Projections, name: &str, partition: &str)
     }
 }
 
+/// Returns true if a projection seems to have failed because it may not emit. The log stores the reason of a failure
+/// only as text, which a script can imitate. So use this for nothing but a hint.
+pub(super) fn is_about_emitting(reason: &str) -> bool {
+    reason.contains("'emit' is not allowed")
+}
+
 /// Names the remedy for the one reason whose text is KurrentDB's and does not tell it.
 pub(super) fn advise(reason: &str) {
-    if reason.contains("'emit' is not allowed") {
+    if is_about_emitting(reason) {
         eprintln!("note: to allow emitting: annals projection edit NAME --file FILE --emit");
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use annals_client::Error;
+use annals_client::{Error, ErrorCode};
 
 use crate::failure::{Code, Failure};
 
@@ -12,6 +12,9 @@ const SHOWN_CHARS_MAX: usize = 120;
 
 /// Returns the failure for a script that a server refused. Any other error stays as it is.
 pub(super) fn refused(error: Error, script: &str, file: &Path) -> Failure {
+    if !matches!(error.code(), Some(ErrorCode::InvalidScript | ErrorCode::InvalidRequest)) {
+        return error.into();
+    }
     let text = error.to_string();
     match pointer(&text, script, file) {
         Some(pointer) => failure(&text, &pointer),

@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use annals_client::error::find_cause;
 use parking_lot::Mutex;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::types::{Kind, Oid, Type};
@@ -46,8 +47,8 @@ impl PostgresSession {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         }
         let tls = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-        let (client, connection) =
-            config.connect(tokio_postgres_rustls::MakeRustlsConnect::new(tls)).await.map_err(fault)?;
+        let connected = config.connect(tokio_postgres_rustls::MakeRustlsConnect::new(tls)).await;
+        let (client, connection) = connected.map_err(|error| connect_fault(error, config.get_ssl_mode()))?;
         let connection = AbortOnDropHandle::new(tokio::spawn(connection));
         Ok(PostgresSession { client, _connection: connection, types: Mutex::default() })
     }
@@ -180,14 +181,25 @@ pub(super) fn is_plannable(sql: &str) -> bool {
     PLANNABLE.iter().any(|word| word.eq_ignore_ascii_case(first_word))
 }
 
+/// Classifies a failure to connect. The library does not expose the kind of an error, only its cause.
+fn connect_fault(error: Error, mode: SslMode) -> ConnectorFault {
+    let is_handshake = find_cause::<rustls::Error>(&error).is_some();
+    let is_network = error.is_closed() || find_cause::<std::io::Error>(&error).is_some();
+    if !is_handshake && (is_network || error.code().is_some()) {
+        return fault(error);
+    }
+
+    // The two sides have not agreed on TLS, or on a way to authenticate.
+    let may_be_tls = is_handshake || mode == SslMode::Require;
+    let hint = if may_be_tls { " (for TLS, name the CA in SSL_CERT_FILE, or write sslmode=disable)" } else { "" };
+    ConnectorFault::Misconfigured(format!("{}{hint}", with_causes(&error)))
+}
+
 /// Classifies an error by its SQLSTATE (PostgreSQL's manual, appendix A).
 pub(super) fn fault(error: Error) -> ConnectorFault {
     let text = error.as_db_error().map_or_else(|| with_causes(&error), |error| error.message().to_owned());
     match error.code().and_then(|code| code.code().get(..2)) {
         Some("21" | "22" | "23" | "44" | "54" | "P0") => ConnectorFault::Refused(text),
-        None if text.contains("TLS") => {
-            ConnectorFault::Misconfigured(format!("{text} (name the CA in SSL_CERT_FILE, or write sslmode=disable)"))
-        }
         None | Some("08" | "25" | "40" | "53" | "55" | "57" | "58") => ConnectorFault::Unreachable(text),
         Some(_) => ConnectorFault::Misconfigured(text),
     }

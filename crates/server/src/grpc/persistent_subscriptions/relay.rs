@@ -209,7 +209,7 @@ pub(super) async fn relay_lost(context: &Context, relay: u64) {
 /// reached, the client should look for a node that serves it.
 fn to_client_status(status: Status) -> Status {
     let by_the_leader = status.metadata().contains_key("annals-node");
-    if by_the_leader { status } else { Status::unavailable("Server Is Not Ready") }
+    if by_the_leader { status } else { Failure::NotReady.v1() }
 }
 
 impl Relay {

@@ -76,6 +76,8 @@ fn told(context: &Context, projection: &Projection) -> Result<statistics_resp::D
 /// Appends the warnings about the history of a projection to its reason, on a line that begins with
 /// [`HISTORY_WARNING`]. Official clients have no other field for them.
 fn with_warnings(reason: String, projection: &Projection) -> String {
+    // The reason may quote an event, which must not be able to pass for a warning.
+    let reason = reason.replace(HISTORY_WARNING, "history warning - ");
     let mut warnings = Vec::new();
     if let Some(through) = projection.live.recomputed_through {
         warnings.push(format!(

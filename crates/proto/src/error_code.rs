@@ -1,0 +1,179 @@
+//! The error codes of Annals, and the trailers in which a server sends them.
+//!
+//! A code never changes its meaning and is never reused. Errors with the same remedy share one, and each has a page
+//! in `docs/errors`. Programs decide by the code and by structured details, never by the text of an error: that
+//! text may quote a name which somebody else has chosen.
+
+use std::fmt;
+use std::time::Duration;
+
+use tonic::Status;
+use tonic::metadata::{MetadataMap, MetadataValue};
+
+const CODE_TRAILER: &str = "annals-error-code";
+const RETRY_AFTER_TRAILER: &str = "annals-retry-after-ms";
+
+macro_rules! error_codes {
+    ($($(#[$doc:meta])+ $variant:ident = $text:literal,)+) => {
+        /// The code under which an error is explained. From 1001 on: a node does not start. From 2001 on: a call
+        /// fails. From 3001 on: findings of `annals doctor`.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        pub enum ErrorCode {
+            $($(#[$doc])+ $variant,)+
+        }
+
+        impl ErrorCode {
+            /// All codes, in the order of their numbers.
+            pub const ALL: &[ErrorCode] = &[$(ErrorCode::$variant),+];
+
+            /// Returns the code as it is displayed and sent: `ANN-` and four digits.
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(ErrorCode::$variant => $text,)+
+                }
+            }
+        }
+    };
+}
+
+error_codes! {
+    /// The configuration is invalid.
+    InvalidConfiguration = "ANN-1001",
+    /// A node does not listen on the network without TLS.
+    TlsRequired = "ANN-1002",
+    /// The data directory belongs to another node.
+    ForeignDisk = "ANN-1003",
+    /// An address cannot be bound.
+    CannotListen = "ANN-1004",
+    /// A certificate cannot be used, or only one side speaks TLS.
+    TlsSetup = "ANN-1005",
+    /// Another process has the data directory.
+    DataInUse = "ANN-1006",
+    /// The data directory is damaged.
+    DataDamaged = "ANN-1007",
+    /// This release does not read the format of the files.
+    UnknownFormat = "ANN-1008",
+    /// The data directory is an older copy of what the node had.
+    OutdatedDisk = "ANN-1009",
+    /// The first administrator's password cannot be read.
+    AdminPassword = "ANN-1010",
+    /// A file cannot be read or written.
+    FileAccess = "ANN-1011",
+    /// Replication did not start.
+    ReplicationStart = "ANN-1012",
+    /// No node answers in time. A write may have been applied.
+    Unavailable = "ANN-2001",
+    /// A stream was not in the expected state. Nothing was written.
+    WrongExpectedRevision = "ANN-2002",
+    /// The stream is deleted. Nothing was written.
+    StreamDeleted = "ANN-2003",
+    /// The object does not exist.
+    NotFound = "ANN-2004",
+    /// The account lacks a permission.
+    AccessDenied = "ANN-2005",
+    /// The credentials are missing or wrong.
+    Unauthenticated = "ANN-2006",
+    /// The call needs the leader, which is another node.
+    NotLeader = "ANN-2007",
+    /// A rate limit or quota is exceeded.
+    LimitExceeded = "ANN-2008",
+    /// The request is invalid. A retry cannot succeed.
+    InvalidRequest = "ANN-2009",
+    /// Appends are rejected because the leader's disk is nearly full.
+    DiskFull = "ANN-2010",
+    /// The request needs a higher rules level.
+    RulesTooOld = "ANN-2011",
+    /// A connector's definition holds a secret.
+    SecretInDefinition = "ANN-2012",
+    /// The script of a projection or query cannot be loaded.
+    InvalidScript = "ANN-2013",
+    /// A connector's definition names a file, variable or bucket that is not allowed.
+    ConnectorAccess = "ANN-2014",
+    /// The server does not answer `annals doctor`.
+    DoctorServer = "ANN-3001",
+    /// No node is known to lead.
+    NoLeader = "ANN-3002",
+    /// The number of voters is even, or one.
+    DoctorVoters = "ANN-3003",
+    /// A member is not reached at its advertised address.
+    DoctorMember = "ANN-3004",
+    /// The nodes run different releases.
+    DoctorVersions = "ANN-3005",
+    /// Elections are frequent.
+    DoctorElections = "ANN-3006",
+    /// A node lags.
+    DoctorLag = "ANN-3007",
+    /// A consumer group needs attention.
+    DoctorGroups = "ANN-3008",
+    /// A host name does not resolve as it should.
+    DoctorNames = "ANN-3009",
+    /// A certificate is invalid or expires soon.
+    DoctorCertificate = "ANN-3010",
+    /// The clocks differ.
+    DoctorClocks = "ANN-3011",
+    /// A disk is filling up.
+    DoctorDiskSpace = "ANN-3012",
+    /// The file system is unsuitable.
+    DoctorFileSystem = "ANN-3013",
+    /// Flushes to disk are suspiciously fast or slow.
+    DoctorFlushes = "ANN-3014",
+    /// The limit of file descriptors is low.
+    DoctorDescriptors = "ANN-3015",
+    /// Transparent huge pages are always on.
+    DoctorHugePages = "ANN-3016",
+    /// The data directory cannot be examined.
+    DoctorData = "ANN-3017",
+    /// The newest event has a time in the future.
+    DoctorNewestEvent = "ANN-3018",
+    /// The rules level can be raised.
+    DoctorRules = "ANN-3019",
+    /// A projection has failed.
+    DoctorProjections = "ANN-3020",
+    /// A connector needs attention.
+    DoctorConnectors = "ANN-3021",
+}
+
+impl fmt::Display for ErrorCode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// The additions of Annals to the status of a failed call. They are trailers, which official clients ignore. Streams,
+/// revisions and the leader's address are not here, because the official trailers and details have them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ErrorTrailers {
+    /// None if the error has no code, if the server is not Annals, or if this release does not know the code.
+    pub code: Option<ErrorCode>,
+    /// Set if the call was certainly not applied and may succeed later: the time to wait before a retry.
+    pub retry_after: Option<Duration>,
+}
+
+impl ErrorTrailers {
+    /// Reads the trailers of a status. Invalid values count as missing.
+    pub fn of(status: &Status) -> Self {
+        let trailer = |name| status.metadata().get(name)?.to_str().ok();
+        let sent_code = trailer(CODE_TRAILER);
+        let code = ErrorCode::ALL.iter().copied().find(|code| Some(code.as_str()) == sent_code);
+        let milliseconds = trailer(RETRY_AFTER_TRAILER).and_then(|text| text.parse().ok());
+        ErrorTrailers { code, retry_after: milliseconds.map(Duration::from_millis) }
+    }
+
+    /// Adds the fields that are set to the trailers of a status.
+    pub fn write(self, trailers: &mut MetadataMap) {
+        if let Some(code) = self.code {
+            trailers.insert(CODE_TRAILER, MetadataValue::from_static(code.as_str()));
+        }
+        if let Some(delay) = self.retry_after {
+            trailers.insert(RETRY_AFTER_TRAILER, u64::try_from(delay.as_millis()).unwrap_or(u64::MAX).into());
+        }
+    }
+}
+
+impl ErrorCode {
+    /// Returns a status with this code in its trailers.
+    pub fn attach(self, mut status: Status) -> Status {
+        ErrorTrailers { code: Some(self), retry_after: None }.write(status.metadata_mut());
+        status
+    }
+}
