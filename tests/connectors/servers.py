@@ -26,7 +26,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from harness import PATIENCE, free_port, sql, until
 from standardwebhooks import Webhook
 
-SECRET = os.environ["HOOK_SECRET"] = "whsec_" + base64.b64encode(b"twenty-four bytes at least").decode()
+SECRET = os.environ["CONNECTOR_HOOK_SECRET"] = "whsec_" + base64.b64encode(b"twenty-four bytes at least").decode()
 
 
 def directory():
@@ -221,7 +221,7 @@ class Http:
         threading.Thread(target=server.serve_forever, daemon=True).start()
 
     def target(self, name):
-        return f"kind = 'http'\nurl = 'http://127.0.0.1:{self.port}/{name}'\nallow_private = true\nsecrets.env = 'HOOK_SECRET'\n"
+        return f"kind = 'http'\nurl = 'http://127.0.0.1:{self.port}/{name}'\nallow_private = true\nsecrets.env = 'CONNECTOR_HOOK_SECRET'\n"
 
     def read(self, name):
         return list(self.taken[name])

@@ -18,6 +18,14 @@ from harness import annals, free_port, until
 FULL = "FULL" in os.environ
 TARGETS = ["postgres", "http", "parquet", "ndjson", "kafka", "nats", "rabbitmq"]
 FILES = servers.directory()
+SECRETS = servers.directory()
+# For workers and for `apply`.
+os.environ |= {
+    "ANNALS_CONNECTOR_SECRETS_DIR": str(SECRETS),
+    "ANNALS_CONNECTOR_ENV_PREFIX": "CONNECTOR_",
+    "ANNALS_CONNECTOR_FILES_DIR": str(FILES.parent),
+    "ANNALS_CONNECTOR_S3_BUCKETS": "*",
+}
 # Everything that a test has started. It is ended after the test.
 started = contextlib.ExitStack()
 

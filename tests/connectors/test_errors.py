@@ -106,8 +106,8 @@ def test_c11_secrets_are_refused_and_never_repeated():
         said = refusal(head + line)
         assert "ANN-2012" in said and secret not in said
     assert secret not in refusal(f"{head}password = x{secret}")
-    os.environ["TOKEN"] = f"Bearer {secret}"
-    sink, worker = Sink("http", "authorization.env = 'TOKEN'"), Worker("--log=debug")
+    os.environ["CONNECTOR_TOKEN"] = f"Bearer {secret}"
+    sink, worker = Sink("http", "authorization.env = 'CONNECTOR_TOKEN'"), Worker("--log=debug")
     sink.system.answers[sink.name] = lambda data, headers: (
         [422, 401][data["n"]],
         {},
@@ -116,7 +116,7 @@ def test_c11_secrets_are_refused_and_never_repeated():
     sink.append(1)
     sink.wait(parked=1)
     sink.append(1)
-    assert "401 Unauthorized ***" in sink.wait(state="misconfigured")["error"]
+    assert sink.wait(state="misconfigured")["error"].endswith("401 Unauthorized")
     assert secret not in json.dumps(annals("export", "--system", "--prefix", "$")) + worker.log.read_text()
 
 

@@ -15,10 +15,10 @@ from support import Connector, Worker, load, system
 from test_sources import post, signed
 
 os.environ |= {
-    "REPORTS_PASSWORD": "not asked for",
-    "RABBIT_PASSWORD": "guest",
-    "PARTNER_SECRET": SECRET,
-    "STRIPE_SECRET": SECRET,
+    "CONNECTOR_REPORTS_PASSWORD": "not asked for",
+    "CONNECTOR_RABBIT_PASSWORD": "guest",
+    "CONNECTOR_PARTNER_SECRET": SECRET,
+    "CONNECTOR_STRIPE_SECRET": SECRET,
 }
 PLACED = {"customer": "ada", "cents": 1200}
 

@@ -43,7 +43,7 @@ def signed(scheme, id, body, now):
 
 
 def webhook(scheme):
-    source = f"kind = 'webhook'\nsignature = '{scheme}'\nsecrets.env = 'HOOK_SECRET'"
+    source = f"kind = 'webhook'\nsignature = '{scheme}'\nsecrets.env = 'CONNECTOR_HOOK_SECRET'"
     return Connector().apply(source, "stream = '.data.stream'\ntype = '\"Delivered\"'").name
 
 

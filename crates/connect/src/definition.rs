@@ -8,14 +8,14 @@ use std::time::SystemTime;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use crate::access::ConnectorAccess;
 use crate::expression::JqExpression;
-use crate::secret::{PublicUrl, SecretPlace};
+use crate::redaction;
+use crate::secret::{PublicUrl, ReceiverUrl, SecretPlace, in_the_open};
 use crate::signature::SignatureScheme;
 
 const DEFINITION_BYTES_MAX: usize = 32 * 1024;
 const NAME_BYTES_MAX: usize = 64;
-/// Characters of an error that are kept.
-const ERROR_CHARS_MAX: usize = 500;
 
 /// The definition of a connector.
 pub struct ConnectorDefinition {
@@ -26,6 +26,8 @@ pub struct ConnectorDefinition {
     pub(crate) text: String,
     pub(crate) route: ConnectorRoute,
     pub(crate) errors: ErrorPolicy,
+    /// The files and variables that it may use: none, until [`ConnectorDefinition::with_access`] allows some.
+    pub(crate) access: ConnectorAccess,
 }
 
 /// A text that defines no connector. It never repeats a secret.
@@ -174,7 +176,7 @@ pub(crate) enum ColumnType {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HttpSettings {
-    pub(crate) url: PublicUrl,
+    pub(crate) url: ReceiverUrl,
     #[serde(default)]
     pub(crate) secrets: SecretPlaces,
     pub(crate) authorization: Option<SecretPlace>,
@@ -297,6 +299,7 @@ impl FromStr for ConnectorDefinition {
                 let reading: KafkaReading = section("source", take(&mut source, &["from", "tombstones"]))?;
                 demand(matches!(reading.from, Beginning::Start | Beginning::End), "a topic is read from start or end")?;
                 let settings = KafkaSourceSettings { kafka: section("source", source)?, reading };
+                settings.kafka.check()?;
                 (kind, ConnectorRoute::FromKafka(settings, section("target", target)?))
             }
             [kind @ Some("webhook"), None] => {
@@ -318,11 +321,17 @@ impl FromStr for ConnectorDefinition {
             text: text.to_owned(),
             route,
             errors,
+            access: ConnectorAccess::default(),
         })
     }
 }
 
 impl ConnectorDefinition {
+    /// Allows it to use some files, variables and buckets of this machine.
+    pub fn with_access(self, access: &ConnectorAccess) -> Self {
+        ConnectorDefinition { access: access.clone(), ..self }
+    }
+
     /// True if the connector makes its own table, which a reset can empty.
     pub fn makes_table(&self) -> bool {
         matches!(&self.route, ConnectorRoute::Out(_, TargetSettings::Postgres(own)) if own.on.is_empty())
@@ -334,9 +343,7 @@ impl ConnectorDefinition {
         let secrets: Vec<&SecretPlace> = match &self.route {
             ConnectorRoute::Out(_, TargetSettings::Postgres(own)) => own.password.iter().collect(),
             ConnectorRoute::Out(_, TargetSettings::Rabbitmq(own, _)) => own.password.iter().collect(),
-            ConnectorRoute::Out(_, TargetSettings::Http(own, _)) => {
-                own.secrets.0.iter().chain(&own.authorization).collect()
-            }
+            ConnectorRoute::Out(_, TargetSettings::Http(own, _)) => own.secret_places(),
             ConnectorRoute::Out(_, TargetSettings::Nats(own, _)) => {
                 own.password.iter().chain(&own.credentials).collect()
             }
@@ -344,13 +351,11 @@ impl ConnectorDefinition {
             | ConnectorRoute::FromKafka(KafkaSourceSettings { kafka, .. }, _) => {
                 kafka.sasl.iter().map(|sasl| &sasl.password).collect()
             }
-            ConnectorRoute::Out(_, TargetSettings::Files(_)) | ConnectorRoute::FromWebhook(..) => Vec::new(),
+            ConnectorRoute::FromWebhook(webhook, _) => webhook.secrets.0.iter().collect(),
+            ConnectorRoute::Out(_, TargetSettings::Files(_)) => Vec::new(),
         };
-        let secrets: Vec<String> = secrets.into_iter().filter_map(|secret| secret.read().ok()).collect();
-        // Word by word: of `Bearer x`, only x may come back.
-        let words = secrets.iter().flat_map(|secret| secret.split_whitespace());
-        let text = words.fold(error.to_owned(), |text, word| text.replace(word, "***"));
-        text.chars().take(ERROR_CHARS_MAX).map(|own| if own.is_control() { ' ' } else { own }).collect()
+        let values: Vec<String> = secrets.into_iter().flat_map(SecretPlace::values_read).collect();
+        redaction::redact(error, &values)
     }
 }
 
@@ -411,23 +416,52 @@ impl TargetSettings {
                     files.path.starts_with('/') || files.path.starts_with("s3://"),
                     "`path` begins with / or s3://",
                 )?;
+                if let Some((bucket, _)) = files.bucket_and_prefix() {
+                    // The name becomes part of a URL, in which other characters could select another host.
+                    let is_name = bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+                    let is_plain = is_name && !bucket.is_empty() && !files.path.contains('?');
+                    demand(is_plain, &in_the_open("`path` is s3://BUCKET/PREFIX; the worker has the credentials"))?;
+                }
                 let is_free = |name: &String| is_word(name) && !FILE_COLUMNS.contains(&name.as_str());
                 demand(files.columns.keys().all(is_free), "a column needs a plain name that no built-in one has")
             }
-            TargetSettings::Http(http, _) => {
-                demand(matches!(http.url.0.scheme(), "http" | "https"), "`url` begins with https:// or http://")?;
-                demand(http.url.0.username().is_empty(), "credentials belong into `authorization` (ANN-2012)")?;
-                demand(
-                    http.timeout_seconds.is_none_or(|seconds| seconds.get() <= 50),
-                    "`timeout_seconds` is at most 50",
-                )
-            }
+            TargetSettings::Http(http, _) => demand(
+                http.timeout_seconds.is_none_or(|seconds| seconds.get() <= 50),
+                "`timeout_seconds` is at most 50",
+            ),
             TargetSettings::Nats(nats, _) => demand(
                 nats.url.0.username().is_empty() || nats.password.is_some(),
-                "a token belongs into `password` (ANN-2012)",
+                &in_the_open("a token belongs into `password`"),
             ),
-            TargetSettings::Postgres(_) | TargetSettings::Kafka(..) | TargetSettings::Rabbitmq(..) => Ok(()),
+            TargetSettings::Kafka(kafka, _) => kafka.check(),
+            TargetSettings::Postgres(_) | TargetSettings::Rabbitmq(..) => Ok(()),
         }
+    }
+}
+
+impl HttpSettings {
+    /// Returns every secret that the receiver knows.
+    pub(crate) fn secret_places(&self) -> Vec<&SecretPlace> {
+        let url = match &self.url {
+            ReceiverUrl::Public(_) => None,
+            ReceiverUrl::Secret(place) => Some(place),
+        };
+        self.secrets.0.iter().chain(&self.authorization).chain(url).collect()
+    }
+}
+
+impl FilesSettings {
+    /// Returns the two parts of a path that begins with `s3://`.
+    pub(crate) fn bucket_and_prefix(&self) -> Option<(&str, &str)> {
+        let path = self.path.strip_prefix("s3://")?;
+        Some(path.split_once('/').unwrap_or((path, "")))
+    }
+}
+
+impl KafkaSettings {
+    fn check(&self) -> Result<(), InvalidConnector> {
+        let is_address = |broker: &String| !broker.contains(['@', '?', '#', '=']);
+        demand(self.brokers.iter().all(is_address), &in_the_open("a broker is host:port; a login belongs into `sasl`"))
     }
 }
 
@@ -460,7 +494,7 @@ impl TryFrom<toml::Value> for Beginning {
 }
 
 impl TryFrom<toml::Value> for SecretPlaces {
-    type Error = &'static str;
+    type Error = String;
 
     fn try_from(value: toml::Value) -> Result<Self, Self::Error> {
         let values = value.as_array().filter(|values| !values.is_empty()).cloned().unwrap_or_else(|| vec![value]);

@@ -87,7 +87,8 @@ impl TryFrom<String> for JqExpression {
         let ours = matches::functions();
         let replaced = ours.each_ref().map(|(name, ..)| *name);
         let library = jaq_core::funs().chain(jaq_std::funs()).chain(jaq_json::funs());
-        let functions = library.filter(|(name, ..)| !replaced.contains(name)).chain(ours);
+        // The word is rejected above. Without the function, no other spelling can reach the environment either.
+        let functions = library.filter(|(name, ..)| !replaced.contains(name) && *name != "env").chain(ours);
         let filter = Compiler::default().with_funs(functions).compile(modules).map_err(|_| invalid())?;
         let reads = paths::read_by(&text).ok_or_else(invalid)?;
         Ok(JqExpression { text, filter, reads })
@@ -208,7 +209,20 @@ mod tests {
 
     #[test]
     fn what_may_not_end_or_looks_outside_is_refused_but_fields_may_have_such_names() {
-        for expression in ["def f: f; f", "[repeat(1)]", r#""\(env.HOME)""#, "$ENV", "halt", "input"] {
+        let endless = ["def f: f; f", "[repeat(1)]", "halt"];
+        let outside = [
+            r#""\(env.HOME)""#,
+            r#"@base64 "\({a: env})""#,
+            "$ENV",
+            "{$ENV}",
+            "$__prog_args",
+            "input",
+            "input_filename",
+            r#"import "/etc/passwd" as $p; $p"#,
+            r#"include "a"; ."#,
+            "std::env",
+        ];
+        for expression in endless.into_iter().chain(outside) {
             assert!(JqExpression::try_from(expression.to_owned()).is_err(), "{expression}");
         }
         assert_eq!(value(".data.range", r#"{"range": 9007199254740993}"#).as_deref(), Ok("9007199254740993"));

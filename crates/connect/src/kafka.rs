@@ -4,6 +4,7 @@ use krafka::auth::{AuthConfig, TlsConfig};
 use krafka::consumer::{AutoOffsetReset, Consumer, IsolationLevel, TopicPartition};
 use krafka::{Kafka, KrafkaError};
 
+use crate::access::ConnectorAccess;
 use crate::definition::{KafkaSettings, SaslMechanism, SaslSettings};
 use crate::fault::{ConnectorFault, Result, with_causes};
 
@@ -13,13 +14,13 @@ const POLL_MAX: i32 = 900;
 const REFUSALS: [&str; 3] = ["MessageTooLarge", "RecordListTooLarge", "InvalidRecord"];
 
 /// Connects, and checks that the topic is there.
-pub(crate) async fn connect(settings: &KafkaSettings) -> Result<Kafka> {
+pub(crate) async fn connect(settings: &KafkaSettings, access: &ConnectorAccess) -> Result<Kafka> {
     let mut security = match &settings.sasl {
         None => AuthConfig::plaintext(),
         Some(SaslSettings { mechanism, user, password }) => match mechanism {
-            SaslMechanism::Plain => AuthConfig::sasl_plain(user, password.read()?),
-            SaslMechanism::Scram256 => AuthConfig::sasl_scram_sha256(user, password.read()?),
-            SaslMechanism::Scram512 => AuthConfig::sasl_scram_sha512(user, password.read()?),
+            SaslMechanism::Plain => AuthConfig::sasl_plain(user, password.read(access)?),
+            SaslMechanism::Scram256 => AuthConfig::sasl_scram_sha256(user, password.read(access)?),
+            SaslMechanism::Scram512 => AuthConfig::sasl_scram_sha512(user, password.read(access)?),
         },
     };
     if settings.tls {

@@ -10,8 +10,10 @@
 //!   that was replaced (`progress`), and a target that holds the checkpoint rejects its writes.
 //! - After any failure whose outcome is unknown, a sink begins anew by asking the target how far it has come.
 //! - No checkpoint passes an event before that is in the target, or durably parked.
+//! - A definition reaches files and variables only through `access`, and its errors are stored only through `redaction`.
 #![forbid(unsafe_code)]
 
+mod access;
 mod checkpoint;
 mod columns;
 mod definition;
@@ -26,6 +28,7 @@ mod metrics;
 mod owner;
 mod parking;
 mod progress;
+mod redaction;
 mod secret;
 mod seeded;
 mod signature;
@@ -36,6 +39,7 @@ mod trial;
 mod window;
 mod worker;
 
+pub use access::ConnectorAccess;
 pub use definition::{Beginning, ConnectorDefinition, InvalidConnector};
 pub use fault::ConnectorFault;
 pub use listener::WorkerListener;

@@ -7,6 +7,7 @@ use annals_client::connectors::{self, ConnectorEntry, ConnectorState};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::access::ConnectorAccess;
 use crate::definition::{ConnectorDefinition, ConnectorRoute};
 use crate::fault::{ConnectorFault, Result};
 use crate::mapping::EventMapping;
@@ -23,10 +24,16 @@ const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Runs a connector whenever this worker gets it, until the sender of its entry is dropped.
-pub(crate) async fn compete(client: Client, name: String, worker: String, mut entry: watch::Receiver<ConnectorEntry>) {
+pub(crate) async fn compete(
+    client: Client,
+    name: String,
+    worker: String,
+    access: ConnectorAccess,
+    mut entry: watch::Receiver<ConnectorEntry>,
+) {
     let mut told = String::new();
     while entry.has_changed().is_ok() {
-        let Err(fault) = own(&client, &name, &worker, &mut entry).await else { return };
+        let Err(fault) = own(&client, &name, &worker, &access, &mut entry).await else { return };
         if told != fault.to_string() {
             told = fault.to_string();
             tracing::info!(connector = name, why = told, "this worker stands by");
@@ -35,7 +42,13 @@ pub(crate) async fn compete(client: Client, name: String, worker: String, mut en
     }
 }
 
-async fn own(client: &Client, name: &str, worker: &str, entry: &mut watch::Receiver<ConnectorEntry>) -> Result<()> {
+async fn own(
+    client: &Client,
+    name: &str,
+    worker: &str,
+    access: &ConnectorAccess,
+    entry: &mut watch::Receiver<ConnectorEntry>,
+) -> Result<()> {
     let mut ownership = client.groups().consume(&connectors::ownership(name), 1).await?;
     let progress = ConnectorProgress::claim(client, name, worker).await?;
     let is_source = entry.borrow().is_source;
@@ -48,20 +61,24 @@ async fn own(client: &Client, name: &str, worker: &str, entry: &mut watch::Recei
         // The loss of the connector comes first: another worker may have it by now.
         biased;
         lost = lost => lost,
-        ended = follow(&progress, entry) => ended,
+        ended = follow(&progress, access, entry) => ended,
         failed = progress.keep_stored() => failed,
         () = progress.keep_measured(is_source) => Ok(()),
     }
 }
 
 /// Runs each version of a connector until there is another one.
-async fn follow(progress: &ConnectorProgress, entries: &mut watch::Receiver<ConnectorEntry>) -> Result<()> {
+async fn follow(
+    progress: &ConnectorProgress,
+    access: &ConnectorAccess,
+    entries: &mut watch::Receiver<ConnectorEntry>,
+) -> Result<()> {
     while entries.has_changed().is_ok() {
         let (entry, stop) = (entries.borrow_and_update().clone(), CancellationToken::new());
         let work = async {
             if progress.begin(&entry) {
-                match entry.definition.parse() {
-                    Ok(definition) => Box::pin(persist(progress, &definition, &entry, &stop)).await,
+                match entry.definition.parse::<ConnectorDefinition>() {
+                    Ok(definition) => Box::pin(persist(progress, &definition.with_access(access), &entry, &stop)).await,
                     Err(error) => progress.enter(ConnectorState::Misconfigured, Some(format!("{error}"))),
                 }
             }
@@ -100,7 +117,8 @@ async fn persist(
             // Every worker that listens takes deliveries. The owner only reports.
             ConnectorRoute::FromWebhook(webhook, _) => {
                 progress.report.lock().oldest = None;
-                webhook.signature.keys(&webhook.secrets.0).map(|_| progress.enter(ConnectorState::Running, None))
+                let keys = webhook.signature.keys(&webhook.secrets.0, &definition.access);
+                keys.map(|_| progress.enter(ConnectorState::Running, None))
             }
         };
         let Err(fault) = result else { return };

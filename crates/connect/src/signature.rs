@@ -9,6 +9,7 @@ use http::HeaderMap;
 use ring::hmac;
 use serde::Deserialize;
 
+use crate::access::ConnectorAccess;
 use crate::expression::field;
 use crate::fault::{ConnectorFault, Result};
 use crate::secret::SecretPlace;
@@ -27,8 +28,8 @@ pub(crate) enum SignatureScheme {
 }
 
 impl SignatureScheme {
-    pub(crate) fn keys(self, secrets: &[SecretPlace]) -> Result<Vec<hmac::Key>> {
-        secrets.iter().map(|secret| self.key(&secret.read()?)).collect()
+    pub(crate) fn keys(self, secrets: &[SecretPlace], access: &ConnectorAccess) -> Result<Vec<hmac::Key>> {
+        secrets.iter().map(|secret| self.key(&secret.read(access)?)).collect()
     }
 
     fn key(self, secret: &str) -> Result<hmac::Key> {

@@ -58,7 +58,7 @@ impl<'a> ConnectorSink<'a> {
 
     /// Works until `stop` is cancelled and the batch under way is done. After an error, call it again.
     pub(crate) async fn run(&mut self, stop: &CancellationToken) -> Result<()> {
-        let mut target = self.progress.watching(targets::connect(self.mapping.target)).await?;
+        let mut target = self.progress.watching(targets::connect(self.mapping.target, &self.definition.access)).await?;
         self.serve(&mut *target, stop).await
     }
 

@@ -11,6 +11,7 @@ use annals_client::connectors::ConnectorMark;
 use async_trait::async_trait;
 
 pub(crate) use self::http::{HttpFailure, HttpTarget};
+use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::TargetSettings;
 use crate::fault::Result;
@@ -61,15 +62,18 @@ pub(crate) trait SinkTarget: Send + Sync {
 }
 
 /// Connects, and checks what can be checked without writing.
-pub(crate) async fn connect(settings: &TargetSettings) -> Result<Box<dyn SinkTarget + '_>> {
+pub(crate) async fn connect<'a>(
+    settings: &'a TargetSettings,
+    access: &'a ConnectorAccess,
+) -> Result<Box<dyn SinkTarget + 'a>> {
     // Several libraries take the cryptography of the process. An error means that it is installed already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     Ok(match settings {
-        TargetSettings::Postgres(settings) => Box::new(postgres::connect(settings).await?),
-        TargetSettings::Files(settings) => Box::new(files::connect(settings).await?),
-        TargetSettings::Http(settings, _) => Box::new(http::connect(settings).await?),
-        TargetSettings::Kafka(settings, _) => Box::new(kafka::connect(settings).await?),
-        TargetSettings::Nats(settings, _) => Box::new(nats::connect(settings).await?),
-        TargetSettings::Rabbitmq(settings, _) => Box::new(rabbitmq::connect(settings).await?),
+        TargetSettings::Postgres(settings) => Box::new(postgres::connect(settings, access).await?),
+        TargetSettings::Files(settings) => Box::new(files::connect(settings, access).await?),
+        TargetSettings::Http(settings, _) => Box::new(http::connect(settings, access).await?),
+        TargetSettings::Kafka(settings, _) => Box::new(kafka::connect(settings, access).await?),
+        TargetSettings::Nats(settings, _) => Box::new(nats::connect(settings, access).await?),
+        TargetSettings::Rabbitmq(settings, _) => Box::new(rabbitmq::connect(settings, access).await?),
     })
 }

@@ -87,9 +87,13 @@ impl ConnectorDefinition {
 
         let checked = tokio::time::timeout(CHECK_WITHIN, async {
             match &self.route {
-                ConnectorRoute::Out(_, target) => return targets::connect(target).await?.check(&sample).await,
-                ConnectorRoute::FromKafka(source, _) => drop(kafka::connect(&source.kafka).await?),
-                ConnectorRoute::FromWebhook(webhook, _) => drop(webhook.signature.keys(&webhook.secrets.0)?),
+                ConnectorRoute::Out(_, target) => {
+                    return targets::connect(target, &self.access).await?.check(&sample).await;
+                }
+                ConnectorRoute::FromKafka(source, _) => drop(kafka::connect(&source.kafka, &self.access).await?),
+                ConnectorRoute::FromWebhook(webhook, _) => {
+                    drop(webhook.signature.keys(&webhook.secrets.0, &self.access)?)
+                }
             }
             Ok(Vec::new())
         });

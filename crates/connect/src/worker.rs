@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
+use crate::access::ConnectorAccess;
 use crate::listener::WorkerListener;
 use crate::owner;
 use crate::sources::webhook::Webhooks;
@@ -24,6 +25,8 @@ pub struct WorkerOptions {
     pub name: String,
     /// It runs only these connectors. Empty: all.
     pub only: Vec<String>,
+    /// The files, variables and buckets that definitions may name.
+    pub access: ConnectorAccess,
     /// Serves metrics and webhooks.
     pub listener: Option<WorkerListener>,
 }
@@ -94,14 +97,16 @@ impl ConnectorWorker {
     fn take_up(&mut self, mut all: BTreeMap<String, ConnectorEntry>) {
         all.retain(|name, _| self.options.only.is_empty() || self.options.only.contains(name));
         match &self.webhooks {
-            Some(webhooks) => webhooks.define(&all),
+            Some(webhooks) => webhooks.define(&all, &self.options.access),
             None => all.retain(|_, entry| entry.kind != "webhook"),
         }
         self.entries.retain(|name, _| all.contains_key(name));
         for (name, entry) in all {
             let sender = self.entries.entry(name.clone()).or_insert_with(|| {
                 let (sender, receiver) = watch::channel(entry.clone());
-                self.tasks.spawn(owner::compete(self.client.clone(), name, self.options.name.clone(), receiver));
+                let worker = self.options.name.clone();
+                let access = self.options.access.clone();
+                self.tasks.spawn(owner::compete(self.client.clone(), name, worker, access, receiver));
                 sender
             });
             if *sender.borrow() != entry {

@@ -99,7 +99,7 @@ error_codes! {
     DoctorMember = "ANN-3004",
     /// The nodes run different releases.
     DoctorVersions = "ANN-3005",
-    /// Elections are frequent.
+    /// An election took place during the checks.
     DoctorElections = "ANN-3006",
     /// A node lags.
     DoctorLag = "ANN-3007",
@@ -115,13 +115,13 @@ error_codes! {
     DoctorDiskSpace = "ANN-3012",
     /// The file system is unsuitable.
     DoctorFileSystem = "ANN-3013",
-    /// Flushes to disk are suspiciously fast or slow.
+    /// Flushes to disk are slow, or fail.
     DoctorFlushes = "ANN-3014",
     /// The limit of file descriptors is low.
     DoctorDescriptors = "ANN-3015",
     /// Transparent huge pages are always on.
     DoctorHugePages = "ANN-3016",
-    /// The data directory cannot be examined.
+    /// The data directory does not exist.
     DoctorData = "ANN-3017",
     /// The newest event has a time in the future.
     DoctorNewestEvent = "ANN-3018",

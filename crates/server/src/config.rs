@@ -180,6 +180,21 @@ options! {
     /// The address and port on which that worker serves its metrics and takes webhooks, without TLS.
     connector_listen: Option<SocketAddr> = None,
 
+    /// The directory from which that worker reads the secrets that definitions name as files.
+    /// Without it, none can be read. Keep nothing else there.
+    connector_secrets_dir: Option<PathBuf> = None,
+
+    /// The beginning of the variables that definitions may name as secrets, such as `CONNECTOR_`.
+    /// Without it, none can be read.
+    connector_env_prefix: Option<String> = None,
+
+    /// The directory in which that worker may write files. Without it, it writes none.
+    connector_files_dir: Option<PathBuf> = None,
+
+    /// The buckets in which that worker may write files, separated by commas; `*` for all.
+    /// Without it, it uses none.
+    connector_s3_buckets: Option<String> = None,
+
     /// The log level, or directives such as `info,annals_raft=debug`.
     log: String = "info".to_owned(),
 

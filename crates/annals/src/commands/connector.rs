@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use annals_client::Client;
 use annals_client::connectors::{ConnectorInfo, ConnectorState, ParkedRecord};
-use annals_connect::{Beginning, ConnectorDefinition, TriedEvent};
+use annals_connect::{Beginning, ConnectorAccess, ConnectorDefinition, TriedEvent};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -47,6 +47,8 @@ Examples:
         /// Do not connect to the other system: this machine lacks the way there, or the secrets.
         #[arg(long)]
         no_check: bool,
+        #[command(flatten)]
+        access: run::AccessFlags,
     },
     /// Run connectors. Start several workers, and one takes over from another.
     #[command(after_help = "\
@@ -229,7 +231,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let (done, name, change) = match arguments.command {
         Command::Run(flags) => return run::run(client, flags).await,
         Command::Try { file, limit } => return try_out(&client, &read(&file)?, limit, format).await,
-        Command::Apply { files, dry_run, no_check } => return apply(&client, &files, dry_run, no_check, format).await,
+        Command::Apply { files, dry_run, no_check, access } => {
+            return apply(&client, &files, &access.into(), dry_run, no_check, format).await;
+        }
         Command::Ls => return list(connectors.list().await?, false, format),
         Command::Status { name } => return list(vec![connectors.info(&name).await?], true, format),
         Command::Parked { name, limit } => return parked(&client, &name, limit, format).await,
@@ -288,11 +292,15 @@ fn read(file: &Path) -> Result<ConnectorDefinition, Failure> {
 async fn apply(
     client: &Client,
     files: &[PathBuf],
+    access: &ConnectorAccess,
     dry_run: bool,
     no_check: bool,
     format: Format,
 ) -> Result<(), Failure> {
-    let definitions = files.iter().map(|file| read(file)).collect::<Result<Vec<_>, _>>()?;
+    let mut definitions = Vec::with_capacity(files.len());
+    for file in files {
+        definitions.push(read(file)?.with_access(access));
+    }
     let stored = client.connectors().entries().await?;
     for definition in &definitions {
         let name = &definition.name;

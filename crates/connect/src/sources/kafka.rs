@@ -55,7 +55,8 @@ pub(crate) async fn run(
     settings: &KafkaSourceSettings,
     target: &StreamsTarget,
 ) -> Result<()> {
-    let (kafka, topic) = (progress.watching(kafka::connect(&settings.kafka)).await?, &settings.kafka.topic);
+    let kafka = progress.watching(kafka::connect(&settings.kafka, &definition.access)).await?;
+    let topic = &settings.kafka.topic;
     let (expected, stored): (_, SourceOffsets) =
         progress.client.connectors().newest(&connectors::offsets(&progress.name)).await?;
     if stored.version > entry.version {

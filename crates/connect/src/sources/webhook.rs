@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use uuid::Uuid;
 
+use crate::access::ConnectorAccess;
 use crate::definition::{ConnectorDefinition, ConnectorRoute};
 use crate::expression::{self, JqInput};
 use crate::metrics::METRICS;
@@ -59,8 +60,11 @@ impl Webhooks {
         Webhooks { client, defined: Mutex::default() }
     }
 
-    pub(crate) fn define(&self, entries: &BTreeMap<String, ConnectorEntry>) {
-        let definition = |entry: &ConnectorEntry| entry.definition.parse().ok().filter(|_| !entry.paused).map(Arc::new);
+    pub(crate) fn define(&self, entries: &BTreeMap<String, ConnectorEntry>, access: &ConnectorAccess) {
+        let definition = |entry: &ConnectorEntry| {
+            let parsed: ConnectorDefinition = entry.definition.parse().ok()?;
+            if entry.paused { None } else { Some(Arc::new(parsed.with_access(access))) }
+        };
         let webhooks = entries.iter().filter(|(_, entry)| entry.kind == "webhook");
         *self.defined.lock() = Some(webhooks.map(|(name, entry)| (name.clone(), definition(entry))).collect());
     }
@@ -77,8 +81,8 @@ impl Webhooks {
         let body = body.map_err(|_| refusal(StatusCode::REQUEST_TIMEOUT, "the body did not come"))?;
         let body = body.map_err(|_| refusal(StatusCode::PAYLOAD_TOO_LARGE, "a body has at most 1 MiB"))?;
         let scheme = settings.signature;
-        if !scheme.verifies(&scheme.keys(&settings.secrets.0).map_err(|_| later())?, headers, &body, SystemTime::now())
-        {
+        let keys = scheme.keys(&settings.secrets.0, &definition.access).map_err(|_| later())?;
+        if !scheme.verifies(&keys, headers, &body, SystemTime::now()) {
             return Err(refusal(StatusCode::UNAUTHORIZED, "the signature is wrong, or too old"));
         }
         // Slack sends nothing to an address that has not repeated its challenge.

@@ -23,6 +23,7 @@ use object_store::{Error, ListResult, ObjectStore, ObjectStoreExt as _, PutMode}
 use tokio::task::block_in_place;
 
 use super::SinkTarget;
+use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::{FileFormat, FilesSettings};
 use crate::fault::{ConnectorFault, Result, misconfigured, unreachable};
@@ -34,11 +35,15 @@ use crate::progress::ConnectorProgress;
 const OWNER: &str = "_annals";
 const NDJSON: &str = ".ndjson.zst";
 const PARQUET: &str = ".parquet";
+/// Bytes of the files that are read back. Others can write there too. A batch has at most 255 MiB and one event.
+const OWNER_BYTES_MAX: u64 = 1_024;
+const FILE_BYTES_MAX: u64 = 1 << 30;
 const CUT_MIB: u8 = 32;
 const CUT_SECONDS: u32 = 600;
 
 pub(super) struct FilesTarget<'a> {
     settings: &'a FilesSettings,
+    access: &'a ConnectorAccess,
     store: Box<dyn ObjectStore>,
     prefix: Path,
 }
@@ -52,15 +57,18 @@ enum FileEnd {
     Empty,
 }
 
-pub(super) async fn connect(settings: &FilesSettings) -> Result<FilesTarget<'_>> {
-    let (store, prefix): (Box<dyn ObjectStore>, _) = match settings.path.strip_prefix("s3://") {
-        Some(path) => {
-            let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+pub(super) async fn connect<'a>(settings: &'a FilesSettings, access: &'a ConnectorAccess) -> Result<FilesTarget<'a>> {
+    let (store, prefix): (Box<dyn ObjectStore>, _) = match settings.bucket_and_prefix() {
+        Some((bucket, prefix)) => {
+            access.check_bucket(bucket)?;
             (Box::new(AmazonS3Builder::from_env().with_bucket_name(bucket).build().map_err(misconfigured)?), prefix)
         }
-        None => (Box::new(LocalFileSystem::new().with_fsync(true)), settings.path.as_str()),
+        None => {
+            access.check_target_path(settings.path.as_ref())?;
+            (Box::new(LocalFileSystem::new().with_fsync(true)), settings.path.as_str())
+        }
     };
-    let target = FilesTarget { settings, store, prefix: Path::parse(prefix).map_err(misconfigured)? };
+    let target = FilesTarget { settings, access, store, prefix: Path::parse(prefix).map_err(misconfigured)? };
     target.list(&target.prefix).await?;
     Ok(target)
 }
@@ -75,7 +83,7 @@ impl SinkTarget for FilesTarget<'_> {
     ) -> Result<Option<ConnectorMark>> {
         let own = format!("connector {} of cluster {}", origin.connector, origin.cluster);
         if !self.create(OWNER, own.clone().into()).await? {
-            let owner = self.get(&self.path(OWNER)?).await?;
+            let owner = self.get(&self.path(OWNER)?, OWNER_BYTES_MAX).await?;
             if owner != own {
                 let owner = String::from_utf8_lossy(&owner);
                 return Err(ConnectorFault::Misconfigured(format!(
@@ -176,7 +184,7 @@ impl FilesTarget<'_> {
     }
 
     async fn end(&self, file: &Path) -> Result<FileEnd> {
-        let bytes = self.get(file).await?;
+        let bytes = self.get(file, FILE_BYTES_MAX).await?;
         let end = block_in_place(|| match format_of(file.as_ref()) {
             FileFormat::Ndjson => ndjson::end(&bytes),
             FileFormat::Parquet => parquet::end(bytes),
@@ -221,15 +229,31 @@ impl FilesTarget<'_> {
     }
 
     fn path(&self, name: &str) -> Result<Path> {
-        Path::parse(format!("{}/{name}", self.prefix)).map_err(misconfigured)
+        let path = Path::parse(format!("{}/{name}", self.prefix)).map_err(misconfigured)?;
+        self.check_access(&path)?;
+        Ok(path)
+    }
+
+    /// Checks a path before each use, because a symbolic link in the target's directory could lead anywhere.
+    fn check_access(&self, path: &Path) -> Result<()> {
+        if self.settings.bucket_and_prefix().is_some() {
+            return Ok(());
+        }
+        self.access.check_target_path(format!("/{path}").as_ref())
     }
 
     async fn list(&self, path: &Path) -> Result<ListResult> {
+        self.check_access(path)?;
         self.store.list_with_delimiter(Some(path)).await.map_err(fault)
     }
 
-    async fn get(&self, path: &Path) -> Result<Bytes> {
-        self.store.get(path).await.map_err(fault)?.bytes().await.map_err(fault)
+    async fn get(&self, path: &Path, bytes_max: u64) -> Result<Bytes> {
+        self.check_access(path)?;
+        let file = self.store.get(path).await.map_err(fault)?;
+        if file.meta.size > bytes_max {
+            return Err(ConnectorFault::Misconfigured(format!("{path} is too large to be a file of this connector")));
+        }
+        file.bytes().await.map_err(fault)
     }
 
     /// Returns false if the name is taken.

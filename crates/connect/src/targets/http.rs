@@ -11,16 +11,16 @@ use annals_client::error::find_cause;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::{Client, Response};
+use reqwest::{Client, Response, Url};
 use ring::hmac;
 
 use super::SinkTarget;
+use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::HttpSettings;
 use crate::fault::{ConnectorFault, Result, misconfigured, unreachable, with_causes};
 use crate::mapping::Outbound;
 use crate::progress::ConnectorProgress;
-use crate::secret::SecretPlace;
 use crate::signature::{SignatureScheme, sign};
 use crate::window::Blame;
 
@@ -36,6 +36,7 @@ const SECRETS_VALID_FOR: Duration = Duration::from_secs(1);
 
 pub(crate) struct HttpTarget<'a> {
     settings: &'a HttpSettings,
+    access: &'a ConnectorAccess,
     client: Client,
     secrets: Mutex<Arc<HttpSecrets>>,
 }
@@ -48,6 +49,8 @@ pub(crate) struct HttpFailure {
 
 struct HttpSecrets {
     read_at: Instant,
+    /// It may be a secret, so no error may repeat it.
+    url: Url,
     keys: Vec<hmac::Key>,
     authorization: Option<String>,
 }
@@ -56,21 +59,27 @@ struct HttpSecrets {
 /// could reach, say, the credentials that a cloud offers at 169.254.169.254.
 struct PublicOnly;
 
-pub(super) async fn connect(settings: &HttpSettings) -> Result<HttpTarget<'_>> {
-    let secrets = Mutex::new(Arc::new(HttpSecrets::read(settings)?));
+pub(super) async fn connect<'a>(settings: &'a HttpSettings, access: &'a ConnectorAccess) -> Result<HttpTarget<'a>> {
+    let secrets = HttpSecrets::read(settings, access)?;
+    let url = &secrets.url;
     let timeout = Duration::from_secs(settings.timeout_seconds.map_or(TIMEOUT_SECONDS, Into::into).into());
     let mut client =
         Client::builder().timeout(timeout).redirect(reqwest::redirect::Policy::none()).no_proxy().user_agent("annals");
     if !settings.allow_private {
         // An address in the URL does not come to the resolver.
-        public_addresses(settings.url.0.host_str().unwrap_or_default().trim_matches(['[', ']'])).await?;
+        public_addresses(url.host_str().unwrap_or_default().trim_matches(['[', ']'])).await?;
         client = client.dns_resolver(Arc::new(PublicOnly));
     }
-    if settings.url.0.scheme() == "http" {
+    if url.scheme() == "http" {
         // A small container may have no authorities.
         client = client.tls_certs_only([]);
     }
-    Ok(HttpTarget { settings, client: client.build().map_err(misconfigured)?, secrets })
+    Ok(HttpTarget {
+        settings,
+        access,
+        client: client.build().map_err(misconfigured)?,
+        secrets: Mutex::new(Arc::new(secrets)),
+    })
 }
 
 #[async_trait]
@@ -106,7 +115,7 @@ impl HttpTarget<'_> {
     pub(crate) async fn send(&self, outbound: &Outbound, cluster: &str) -> std::result::Result<(), HttpFailure> {
         let secrets = self.secrets().map_err(|fault| HttpFailure { fault, blame: Blame::Receiver })?;
         let (id, time) = (outbound.delivery_id(), millis(SystemTime::now()) / 1_000);
-        let mut request = self.client.post(self.settings.url.0.clone()).body(outbound.body.clone());
+        let mut request = self.client.post(secrets.url.clone()).body(outbound.body.clone());
         request = outbound.headers(cluster, "ce-").fold(request, |request, (name, value)| request.header(name, value));
         request = request.header("webhook-id", &id).header("idempotency-key", &id).header("webhook-timestamp", time);
         if !secrets.keys.is_empty() {
@@ -122,21 +131,33 @@ impl HttpTarget<'_> {
             let is_private = matches!(find_cause(&error), Some(ConnectorFault::Misconfigured(_)));
             let is_untrusted = matches!(find_cause(&error), Some(rustls::Error::InvalidCertificate(_)));
             let is_misconfigured = error.is_builder() || is_private || is_untrusted;
-            let why = with_causes(&error);
+            let why = with_causes(&error.without_url());
             let fault =
                 if is_misconfigured { ConnectorFault::Misconfigured(why) } else { ConnectorFault::Unreachable(why) };
             HttpFailure { fault, blame }
         })?;
         let status = response.status();
         let pause = retry_after(&response);
-        let why = format!("{status} {}", beginning(response).await);
-        if status.is_success() { Ok(()) } else { Err(HttpFailure::of_status(status.as_u16(), pause, why)) }
+        let body = beginning(response).await;
+        if status.is_success() {
+            return Ok(());
+        }
+
+        // A receiver can repeat a secret in any encoding, and the log could never forget it.
+        let knows_secret = !self.settings.secret_places().is_empty();
+        let why = if knows_secret { status.to_string() } else { format!("{status} {body}") };
+        Err(HttpFailure::of_status(status.as_u16(), pause, why))
     }
 
     fn secrets(&self) -> Result<Arc<HttpSecrets>> {
         let mut secrets = self.secrets.lock();
         if secrets.read_at.elapsed() >= SECRETS_VALID_FOR {
-            *secrets = Arc::new(HttpSecrets::read(self.settings)?);
+            let current = HttpSecrets::read(self.settings, self.access)?;
+            // Only `connect` checks whether an address in the URL is private.
+            if current.url.origin() != secrets.url.origin() {
+                return Err(ConnectorFault::Stop("the secret for `url` names another host: resume to use it".into()));
+            }
+            *secrets = Arc::new(current);
         }
         Ok(secrets.clone())
     }
@@ -163,10 +184,10 @@ impl HttpFailure {
 }
 
 impl HttpSecrets {
-    fn read(settings: &HttpSettings) -> Result<Self> {
-        let authorization = settings.authorization.as_ref().map(SecretPlace::read).transpose()?;
-        let keys = SignatureScheme::StandardWebhooks.keys(&settings.secrets.0)?;
-        Ok(HttpSecrets { read_at: Instant::now(), keys, authorization })
+    fn read(settings: &HttpSettings, access: &ConnectorAccess) -> Result<Self> {
+        let authorization = settings.authorization.as_ref().map(|place| place.read(access)).transpose()?;
+        let keys = SignatureScheme::StandardWebhooks.keys(&settings.secrets.0, access)?;
+        Ok(HttpSecrets { read_at: Instant::now(), url: settings.url.read(access)?, keys, authorization })
     }
 }
 
@@ -176,7 +197,7 @@ async fn beginning(mut response: Response) -> String {
     while body.len() < ANSWER_BYTES_MAX
         && let Ok(Ok(Some(chunk))) = tokio::time::timeout_at(end, response.chunk()).await
     {
-        body.extend_from_slice(&chunk);
+        body.extend_from_slice(&chunk[..chunk.len().min(ANSWER_BYTES_MAX - body.len())]);
     }
     String::from_utf8_lossy(&body).into_owned()
 }

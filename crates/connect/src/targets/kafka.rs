@@ -13,6 +13,7 @@ use krafka::producer::TransactionalProducer;
 use krafka::{Kafka, Record};
 
 use super::SinkTarget;
+use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::KafkaSettings;
 use crate::fault::{ConnectorFault, Result};
@@ -32,8 +33,8 @@ pub(super) struct KafkaTarget<'a> {
     producer: Option<TransactionalProducer>,
 }
 
-pub(super) async fn connect(settings: &KafkaSettings) -> Result<KafkaTarget<'_>> {
-    Ok(KafkaTarget { kafka: kafka::connect(settings).await?, topic: &settings.topic, producer: None })
+pub(super) async fn connect<'a>(settings: &'a KafkaSettings, access: &ConnectorAccess) -> Result<KafkaTarget<'a>> {
+    Ok(KafkaTarget { kafka: kafka::connect(settings, access).await?, topic: &settings.topic, producer: None })
 }
 
 #[async_trait]

@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::SinkTarget;
+use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::NatsSettings;
 use crate::fault::{ConnectorFault, Result, misconfigured, unreachable, with_causes};
@@ -33,12 +34,12 @@ pub(super) struct NatsTarget<'a> {
     sequence: u64,
 }
 
-pub(super) async fn connect(settings: &NatsSettings) -> Result<NatsTarget<'_>> {
+pub(super) async fn connect<'a>(settings: &'a NatsSettings, access: &ConnectorAccess) -> Result<NatsTarget<'a>> {
     let mut options = ConnectOptions::new().name("annals connector");
     options = match (&settings.credentials, &settings.password, settings.url.0.username()) {
-        (Some(credentials), ..) => options.credentials(&(credentials.read()? + "\n")).map_err(misconfigured)?,
-        (None, Some(token), "") => options.token(token.read()?),
-        (None, Some(password), user) => options.user_and_password(user.to_owned(), password.read()?),
+        (Some(credentials), ..) => options.credentials(&(credentials.read(access)? + "\n")).map_err(misconfigured)?,
+        (None, Some(token), "") => options.token(token.read(access)?),
+        (None, Some(password), user) => options.user_and_password(user.to_owned(), password.read(access)?),
         (None, None, _) => options,
     };
     let client =

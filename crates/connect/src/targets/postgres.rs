@@ -24,6 +24,7 @@ use self::assignments::direct_assignments;
 use self::session::{PostgresSession, fault, is_plannable, type_with_oid};
 use self::values::{JsonbFit, ParameterType, SqlArgument};
 use super::SinkTarget;
+use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::{PostgresSettings, SqlRule};
 use crate::fault::{ConnectorFault, Result};
@@ -51,8 +52,11 @@ struct SqlCall<'a> {
     arguments: Vec<(SqlArgument, Type)>,
 }
 
-pub(super) async fn connect(settings: &PostgresSettings) -> Result<PostgresTarget<'_>> {
-    let session = PostgresSession::connect(settings).await?;
+pub(super) async fn connect<'a>(
+    settings: &'a PostgresSettings,
+    access: &ConnectorAccess,
+) -> Result<PostgresTarget<'a>> {
+    let session = PostgresSession::connect(settings, access).await?;
     let table = settings.on.is_empty().then(|| settings.table.as_deref().unwrap_or("annals_events"));
     let target = PostgresTarget { session, table, rules: &settings.on, owner: Uuid::new_v4() };
     for rule in target.rules {

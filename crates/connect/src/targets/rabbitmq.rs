@@ -11,6 +11,7 @@ use lapin::uri::AMQPUri;
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, ErrorKind, ExchangeKind};
 
 use super::SinkTarget;
+use crate::access::ConnectorAccess;
 use crate::checkpoint::{self, TargetCheckpoint};
 use crate::definition::RabbitmqSettings;
 use crate::fault::{ConnectorFault, Result, misconfigured, unreachable};
@@ -29,10 +30,10 @@ pub(super) struct RabbitmqTarget {
     exchange: ShortString,
 }
 
-pub(super) async fn connect(settings: &RabbitmqSettings) -> Result<RabbitmqTarget> {
+pub(super) async fn connect(settings: &RabbitmqSettings, access: &ConnectorAccess) -> Result<RabbitmqTarget> {
     let mut uri: AMQPUri = settings.url.0.as_str().parse().map_err(ConnectorFault::Misconfigured)?;
     if let Some(password) = &settings.password {
-        uri.authority.userinfo.password = password.read()?;
+        uri.authority.userinfo.password = password.read(access)?;
     }
     let exchange = ShortString::try_new(&settings.exchange).map_err(misconfigured)?;
     let connection = answered("a connection", Connection::connect_uri(uri, ConnectionProperties::default())).await?;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use annals_client::Client;
-use annals_connect::{WorkerListener, WorkerOptions};
+use annals_connect::{ConnectorAccess, WorkerListener, WorkerOptions};
 use annals_server::Config;
 use annals_server::config::LogFormat;
 
@@ -30,6 +30,8 @@ pub(crate) struct WorkerFlags {
     /// Private key of that certificate.
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
+    #[command(flatten)]
+    access: AccessFlags,
     /// Log level, or directives such as info,krafka=debug.
     #[arg(long, value_name = "LEVEL", default_value = "info")]
     log: String,
@@ -41,6 +43,35 @@ pub(crate) struct WorkerFlags {
     until_stdin_ends: bool,
 }
 
+/// Flags that say which resources of this machine a definition may name.
+#[derive(clap::Args)]
+pub(crate) struct AccessFlags {
+    /// Allow secrets in files of this directory. Default: none.
+    #[arg(long, value_name = "DIR", env = "ANNALS_CONNECTOR_SECRETS_DIR", hide_env_values = true)]
+    secrets_dir: Option<PathBuf>,
+    /// Allow secrets in variables whose names begin with this, such as CONNECTOR_. Default: none.
+    #[arg(long, value_name = "PREFIX", env = "ANNALS_CONNECTOR_ENV_PREFIX", hide_env_values = true)]
+    env_prefix: Option<String>,
+    /// Allow targets of the kind `files` in this directory. Default: none.
+    #[arg(long, value_name = "DIR", env = "ANNALS_CONNECTOR_FILES_DIR", hide_env_values = true)]
+    files_dir: Option<PathBuf>,
+    /// Allow targets of the kind `files` in these buckets, separated by commas; * for all. Default: none.
+    #[arg(long, value_name = "NAMES", env = "ANNALS_CONNECTOR_S3_BUCKETS", hide_env_values = true)]
+    s3_buckets: Option<String>,
+}
+
+impl From<AccessFlags> for ConnectorAccess {
+    fn from(flags: AccessFlags) -> Self {
+        let buckets = flags.s3_buckets.unwrap_or_default();
+        ConnectorAccess {
+            secrets_dir: flags.secrets_dir,
+            env_prefix: flags.env_prefix,
+            files_dir: flags.files_dir,
+            s3_buckets: buckets.split(',').map(|name| name.trim().to_owned()).collect(),
+        }
+    }
+}
+
 pub(super) async fn run(client: Client, flags: WorkerFlags) -> Result<(), Failure> {
     let log_format = if flags.log_format == "json" { LogFormat::Json } else { LogFormat::Text };
     let _logs = logging::start(&Config { log: format!("{QUIET},{}", flags.log), log_format, ..Config::default() })?;
@@ -50,7 +81,11 @@ pub(super) async fn run(client: Client, flags: WorkerFlags) -> Result<(), Failur
         listener = Some(bound.map_err(|error| Failure::usage(format!("cannot listen on {address}: {error}")))?);
     }
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let options =
-        WorkerOptions { name: format!("{}/{}", host.trim(), std::process::id()), only: flags.names, listener };
+    let options = WorkerOptions {
+        name: format!("{}/{}", host.trim(), std::process::id()),
+        only: flags.names,
+        access: flags.access.into(),
+        listener,
+    };
     Ok(annals_connect::run(client, options, Box::pin(Stop::new()?.wait(flags.until_stdin_ends))).await?)
 }

@@ -1,12 +1,15 @@
 //! Lines of JSON, compressed with zstd. The last line has the last position.
 
-use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
 
 use serde_json::json;
 
 use super::FileEnd;
 use crate::definition::FilesSettings;
 use crate::mapping::{Outbound, base64_object, created, json_data, json_metadata};
+
+/// Bytes at the beginning of a line, within which its position ends.
+const POSITION_BYTES_MAX: u64 = 64;
 
 pub(super) fn encode(events: &[Outbound], settings: &FilesSettings) -> io::Result<Vec<u8>> {
     // Line breaks in JSON are only between its tokens.
@@ -33,7 +36,17 @@ pub(super) fn encode(events: &[Outbound], settings: &FilesSettings) -> io::Resul
 
 /// Returns `None` if the file is damaged.
 pub(super) fn end(file: &[u8]) -> Option<FileEnd> {
-    let line = BufReader::new(zstd::Decoder::new(file).ok()?).lines().try_fold(String::new(), |_, line| line).ok()?;
+    // Only the beginning of each line is kept: a small file can expand to a line of any length.
+    let mut lines = BufReader::new(zstd::Decoder::new(file).ok()?);
+    let mut last = Vec::new();
+    while !lines.fill_buf().ok()?.is_empty() {
+        last.clear();
+        lines.by_ref().take(POSITION_BYTES_MAX).read_until(b'\n', &mut last).ok()?;
+        if !last.ends_with(b"\n") {
+            lines.skip_until(b'\n').ok()?;
+        }
+    }
+    let line = String::from_utf8_lossy(&last);
     if line.is_empty() && !file.is_empty() {
         return Some(FileEnd::Empty);
     }

@@ -16,6 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::assignments::AssignedColumn;
 use super::values::ParameterType;
+use crate::access::ConnectorAccess;
 use crate::definition::PostgresSettings;
 use crate::fault::{ConnectorFault, Result, misconfigured, with_causes};
 
@@ -33,13 +34,13 @@ pub(super) struct PostgresSession {
 }
 
 impl PostgresSession {
-    pub(super) async fn connect(settings: &PostgresSettings) -> Result<Self> {
+    pub(super) async fn connect(settings: &PostgresSettings, access: &ConnectorAccess) -> Result<Self> {
         // The library has no word for it, and every certificate is verified.
         let url = settings.url.0.as_str().replace("sslmode=verify-full", "sslmode=require");
         let mut config: Config = url.parse().map_err(misconfigured)?;
         config.connect_timeout(Duration::from_secs(10)).application_name("annals connector");
         if let Some(password) = &settings.password {
-            config.password(password.read()?);
+            config.password(password.read(access)?);
         }
 
         let mut roots = rustls::RootCertStore::empty();
