@@ -44,8 +44,12 @@ pub(crate) fn lines(text: &str) -> io::Result<()> {
 
 /// Prints one line with a part that has a style, if standard output gets colours.
 pub(crate) fn styled(before: &str, style: Style, part: &str, after: &str) -> io::Result<()> {
+    write_line(&styled_line(before, style, part, after))
+}
+
+fn styled_line(before: &str, style: Style, part: &str, after: &str) -> String {
     let part = colour::paint(&io::stdout(), style, &printable::line(part));
-    write_line(&format!("{}{part}{}", printable::line(before), printable::line(after)))
+    format!("{}{part}{}", printable::line(before), printable::line(after))
 }
 
 /// Prints the first line of a table.
@@ -126,5 +130,16 @@ impl JsonSchema for Time {
 
     fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
         schemars::json_schema!({ "type": "string", "format": "date-time" })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_part_of_a_styled_line_can_control_the_terminal() {
+        let hostile = "a\u{1b}[2J\nb";
+        assert_eq!(styled_line(hostile, Style::new(), hostile, hostile), r"a\u{1b}[2J\nb".repeat(3));
     }
 }

@@ -168,14 +168,3 @@ fn object(line: &LogLine) -> Logged {
         missed: (line.missed > 0).then_some(line.missed),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_terminal_is_told_nothing_to_act_on() {
-        let line = LogLine { message: "a\u{1b}[2Jb".to_owned(), level: "info".to_owned(), ..LogLine::default() };
-        assert!(text(&line, false).ends_with("a\\u{1b}[2Jb"), "{}", text(&line, false));
-    }
-}
