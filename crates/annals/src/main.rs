@@ -199,10 +199,13 @@ fn main() -> ExitCode {
 
 /// Runs the engine of projections, which speaks with its server through its standard input and output.
 fn projector() -> ExitCode {
-    let served = annals_projector::process::confine()
-        .map_err(anyhow::Error::from)
-        .and_then(|()| Ok(annals_projector::process::serve(std::io::stdin().lock(), std::io::stdout().lock())?));
-    match served {
+    let confine_and_serve = || -> anyhow::Result<()> {
+        let confinement = annals_projector::sandbox::confine()?;
+        let mut output = std::io::stdout().lock();
+        annals_projector::frames::write(&confinement, &mut output)?;
+        Ok(annals_projector::process::serve(std::io::stdin().lock(), output)?)
+    };
+    match confine_and_serve() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("annals projector: {error:#}");

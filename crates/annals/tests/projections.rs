@@ -2,6 +2,8 @@
 
 #[path = "projections/own_calls.rs"]
 mod own_calls;
+#[path = "projections/sandbox.rs"]
+mod sandbox;
 mod support;
 
 use std::fs;

@@ -5,8 +5,8 @@
 //! of their partitions, and returns what has changed and what was emitted. It stores nothing and reads
 //! nothing: whoever calls it has the events and the states.
 //!
-//! A server runs it in a process of its own ([`process`]) and talks to it in [`frames`]. Tools that fold
-//! a file of events use it as it is.
+//! A server runs it in a process of its own ([`process`], [`sandbox`]) and talks to it in [`frames`].
+//! Tools that fold a file of events use it as it is.
 //!
 //! # The life of a batch
 //! 1. [`Engine::define`] runs the script once and returns its [`Source`](messages::Source).
@@ -34,6 +34,7 @@ pub mod frames;
 pub mod messages;
 pub mod process;
 mod projection;
+pub mod sandbox;
 mod script;
 mod states;
 

@@ -1,31 +1,17 @@
 //! The engine as a process of its own, which answers frames.
 //!
 //! Scripts are strangers' code in an engine written in C. In this process a crash, an endless search or
-//! an error of memory costs a batch of events, and never the store.
+//! an error of memory costs a batch of events, and never the store. [`crate::sandbox`] confines it.
 //!
 //! The engine stops scripts that take too long, but not its own functions: searching in a long text may
 //! take minutes. So whoever started this process looks at its CPU time, and kills it when a call has used
 //! several times what it may. Sending the events of the batch again, one by one, then finds the one to blame.
 
-use std::io::{self, Read, Write};
-use std::thread;
-
-use rustix::event::{PollFd, PollFlags, poll};
-use rustix::process::{Resource, Rlimit, Signal, getpid, kill_process, nice, setrlimit};
-use rustix::stdio::stdin;
-use rustix::thread::set_no_new_privs;
+use std::io::{Read, Write};
 
 use crate::engine::{Engine, FoldError};
 use crate::frames::{self, FrameError};
 use crate::messages::{Answer, Call, Lacks, Reply, Request};
-
-/// Address space of the process.
-const ADDRESS_SPACE_BYTES: u64 = 1 << 30;
-/// Standard input, output and error.
-const OPEN_FILES: u64 = 3;
-/// Where both want a processor, the node gets three times the share of an engine.
-const NICENESS: i32 = 5;
-const WATCHER_STACK_BYTES: usize = 128 << 10;
 
 /// The end of an engine process that was not asked to end.
 #[derive(Debug, thiserror::Error)]
@@ -39,32 +25,6 @@ pub enum ServeError {
     /// States were asked for, and the first was not among those that came.
     #[error("the state of partition '{0}' was asked for and did not come")]
     Lacking(String),
-}
-
-/// Takes from this process what an engine does not need: more memory, files, new privileges, and a life
-/// after its standard input was closed. Call it before [`serve`], which then reads from there.
-///
-/// # Errors
-/// The system refused one of the limits. Scripts should not run then.
-pub fn confine() -> io::Result<()> {
-    // A script in a function that cannot be interrupted does not see that its pipe is closed.
-    thread::Builder::new().name("pipe".to_owned()).stack_size(WATCHER_STACK_BYTES).spawn(end_with_standard_input)?;
-    let limits = [(Resource::As, ADDRESS_SPACE_BYTES), (Resource::Nofile, OPEN_FILES), (Resource::Core, 0)];
-    for (resource, most) in limits {
-        setrlimit(resource, Rlimit { current: Some(most), maximum: Some(most) })?;
-    }
-    nice(NICENESS)?;
-    set_no_new_privs(true)?;
-    Ok(())
-}
-
-/// Waits until nobody can write to standard input any more, and kills this process: nobody reads its
-/// answers either.
-fn end_with_standard_input() {
-    let input = stdin();
-    // Nothing is asked for, and a closed pipe is reported all the same.
-    while poll(&mut [PollFd::new(&input, PollFlags::empty())], None).is_err() {}
-    kill_process(getpid(), Signal::KILL).expect("a process may kill itself");
 }
 
 /// Answers calls until the pipe for them is closed.

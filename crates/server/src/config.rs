@@ -351,6 +351,16 @@ options! {
     /// nodes the same value.
     projections_on_error: ProjectionsOnError = ProjectionsOnError::Isolate,
 
+    /// The behaviour if the seccomp filter of the processes that run scripts cannot be installed.
+    /// `"required"`: this node runs no scripts, and reports why. `"optional"`: it runs them without the
+    /// filter. A script that exploits a bug in the JavaScript engine may then act as the node's user.
+    projections_sandbox: SandboxPolicy = SandboxPolicy::Required,
+
+    /// Bytes of resident memory that all processes that run scripts may use together, in addition to the
+    /// node's own memory. Above that, the largest one is killed and its batch is retried. In a container
+    /// with less than 4 GiB, the default is a quarter of its limit.
+    projections_memory_bytes: u64 = 1_024 * MIB,
+
     /// Free bytes on the disk of `data` below which this node, as the leader, refuses appends.
     /// Reads and subscriptions go on. Streams can still be deleted and truncated until half of this
     /// is used up too.
@@ -414,6 +424,16 @@ pub enum Placement {
     Spread,
     /// The leader.
     Leader,
+}
+
+/// The behaviour of a node whose engine processes cannot install their seccomp filter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SandboxPolicy {
+    /// It runs no scripts.
+    Required,
+    /// It runs scripts without the filter, and logs a warning.
+    Optional,
 }
 
 /// The treatment of an event that a projection cannot fold, unless its script says.

@@ -18,6 +18,9 @@ const MIB: u64 = 1024 * 1024;
 /// its connections, memory that no budget covers, and the kernel's file cache.
 const SHARE: u64 = 60;
 
+/// The smallest useful value of `projections_memory_bytes`. It is not one of the node's own budgets.
+pub(crate) const ENGINES_BYTES_MIN: u64 = 64 * MIB;
+
 /// From this value on, a limit counts as none: cgroups v1 write such a number for "none", and no
 /// machine has so much memory.
 const UNLIMITED: u64 = 1 << 60;
@@ -86,6 +89,8 @@ impl Config {
     pub fn defaults_within(limit: Option<u64>) -> Config {
         let mut config = Config::default();
         let Some(limit) = limit else { return config };
+        config.projections_memory_bytes =
+            (limit / 4 / MIB * MIB).clamp(ENGINES_BYTES_MIN, config.projections_memory_bytes);
         let (planned, may_take) = (config.planned_bytes(), limit / 100 * SHARE);
         if planned <= may_take {
             return config;

@@ -26,6 +26,7 @@ mod source;
 mod states;
 pub(crate) mod stats;
 mod step;
+pub(crate) mod supervisor;
 pub(crate) mod waiting;
 
 use std::collections::HashMap;

@@ -214,7 +214,7 @@ impl Server {
             stopped: CancellationToken::new(),
             access: Access::new(config.asks_who(), local_token),
             groups: Groups::default(),
-            projections: Engines::default(),
+            projections: Engines::new(&config),
             callers: Quotas::new(&config),
             subscriptions: Arc::new(Semaphore::new(config.subscriptions_max.min(Semaphore::MAX_PERMITS))),
             // A quarter of it is for what connections hold.

@@ -8,5 +8,6 @@ mod limits;
 mod partitions;
 mod process;
 mod results;
+mod sandbox;
 mod splits;
 mod states;

@@ -1,5 +1,4 @@
 use std::env;
-use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter, pipe};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, Stdio};
@@ -9,7 +8,8 @@ use annals_projector::frames;
 use annals_projector::messages::{
     Answer, Call, Define, DropProjection, Fold, Forget, Reply, Request, States, StoredState,
 };
-use annals_projector::process::{ServeError, confine, serve};
+use annals_projector::process::{ServeError, serve};
+use annals_projector::sandbox::confine;
 use bytes::Bytes;
 
 use crate::caller::{event, events};
@@ -104,8 +104,7 @@ fn an_engine_ends_when_it_does_not_understand() {
 #[test]
 fn engine_process() {
     if env::var_os(IS_ENGINE).is_some() {
-        confine().expect("limits are set");
-        assert!(File::open("/proc/self/status").is_err(), "no files can be opened");
+        assert!(confine().expect("limits are set").seccomp);
         serve(io::stdin(), io::stderr()).expect("the pipe is understood");
     }
 }

@@ -117,6 +117,12 @@ impl Config {
             "but must be at least 16767216: the largest message would never fit",
         )?;
         check(
+            "projections_memory_bytes",
+            self.projections_memory_bytes,
+            self.projections_memory_bytes >= crate::memory::ENGINES_BYTES_MIN,
+            "but must be at least 67108864: ordinary scripts would be killed",
+        )?;
+        check(
             "streams_per_connection_max",
             u64::from(self.streams_per_connection_max),
             self.streams_per_connection_max > 0,

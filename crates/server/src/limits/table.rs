@@ -57,7 +57,7 @@ pub fn groups() -> Vec<LimitGroup> {
         LimitGroup { title: "Appends", limits: appends(&config) },
         LimitGroup { title: "Reads and subscriptions", limits: reads(&config) },
         LimitGroup { title: "Consumer groups", limits: consumers() },
-        LimitGroup { title: "Projections (those of scripts are on their own page)", limits: projections() },
+        LimitGroup { title: "Projections (those of scripts are on their own page)", limits: projections(&config) },
         LimitGroup { title: "Backups and imports", limits: backups(&config) },
         LimitGroup { title: "Inside", limits: inside(&config) },
     ]
@@ -475,8 +475,8 @@ fn consumers() -> Vec<Limit> {
     )]
 }
 
-fn projections() -> Vec<Limit> {
-    use crate::projections::{awaited, definition, engines, lineage, query};
+fn projections(config: &Config) -> Vec<Limit> {
+    use crate::projections::{awaited, definition, engines, lineage, query, supervisor};
     use annals_core::projection::{FAILED_PARTITIONS_MAX, PROJECTIONS_MAX, inline};
     let (exhausted, invalid) = ("RESOURCE_EXHAUSTED", "INVALID_ARGUMENT");
     let fails = "the event fails";
@@ -522,6 +522,34 @@ fn projections() -> Vec<Limit> {
         ),
         limit("projections that a call waits for", count(awaited::NAMES_MAX as u64), None, "the request", invalid),
         limit("queries on a node", count(engines::QUERIES_MAX as u64), None, "the request", exhausted),
+        limit(
+            "queries of one account on a node",
+            count(engines::QUERIES_PER_ACCOUNT_MAX as u64),
+            None,
+            "the request",
+            exhausted,
+        ),
+        limit(
+            "engine processes on a node",
+            count(engines::PROCESSES_MAX as u64),
+            None,
+            "`server/projections/engines`",
+            "projections share them",
+        ),
+        limit(
+            "memory of one engine process",
+            bytes(supervisor::PROCESS_BYTES_MAX),
+            None,
+            "every 100 ms",
+            "it is replaced; the event fails the third time",
+        ),
+        limit(
+            "memory of all engine processes",
+            bytes(config.projections_memory_bytes),
+            "projections_memory_bytes",
+            "every 100 ms",
+            "the same, for the largest one",
+        ),
         limit("time of a query", seconds(query::TIME_MAX), None, "between batches", exhausted),
         limit("states of a query", bytes(query::STATES_BYTES_MAX as u64), None, "after each batch", exhausted),
     ]

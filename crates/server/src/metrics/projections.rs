@@ -5,7 +5,7 @@ use std::time::Duration;
 use annals_core::Position;
 use annals_core::projection::Projection;
 use annals_store::Store;
-use prometheus::{CounterVec, GaugeVec, IntCounterVec, IntGaugeVec, Opts};
+use prometheus::{CounterVec, GaugeVec, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
 use super::declare::{Declarator, gauge};
 use crate::projections::engines::Engines;
@@ -23,6 +23,9 @@ pub(super) struct ProjectionMetrics {
     killed: IntCounterVec,
     missed: IntCounterVec,
     engine_seconds: CounterVec,
+    engine_processes: IntGauge,
+    engine_memory: IntGauge,
+    sandbox: IntGaugeVec,
 }
 
 impl ProjectionMetrics {
@@ -83,6 +86,14 @@ impl ProjectionMetrics {
                 "Operations of an inline projection that did nothing: a value was missing, of another type, or too large.",
             ),
             engine_seconds: d.declare("counter", CounterVec::new(engine_seconds, &LABELS).expect("a valid name")),
+            engine_processes: d.gauge("annals_engine_processes", "Processes that run scripts."),
+            engine_memory: d.gauge("annals_engine_memory_bytes", "Private resident memory of all processes that run scripts."),
+            sandbox: d.gauges(
+                "annals_engine_sandbox",
+                &["layer"],
+                "1 if this layer (`seccomp`, `landlock`) confines the process for scripts that was started last, else 0. \
+                 Absent before the first one.",
+            ),
         }
     }
 
@@ -93,6 +104,14 @@ impl ProjectionMetrics {
         engines: &Engines,
         progress: impl Fn(&Projection, Position) -> Option<(Position, Duration)>,
     ) {
+        let usage = engines.supervisor.usage();
+        self.engine_processes.set(gauge(usage.processes as u64));
+        self.engine_memory.set(gauge(usage.resident_bytes));
+        if let Some(confinement) = usage.confinement {
+            self.sandbox.with_label_values(&["seccomp"]).set(confinement.seccomp.into());
+            self.sandbox.with_label_values(&["landlock"]).set(confinement.landlock.into());
+        }
+
         // Projections that are deleted, or run by another node by now, must not keep their last values.
         [&self.faulted, &self.failed_partitions, &self.lag, &self.position].into_iter().for_each(IntGaugeVec::reset);
         [&self.events, &self.emitted, &self.steps, &self.killed, &self.missed]

@@ -41,10 +41,10 @@ pub(crate) async fn check(
     if Inline::is_meant(&definition.query) && others >= inline::PROJECTIONS_MAX {
         return Err(Failure::ProjectionLimit(format!("{others} inline projections run already.")));
     }
-    let _turn = context.projections.checks.acquire().await.expect("it is never closed");
+    let turn = context.projections.check_turn(definition.run_as.as_deref()).await;
     let define =
         Define { name: name.to_owned(), script: definition.query.clone(), emit_enabled: emits, ..Define::default() };
-    let folder = match Folder::new(define, vec![Arc::default()], Arc::default()).await {
+    let folder = match Folder::new(define, turn.engine(), Arc::default()).await {
         Ok(folder) => folder,
         Err(NotFolded::Empty(_)) => return Ok(definition.with_source(&Source::default()).encode()),
         Err(error) => return Err(refusal(error)),

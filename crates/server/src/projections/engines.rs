@@ -1,4 +1,7 @@
 //! The part of the server's state that projections have: engine processes, and numbers of what runs.
+//!
+//! Every engine process belongs to a slot of a pool or to a [`Turn`], so a node has at most
+//! [`PROCESSES_MAX`] of them. No account can take all turns.
 
 use std::collections::HashMap;
 use std::num::NonZero;
@@ -7,24 +10,33 @@ use std::sync::{Arc, Weak};
 use annals_core::Revision;
 use annals_core::projection::Id;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::host::EngineHost;
 use super::source::SourceFilter;
 use super::stats::Stats;
+use super::supervisor::Supervisor;
+use crate::config::Config;
+use crate::status::Failure;
 
-/// Engine processes that projections share. A projection that has ended one has its own.
+/// Engine processes that projections share. The quarantine, for projections that have crashed one, has as
+/// many again.
 const ENGINES_MAX: usize = 4;
 /// Queries that run on a node at once, each with a process of its own.
-pub(crate) const QUERIES_MAX: usize = 2;
+pub(crate) const QUERIES_MAX: usize = 4;
+/// Queries of one account that run on a node at once. Without authentication, all callers are one account.
+pub(crate) const QUERIES_PER_ACCOUNT_MAX: usize = 2;
+/// Scripts that are checked at once, each in a process of its own: one that hangs blocks no projection.
+const CHECKS_MAX: usize = 1;
+/// All engine processes of a node.
+pub(crate) const PROCESSES_MAX: usize = 2 * ENGINES_MAX + QUERIES_MAX + CHECKS_MAX;
 
 /// The projections that this node runs, and its engines.
 pub(crate) struct Engines {
-    /// Each lives as long as a projection uses it.
-    shared: Mutex<Vec<Weak<EngineHost>>>,
-    /// Scripts are checked one at a time, in a process of their own: one that hangs holds up no projection.
-    pub(super) checks: Semaphore,
-    pub(super) queries: Arc<Semaphore>,
+    pub(crate) supervisor: Arc<Supervisor>,
+    shared: HostPool,
+    checks: Turns,
+    queries: Turns,
     pub(super) running: Mutex<HashMap<Id, Arc<Stats>>>,
     /// Saves those who wait for a projection from parsing its definition each time.
     pub(super) sources: Mutex<HashMap<Id, CachedSource>>,
@@ -38,35 +50,171 @@ pub(super) struct CachedSource {
     pub(super) run_as: Option<String>,
 }
 
-impl Default for Engines {
-    fn default() -> Self {
+impl Engines {
+    pub(crate) fn new(config: &Config) -> Engines {
+        let supervisor = Arc::new(Supervisor::new(config));
         let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
+        let quarantine = HostPool::new(ENGINES_MAX, supervisor.clone(), None);
         Engines {
-            shared: Mutex::new(std::iter::repeat_with(Weak::new).take(processors.min(ENGINES_MAX)).collect()),
-            checks: Semaphore::new(1),
-            queries: Arc::new(Semaphore::new(QUERIES_MAX)),
+            shared: HostPool::new(processors.min(ENGINES_MAX), supervisor.clone(), Some(Arc::new(quarantine))),
+            supervisor,
+            checks: Turns::new(CHECKS_MAX, 1),
+            queries: Turns::new(QUERIES_MAX, QUERIES_PER_ACCOUNT_MAX),
             running: Mutex::default(),
             sources: Mutex::default(),
         }
     }
-}
 
-impl Engines {
     /// Returns all shared engines, in the order in which this projection takes them.
     pub(super) fn shared(&self, id: Id) -> Vec<Arc<EngineHost>> {
-        let host = |slot: &mut Weak<EngineHost>| {
-            let host = slot.upgrade().unwrap_or_default();
-            *slot = Arc::downgrade(&host);
-            host
-        };
-        let mut hosts: Vec<_> = self.shared.lock().iter_mut().map(host).collect();
+        let mut hosts = self.shared.all();
         let first = id.get() as usize % hosts.len();
         hosts.rotate_left(first);
         hosts
     }
 
+    /// Waits for a turn to check a script. An account has one place in the queue, however many scripts it
+    /// has sent.
+    pub(super) async fn check_turn(&self, account: Option<&str>) -> Turn {
+        let of_account = self.checks.of_account(account).acquire_owned().await.expect("it is never closed");
+        let of_node = self.checks.of_node.clone().acquire_owned().await.expect("it is never closed");
+        self.turn([of_account, of_node])
+    }
+
+    /// Returns a turn to run a query.
+    ///
+    /// # Errors
+    /// [`Failure::ProjectionLimit`]: the account or the node runs too many queries.
+    pub(super) fn query_turn(&self, account: Option<&str>) -> Result<Turn, Failure> {
+        let exhausted = |who: &str, limit: usize| {
+            Failure::ProjectionLimit(format!("{who} runs {limit} queries already. Try again, or use another node."))
+        };
+        let of_account = self.queries.of_account(account).try_acquire_owned();
+        let of_account = of_account.map_err(|_| exhausted("This account", QUERIES_PER_ACCOUNT_MAX))?;
+        let of_node = self.queries.of_node.clone().try_acquire_owned();
+        let of_node = of_node.map_err(|_| exhausted("This node", QUERIES_MAX))?;
+        Ok(self.turn([of_account, of_node]))
+    }
+
+    fn turn(&self, permits: [OwnedSemaphorePermit; 2]) -> Turn {
+        Turn { supervisor: self.supervisor.clone(), _permits: permits }
+    }
+
     /// Returns the numbers of a projection if this node runs it.
     pub(crate) fn stats(&self, id: Id) -> Option<Arc<Stats>> {
         self.running.lock().get(&id).cloned()
+    }
+}
+
+/// The permission to run one engine process that nobody else uses.
+pub(super) struct Turn {
+    supervisor: Arc<Supervisor>,
+    _permits: [OwnedSemaphorePermit; 2],
+}
+
+impl Turn {
+    /// Returns the engine for this turn. It must not outlive the turn.
+    pub(super) fn engine(&self) -> Vec<Arc<EngineHost>> {
+        vec![Arc::new(EngineHost::new(self.supervisor.clone(), None))]
+    }
+}
+
+/// A limit for the node, and a lower one for each account.
+struct Turns {
+    of_node: Arc<Semaphore>,
+    per_account: usize,
+    /// The accounts that have a turn or wait for one, by login name.
+    accounts: Mutex<HashMap<Option<String>, Weak<Semaphore>>>,
+}
+
+impl Turns {
+    fn new(per_node: usize, per_account: usize) -> Turns {
+        Turns { of_node: Arc::new(Semaphore::new(per_node)), per_account, accounts: Mutex::default() }
+    }
+
+    fn of_account(&self, account: Option<&str>) -> Arc<Semaphore> {
+        let mut accounts = self.accounts.lock();
+        accounts.retain(|_, semaphore| semaphore.strong_count() > 0);
+        let entry = accounts.entry(account.map(str::to_owned)).or_default();
+        let semaphore = entry.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(self.per_account)));
+        *entry = Arc::downgrade(&semaphore);
+        semaphore
+    }
+}
+
+/// A fixed number of engines. Each lives as long as a projection uses it.
+pub(super) struct HostPool {
+    slots: Mutex<Vec<Weak<EngineHost>>>,
+    supervisor: Arc<Supervisor>,
+    quarantine: Option<Arc<HostPool>>,
+}
+
+impl HostPool {
+    fn new(size: usize, supervisor: Arc<Supervisor>, quarantine: Option<Arc<HostPool>>) -> HostPool {
+        HostPool { slots: Mutex::new(vec![Weak::new(); size]), supervisor, quarantine }
+    }
+
+    /// Returns the engines with the fewest users.
+    pub(super) fn least_used(&self, count: usize) -> Vec<Arc<EngineHost>> {
+        let mut hosts = self.all();
+        assert!(count <= hosts.len(), "no script uses more engines than a pool has");
+        hosts.sort_by_cached_key(Arc::strong_count);
+        hosts.truncate(count);
+        hosts
+    }
+
+    fn all(&self) -> Vec<Arc<EngineHost>> {
+        let new_host = || Arc::new(EngineHost::new(self.supervisor.clone(), self.quarantine.clone()));
+        let mut hosts = Vec::new();
+        for slot in self.slots.lock().iter_mut() {
+            let host = slot.upgrade().unwrap_or_else(new_host);
+            *slot = Arc::downgrade(&host);
+            hosts.push(host);
+        }
+        hosts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn one_account_cannot_take_all_turns_for_queries() {
+        let engines = Engines::new(&Config::default());
+        let take_all = |account| std::iter::from_fn(|| engines.query_turn(Some(account)).ok()).collect::<Vec<_>>();
+        let eve = take_all("eve");
+        let ann = take_all("ann");
+        assert_eq!([eve.len(), ann.len()], [QUERIES_PER_ACCOUNT_MAX; 2]);
+        assert!(take_all("bob").is_empty(), "the node is full");
+        drop(eve);
+        assert_eq!(take_all("bob").len(), QUERIES_PER_ACCOUNT_MAX);
+    }
+
+    #[test]
+    fn a_check_does_not_wait_for_the_backlog_of_another_account() {
+        let engines = Engines::new(&Config::default());
+        let running = engines.check_turn(Some("eve")).now_or_never().expect("nothing runs");
+        let mut backlog = Box::pin(engines.check_turn(Some("eve")));
+        let mut other = Box::pin(engines.check_turn(Some("ann")));
+        assert!((&mut backlog).now_or_never().is_none());
+        assert!((&mut other).now_or_never().is_none());
+        drop(running);
+        assert!((&mut backlog).now_or_never().is_none());
+        assert!(other.now_or_never().is_some());
+    }
+
+    #[test]
+    fn any_number_of_crashing_scripts_share_the_quarantine() {
+        let engines = Engines::new(&Config::default());
+        let shared = engines.shared.all();
+        let quarantine = shared[0].quarantine().expect("scripts leave a shared engine");
+        let mut hosts = Vec::new();
+        for _ in 0..5 * ENGINES_MAX {
+            hosts.extend(quarantine.least_used(1));
+        }
+        assert!(hosts.iter().all(|host| Arc::strong_count(host) == 5 && host.quarantine().is_none()));
     }
 }

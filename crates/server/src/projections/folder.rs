@@ -23,6 +23,7 @@ use super::host::{EngineHost, HostError};
 use super::inline;
 use super::states::StateSource;
 use super::stats::Stats;
+use super::supervisor::Unconfined;
 use crate::status::Failure;
 
 /// Events of the first batch, and of the largest.
@@ -170,6 +171,7 @@ impl Folder {
                 Setback::Uneven(done) => (count, self.batch) = (done.div_ceil(2), done.div_ceil(2)),
                 Setback::Undefined => self.define().await?,
                 Setback::Host(HostError::States(failure)) => return Err(NotFolded::Failure(failure)),
+                Setback::Host(HostError::Unconfined(error)) => return Err(unconfined(&error)),
                 Setback::Host(error @ HostError::NotStarted(_)) => {
                     return Err(NotFolded::Failure(Failure::broken("folding events", &error)));
                 }
@@ -226,6 +228,11 @@ impl Folder {
                     return Err(NotFolded::Failure(Failure::Broken));
                 }
                 Err(error @ HostError::TooLong) => return Err(NotFolded::Script(error.to_string())),
+                Err(HostError::Unconfined(error)) => return Err(unconfined(&error)),
+                Err(error @ HostError::TooLarge) => {
+                    // Other scripts may have used the memory, so this one is not faulted.
+                    return Err(NotFolded::Failure(Failure::ProjectionLimit(error.to_string())));
+                }
                 Err(error) => {
                     tracing::warn!(projection = self.definition.name, ?error, "an engine did not take a script");
                     return Err(NotFolded::Failure(Failure::Broken));
@@ -304,11 +311,17 @@ impl Folder {
         Ok(harmless.max(1))
     }
 
-    /// Takes engines that no other projection needs.
+    /// Moves the script to engines that only scripts use which have crashed one.
     fn leave_shared_engines(&mut self) {
-        let own = std::iter::repeat_with(Arc::default).take(self.engines.len()).collect();
-        release(self.definition.id, std::mem::replace(&mut self.engines, own));
+        let Some(quarantine) = self.engines[0].quarantine() else { return };
+        let isolated = quarantine.least_used(self.engines.len());
+        release(self.definition.id, std::mem::replace(&mut self.engines, isolated));
     }
+}
+
+/// Returns the failure for a node that may not run scripts. The projection is retried, not faulted.
+fn unconfined(error: &Unconfined) -> NotFolded {
+    NotFolded::Failure(Failure::ProjectionRefused(error.to_string()))
 }
 
 impl Drop for Folder {

@@ -6,18 +6,19 @@
 //! effect: nothing of it was proposed.
 
 use std::io;
-use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 
-use annals_core::seeded::{self, Bug};
 use annals_projector::frames::{self, FrameError};
 use annals_projector::messages::{Answer, Call, Reply, Request, States};
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use tokio::process::{Child, ChildStdin, ChildStdout};
 use tokio::sync::Mutex;
 
+use super::engines::HostPool;
 use super::states::StateSource;
+use super::supervisor::{Supervision, Supervisor, Unconfined};
 use crate::status::Failure;
 
 /// CPU time after which a call is cut off. The engine ends a batch after some milliseconds, and each
@@ -33,15 +34,17 @@ const TICK: Duration = Duration::from_millis(100);
 /// Ticks of the CPU time that Linux tells in `/proc` (`USER_HZ`, which is the same everywhere).
 const TICKS_PER_SECOND: u64 = 100;
 
-/// This program, also after the file from which it was started was replaced. It has the engine as a
-/// second mode.
-const PROGRAM: &str = "/proc/self/exe";
-
 /// An engine process. Calls take turns. The process is killed when this is dropped.
-#[derive(Default)]
-pub(super) struct EngineHost(Mutex<Option<EngineProcess>>);
+pub(super) struct EngineHost {
+    process: Mutex<Option<EngineProcess>>,
+    supervisor: Arc<Supervisor>,
+    /// The hosts to which a script moves after it has crashed this one. `None` if it stays here.
+    quarantine: Option<Arc<HostPool>>,
+}
 
 struct EngineProcess {
+    /// Declared before `child`, so that it is dropped first.
+    supervision: Supervision,
     child: Child,
     input: ChildStdin,
     output: ChildStdout,
@@ -57,6 +60,12 @@ pub(super) enum HostError {
     /// The process could not be started. No event is to blame for that.
     #[error("the engine process cannot be started")]
     NotStarted(#[source] io::Error),
+    /// The process lacks its sandbox. No event is to blame for that.
+    #[error(transparent)]
+    Unconfined(#[from] Unconfined),
+    /// It was the largest process when a memory limit was exceeded.
+    #[error("the engine process used too much memory")]
+    TooLarge,
     /// The process ended.
     #[error("the engine process has ended")]
     Ended(#[from] io::Error),
@@ -69,16 +78,26 @@ pub(super) enum HostError {
 }
 
 impl EngineHost {
+    pub(super) fn new(supervisor: Arc<Supervisor>, quarantine: Option<Arc<HostPool>>) -> EngineHost {
+        EngineHost { process: Mutex::default(), supervisor, quarantine }
+    }
+
+    /// Returns the hosts for scripts that have crashed this one, if they have to leave it.
+    pub(super) fn quarantine(&self) -> Option<&HostPool> {
+        self.quarantine.as_deref()
+    }
+
     /// Makes a call that is answered. `states` has those that the engine lacks.
     ///
     /// # Errors
     /// [`HostError`].
     pub(super) async fn call(&self, call: Call, states: StateSource<'_>) -> Result<Reply, HostError> {
-        let mut held = self.0.lock().await;
+        let mut held = self.process.lock().await;
         // Taken out, so that a call that is dropped half-way leaves no process that waits for the rest.
-        let mut process = match held.take() {
+        // One that was killed for its memory between two calls is no fault of this call.
+        let mut process = match held.take().filter(|process| !process.supervision.is_too_large()) {
             Some(process) => process,
-            None => EngineProcess::start().map_err(HostError::NotStarted)?,
+            None => EngineProcess::start(&self.supervisor).await?,
         };
         process.send(call).await?;
         let id = process.child.id();
@@ -102,7 +121,7 @@ impl EngineHost {
 
     /// Makes a call that is not answered. Without a process there is nothing to tell.
     pub(super) async fn tell(&self, call: Call) {
-        let mut held = self.0.lock().await;
+        let mut held = self.process.lock().await;
         if let Some(mut process) = held.take()
             && process.send(call).await.is_ok()
         {
@@ -112,38 +131,45 @@ impl EngineHost {
 }
 
 impl EngineProcess {
-    fn start() -> io::Result<EngineProcess> {
-        let mut child = Command::new(PROGRAM)
-            .arg("projector")
-            .env_clear()
-            .env("TZ", "UTC")
-            .envs(seeded::is(Bug::S46).then_some(("SEEDED_BUG", "S46")))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()?;
-        let (input, output) = (child.stdin.take(), child.stdout.take());
-        let piped = "both are piped";
-        Ok(EngineProcess { child, input: input.expect(piped), output: output.expect(piped), received: BytesMut::new() })
+    /// Starts a process, and waits until it has confined itself.
+    async fn start(supervisor: &Arc<Supervisor>) -> Result<EngineProcess, HostError> {
+        let (supervision, mut child) = supervisor.spawn().map_err(HostError::NotStarted)?;
+        let input = child.stdin.take().expect("it is piped");
+        let output = child.stdout.take().expect("it is piped");
+        let mut process = EngineProcess { supervision, child, input, output, received: BytesMut::new() };
+
+        // The process has seen no script yet. So its report can be trusted, and no script caused a failure.
+        let confinement = process.read_frame().await.map_err(|error| HostError::NotStarted(io::Error::other(error)))?;
+        supervisor.admit(confinement)?;
+        Ok(process)
     }
 
     async fn send(&mut self, call: Call) -> Result<(), HostError> {
         let mut frame = BytesMut::new();
         frames::encode(&Request { call: Some(call) }, &mut frame)?;
-        self.input.write_all(&frame).await?;
-        Ok(())
+        self.input.write_all(&frame).await.map_err(|error| self.ended(error))
     }
 
     async fn receive(&mut self) -> Result<Reply, HostError> {
+        let Answer { reply } = self.read_frame().await?;
+        reply.ok_or_else(|| HostError::Ended(io::ErrorKind::InvalidData.into()))
+    }
+
+    async fn read_frame<M: prost::Message + Default>(&mut self) -> Result<M, HostError> {
         loop {
-            if let Some(Answer { reply }) = frames::decode(&mut self.received)? {
-                return reply.ok_or_else(|| HostError::Ended(io::ErrorKind::InvalidData.into()));
+            if let Some(message) = frames::decode(&mut self.received)? {
+                return Ok(message);
             }
             self.received.reserve(PIPE_BYTES);
             if self.output.read_buf(&mut self.received).await? == 0 {
-                return Err(HostError::Ended(io::ErrorKind::UnexpectedEof.into()));
+                return Err(self.ended(io::ErrorKind::UnexpectedEof.into()));
             }
         }
+    }
+
+    /// Returns the error for a pipe that the process has closed.
+    fn ended(&self, error: io::Error) -> HostError {
+        if self.supervision.is_too_large() { HostError::TooLarge } else { HostError::Ended(error) }
     }
 }
 

@@ -9,11 +9,10 @@ use annals_core::Position;
 use annals_core::projection::View;
 use annals_projector::messages::{Define, Fold, OnError, Only};
 use bytes::Bytes;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::changes::{check_length, refusal};
 use super::definition::Definition;
-use super::engines::QUERIES_MAX;
+use super::engines::Turn;
 use super::feed::Feed;
 use super::folder::{Folder, NotFolded};
 use super::states::{StateSource, bytes_of, view_of};
@@ -39,7 +38,7 @@ pub(crate) struct LiveQuery {
     views: BTreeMap<String, View>,
     bytes: usize,
     begun: Instant,
-    _turn: OwnedSemaphorePermit,
+    _turn: Turn,
 }
 
 impl LiveQuery {
@@ -56,15 +55,10 @@ impl LiveQuery {
         last: usize,
     ) -> Result<LiveQuery, Failure> {
         check_length(&definition)?;
-        let turn = context.projections.queries.clone().try_acquire_owned();
-        let turn = turn.map_err(|_| {
-            Failure::ProjectionLimit(format!(
-                "This node runs {QUERIES_MAX} queries already. Try again, or ask another one."
-            ))
-        })?;
+        let turn = context.projections.query_turn(definition.run_as.as_deref())?;
         let (name, script) = ("query".to_owned(), definition.query.clone());
         let define = Define { name, script, emit_enabled: true, deterministic: true, ..Define::default() };
-        let folder = Folder::new(define, vec![Default::default()], Default::default()).await.map_err(refusal)?;
+        let folder = Folder::new(define, turn.engine(), Default::default()).await.map_err(refusal)?;
         let definition = definition.with_source(folder.source());
         let after = if last == 0 { Position::START } else { before_last(context, &definition, as_of, last).await? };
         let feed = Feed::open(context, &definition, after).await?;
