@@ -66,6 +66,7 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<psub::Described>("psub info", How::Once, "group"),
     of::<psub::ChangedGroup>("psub delete", How::Once, "group-changed"),
     of::<events::Line>("psub consume", How::Lines, "event"),
+    of::<psub::consumers::AllowedConsumers>("psub consumers", How::Once, "group-consumers"),
     of::<psub::Parked>("psub parked", How::Lines, "parked-event"),
     of::<psub::ChangedGroup>("psub replay", How::Once, "group-changed"),
     of::<psub::ChangedGroup>("psub drop-parked", How::Once, "group-changed"),

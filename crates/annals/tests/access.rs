@@ -341,3 +341,33 @@ fn accounts_and_rights_hold_on_every_node_and_outlive_the_leader() {
         on(port, ADMIN, &["user", "show", "bob"]).exits(0);
     }
 }
+
+#[test]
+fn a_consumer_needs_its_permission_on_every_node() {
+    let nodes = Nodes::start(3, true);
+    let ann = ("ann", "anns-password");
+    nodes.create(ann.0, ann.1, &[]);
+    let group = ["$ce-order", "a::b"];
+    nodes.admin(&[&["psub", "create"], &group[..], &["--resolve-links"]].concat());
+
+    // Two of the three nodes relay their consumers to the leader.
+    for port in nodes.first..nodes.first + 3 {
+        let url = format!("{}&nodePreference=random", nodes.url(port, Some(ann)));
+        let consume = [&["psub", "consume"], &group[..], &["--server", &url]].concat();
+        nodes.admin(&["stream", "append", "order-1", "--type", "T", "--data", "{}"]);
+        let denied = run(&[&consume[..], &["--limit", "1"]].concat());
+        assert!(denied.code != 0 && denied.out.is_empty(), "{denied:#?}");
+
+        nodes.admin(&[&["psub", "consumers"], &group[..], &["--set", "ann,sales"]].concat());
+        let shown = nodes.admin(&[&["psub", "consumers"], &group[..], &["-o", "json"]].concat()).json();
+        assert_eq!(shown["allowed"], serde_json::json!(["ann", "sales"]));
+        let child = support::annals().args(&consume).stdout(std::process::Stdio::piped()).spawn().expect("runs");
+        let mut consumer = support::Running { child, port };
+        let output = consumer.child.stdout.as_mut().expect("a pipe");
+        std::io::Read::read_exact(output, &mut [0]).expect("she receives an event");
+
+        nodes.admin(&[&["psub", "consumers"], &group[..], &["--reset"]].concat());
+        let ended = eventually("she is disconnected", || consumer.child.try_wait().expect("our child"));
+        assert!(!ended.success());
+    }
+}

@@ -53,6 +53,7 @@ const KEEP: &[&str] = &[
     "psub ls",
     "psub info",
     "psub consume",
+    "psub consumers",
     "psub parked",
     // Parked events go back to the consumers.
     "psub replay",

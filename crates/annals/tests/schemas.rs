@@ -234,6 +234,7 @@ fn streams(commands: &mut Commands, server: &str) {
 fn groups(commands: &mut Commands, server: &str) {
     commands.at(server, "psub create", &["order-1", "mailer"]);
     commands.at(server, "psub ls", &[]);
+    commands.at(server, "psub consumers", &["order-1", "mailer", "--set", "ann"]);
     commands.at(server, "psub info", &["order-1", "mailer"]);
     commands.at(server, "psub consume", &["order-1", "mailer", "--limit", "1"]);
     // The link that a server writes when a consumer parks an event.

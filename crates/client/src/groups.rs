@@ -1,5 +1,6 @@
 //! Operating consumer groups, and consuming.
 
+mod allowed;
 pub(crate) mod consumer;
 mod parked;
 mod update;

@@ -112,7 +112,7 @@ impl Principal {
     }
 
     /// True if a list of names and groups includes it.
-    fn is_among(&self, names: &[String]) -> bool {
+    pub fn is_among(&self, names: &[String]) -> bool {
         self.is_known()
             && names.iter().any(|name| name == EVERYBODY || *name == self.name || self.groups.contains(name))
     }

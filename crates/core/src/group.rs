@@ -7,7 +7,7 @@
 //! docs/protocol.md#persistent-subscriptions.
 //!
 //! Invariants
-//! - A message is in one place: waiting, in flight at one consumer, or being parked.
+//! - A message is in one place: waiting, diverted, in flight at one consumer, or being parked.
 //!   It leaves when it is acked, skipped, or its parking is confirmed.
 //! - The checkpoint is below every message of the source that is in one of these
 //!   places: whoever goes on from it forgets none. What is written beside it names
@@ -16,6 +16,8 @@
 //!   parked, and none is delivered before an earlier one of its key has left, however
 //!   members come and go.
 //! - A consumer never has more in flight than it has slots.
+//! - A consumer that may not receive a message has no effect on it. The message is *diverted*: it waits
+//!   for a consumer that may, or is *withheld* if there is none. It is not retried, parked or skipped.
 
 mod done;
 mod name;
@@ -40,6 +42,10 @@ const PASSED_MIN: u64 = 1_000;
 
 /// The least time between such checkpoints, if the group's settings have none.
 const PASSED_AFTER: Duration = Duration::from_secs(2);
+
+/// The additional messages that a group takes while some are withheld, so that these do not block the
+/// messages after them.
+pub const WITHHELD_MAX: usize = 10_000;
 
 /// A consumer, unique in its group for as long as the group is served.
 pub type ConsumerId = u64;
@@ -97,8 +103,7 @@ pub enum NackAction {
     /// Treat it as done. The client also means to stop, which is left to the client
     /// (docs/protocol.md#consuming).
     Stop,
-    /// Park it, because the consumer may not see it and was not given it. The reason is kept
-    /// without the prefix that marks a client's own nack.
+    /// Take it back without counting a retry: the consumer has lost its permission for it, and did not get it.
     Withhold,
 }
 
@@ -124,6 +129,8 @@ pub struct Full;
 struct Consumer {
     slots: usize,
     in_flight: BTreeSet<Origin>,
+    /// Diverted messages that wait for a free slot of this consumer.
+    reserved: BTreeSet<Origin>,
 }
 
 impl Consumer {
@@ -153,6 +160,10 @@ struct Flight {
 pub struct Group {
     settings: Settings,
     waiting: BTreeMap<Origin, Message>,
+    /// Messages that the consumer whose turn it was may not receive. Their keys are busy.
+    diverted: BTreeMap<Origin, Message>,
+    /// The number of diverted messages that are reserved for no consumer.
+    withheld: usize,
     in_flight: BTreeMap<Origin, Flight>,
     /// Messages in flight by the id that their consumer answers with. Ids may repeat.
     by_id: HashMap<(ConsumerId, EventId), BTreeSet<Origin>>,
@@ -183,6 +194,8 @@ impl Group {
         Group {
             settings,
             waiting: BTreeMap::new(),
+            diverted: BTreeMap::new(),
+            withheld: 0,
             in_flight: BTreeMap::new(),
             by_id: HashMap::new(),
             parking: BTreeMap::new(),
@@ -219,8 +232,13 @@ impl Group {
     /// Returns the numbers of waiting messages, of those among them that were delivered before, and
     /// of messages in flight.
     pub fn sizes(&self) -> (usize, usize, usize) {
-        let retried = self.waiting.values().filter(|message| message.retries > 0).count();
-        (self.waiting.len(), retried, self.in_flight.len())
+        let retried = self.waiting.values().chain(self.diverted.values()).filter(|message| message.retries > 0).count();
+        (self.waiting.len() + self.diverted.len(), retried, self.in_flight.len())
+    }
+
+    /// Returns the number of waiting messages that none of the consumers may receive.
+    pub fn withheld(&self) -> usize {
+        self.withheld
     }
 
     /// The numbers of free and used slots of a consumer.
@@ -231,7 +249,10 @@ impl Group {
 
     /// True if a message at this place is waiting, in flight or being parked.
     pub fn holds(&self, place: Origin) -> bool {
-        self.waiting.contains_key(&place) || self.in_flight.contains_key(&place) || self.parking.contains_key(&place)
+        self.waiting.contains_key(&place)
+            || self.diverted.contains_key(&place)
+            || self.in_flight.contains_key(&place)
+            || self.parking.contains_key(&place)
     }
 
     /// Returns the messages that have left the group since the last call.
@@ -241,7 +262,9 @@ impl Group {
 
     /// The number of messages that it still takes.
     pub fn room(&self) -> usize {
-        self.settings.history_buffer.saturating_sub(self.waiting.len() + self.parking.len())
+        let extra = if self.withheld > 0 { WITHHELD_MAX } else { 0 };
+        let capacity = self.settings.history_buffer.saturating_add(extra);
+        capacity.saturating_sub(self.waiting.len() + self.diverted.len() + self.parking.len())
     }
 
     /// Takes the next message: of the source in ascending order, or a parked one that
@@ -295,7 +318,8 @@ impl Group {
         if self.settings.max_consumers.is_some_and(|max| self.consumers.len() >= max) {
             return Err(Full);
         }
-        self.consumers.insert(consumer, Consumer { slots: slots.max(1), in_flight: BTreeSet::new() });
+        self.consumers
+            .insert(consumer, Consumer { slots: slots.max(1), in_flight: BTreeSet::new(), reserved: BTreeSet::new() });
         self.members_changed();
         Ok(())
     }
@@ -316,10 +340,24 @@ impl Group {
     /// Returns the messages to deliver now, in the order of places. They are in flight from then
     /// on.
     pub fn deliver(&mut self, now: Duration) -> Vec<Delivery> {
+        self.deliver_permitted(now, |_, _| true)
+    }
+
+    /// As [`Group::deliver`], but a consumer gets only the messages for which `may_receive` returns true.
+    /// The answers for a withheld message count until the members change or [`Group::offer_again`].
+    pub fn deliver_permitted(
+        &mut self,
+        now: Duration,
+        mut may_receive: impl FnMut(ConsumerId, Origin) -> bool,
+    ) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
-        while let Some((consumer, message)) = self.next() {
-            self.last_served = Some(consumer);
+        while let Some((consumer, message)) = self.next_reserved().or_else(|| self.next()) {
             self.waiting.remove(&message.place);
+            if !may_receive(consumer, message.place) {
+                self.divert(message, &mut may_receive);
+                continue;
+            }
+            self.last_served = Some(consumer);
             if let Some(consumer) = self.consumers.get_mut(&consumer) {
                 consumer.in_flight.insert(message.place);
             }
@@ -331,6 +369,38 @@ impl Group {
         self.counts.delivered += deliveries.len() as u64;
         self.counts.retried += deliveries.iter().filter(|delivery| delivery.message.retries > 0).count() as u64;
         deliveries
+    }
+
+    /// Reserves a message for the least busy consumer that may receive it, or withholds it.
+    fn divert(&mut self, message: Message, may_receive: &mut impl FnMut(ConsumerId, Origin) -> bool) {
+        let permitted = self.consumers.iter_mut().filter(|(id, _)| may_receive(**id, message.place));
+        match permitted.min_by_key(|(_, consumer)| consumer.in_flight.len() + consumer.reserved.len()) {
+            Some((_, consumer)) => _ = consumer.reserved.insert(message.place),
+            None => self.withheld += 1,
+        }
+        self.diverted.insert(message.place, message);
+    }
+
+    /// Takes a diverted message whose consumer has a free slot.
+    fn next_reserved(&mut self) -> Option<(ConsumerId, Message)> {
+        if self.diverted.len() == self.withheld {
+            return None;
+        }
+        let mut with_room = self.consumers.iter_mut().filter(|(_, consumer)| consumer.has_room());
+        let (consumer, place) = with_room.find_map(|(id, consumer)| Some((*id, consumer.reserved.pop_first()?)))?;
+        Some((consumer, self.diverted.remove(&place).expect("a reserved message is diverted")))
+    }
+
+    /// Makes all diverted messages wait like any other, because permissions or members have changed.
+    pub fn offer_again(&mut self) {
+        for consumer in self.consumers.values_mut() {
+            consumer.reserved.clear();
+        }
+        self.withheld = 0;
+        for message in std::mem::take(&mut self.diverted).into_values() {
+            self.wait(message);
+            self.free(message.key);
+        }
     }
 
     /// Returns a consumer with a free slot, and the next message for it.
@@ -372,7 +442,11 @@ impl Group {
                 let reason = format!("Client explicitly NAK'ed message.\n{reason}");
                 Some(self.park(flight.message, reason))
             }
-            NackAction::Withhold => Some(self.park(flight.message, reason.to_owned())),
+            NackAction::Withhold => {
+                self.wait(flight.message);
+                self.free(flight.message.key);
+                None
+            }
             NackAction::Skip | NackAction::Stop => {
                 self.counts.acked += 1;
                 self.finish(&flight.message);
@@ -412,7 +486,13 @@ impl Group {
     /// True if every replayed message before this revision is done.
     pub fn has_replayed(&self, before: u64) -> bool {
         let is_left = |place: &Origin| matches!(place, Origin::Parked(at) if *at < before);
-        !self.waiting.keys().chain(self.in_flight.keys()).chain(self.parking.keys()).any(is_left)
+        !self
+            .waiting
+            .keys()
+            .chain(self.diverted.keys())
+            .chain(self.in_flight.keys())
+            .chain(self.parking.keys())
+            .any(is_left)
     }
 
     /// Returns the checkpoint that is due, if one is. It must be written before the next call;
@@ -464,7 +544,12 @@ impl Group {
 
     /// The first unfinished event of the source that the group holds.
     pub fn first_unfinished(&self) -> Option<u64> {
-        let lowest = [first_of_source(&self.waiting), first_of_source(&self.in_flight), first_of_source(&self.parking)];
+        let lowest = [
+            first_of_source(&self.waiting),
+            first_of_source(&self.diverted),
+            first_of_source(&self.in_flight),
+            first_of_source(&self.parking),
+        ];
         lowest.into_iter().flatten().min()
     }
 
@@ -525,6 +610,7 @@ impl Group {
     }
 
     fn members_changed(&mut self) {
+        self.offer_again();
         if let Some(pinned) = &mut self.pinned {
             pinned.members(self.consumers.keys().copied());
         }

@@ -187,7 +187,7 @@ def test_the_statistics_of_a_group_are_for_those_who_may_consume_it(client, ann,
     assert group not in [listed.group_name for listed in bob.list_subscriptions()]
 
 
-def test_a_consumer_group_delivers_to_who_may_read(client, ann, bob):
+def test_a_consumer_group_delivers_to_who_may_read_and_delete(client, ann, bob):
     stream, group = fresh(), uuid.uuid4().hex
     ann.append_to_stream(stream, current_version=StreamState.NO_STREAM, events=events(1))
     client.create_subscription_to_stream(group, stream, from_end=False)
@@ -199,20 +199,70 @@ def test_a_consumer_group_delivers_to_who_may_read(client, ann, bob):
         consumer.ack(event)
 
 
-def test_what_a_consumer_may_not_read_is_parked_and_holds_up_nothing(client, ann, bob):
+def allow_consumers(client, source, group, *names):
+    metadata = {"$acl": {"$r": list(names)}}
+    stream = f"$persistentsubscription-{source}::{group}-consumers"
+    client.set_stream_metadata(stream, metadata=metadata, current_version=StreamState.ANY)
+
+
+def test_reading_a_source_is_not_enough_to_consume_or_to_see_a_group(client, ann, bob):
+    category, group = f"py{uuid.uuid4().hex}", uuid.uuid4().hex
+    stream = f"{category}-1"
+    client.append_to_stream(stream, current_version=StreamState.NO_STREAM, events=events(1))
+    client.set_stream_metadata(stream, metadata={"$acl": {"$r": "$all", "$d": []}}, current_version=StreamState.ANY)
+    for source in (stream, f"$ce-{category}"):
+        client.create_subscription_to_stream(group, source, from_end=False, resolve_links=True)
+        allow_consumers(client, source, "another-group", bob.account.login)
+        assert len(bob.get_stream(source)) == 1
+        with pytest.raises(AccessDeniedError):
+            next(bob.read_subscription_to_stream(group, source))
+        with pytest.raises(AccessDeniedError):
+            bob.get_subscription_info(group, source)
+        assert group not in [listed.group_name for listed in bob.list_subscriptions()]
+        with pytest.raises(AccessDeniedError):
+            allow_consumers(bob, source, group, bob.account.login)
+
+        allow_consumers(client, source, group, "sales")
+        with ann.read_subscription_to_stream(group, source) as consumer:
+            assert next(consumer).stream_name == stream
+
+
+@pytest.mark.parametrize("strategy", ["RoundRobin", "DispatchToSingle", "Pinned"])
+def test_what_a_consumer_may_not_read_waits_for_another_and_holds_up_nothing(client, ann, bob, strategy):
     category, group = f"py{uuid.uuid4().hex}", uuid.uuid4().hex
     secret, shown, source = f"{category}-secret", f"{category}-shown", f"$ce-{category}"
-    for stream in (secret, shown):
-        ann.append_to_stream(stream, current_version=StreamState.NO_STREAM, events=events(1))
+    # More than the buffer of the group holds.
+    ann.append_to_stream(secret, current_version=StreamState.NO_STREAM, events=events(600))
+    ann.append_to_stream(shown, current_version=StreamState.NO_STREAM, events=events(1))
     client.set_stream_metadata(secret, metadata={"$acl": {"$r": "sales"}}, current_version=StreamState.ANY)
-    client.create_subscription_to_stream(group, source, from_end=False, resolve_links=True)
-    with bob.read_subscription_to_stream(group, source) as consumer:
-        event = next(consumer)
+    client.create_subscription_to_stream(
+        group, source, from_end=False, resolve_links=True, consumer_strategy=strategy, max_retry_count=0
+    )
+    allow_consumers(client, source, group, "sales", bob.account.login)
+    with bob.read_subscription_to_stream(group, source, timeout=60) as limited:
+        event = next(limited)
         assert event.stream_name == shown
-        consumer.ack(event)
-    with client.subscribe_to_stream(f"$persistentsubscription-{source}::{group}-parked") as parked:
-        reason = json.loads(next(parked).metadata)["reason"]
-    assert reason == f'{bob.account.login} may not read the stream "{secret}".'
+        limited.ack(event)
+        assert "WaitingForPermission" in client.get_subscription_info(group, source).status
+        with ann.read_subscription_to_stream(group, source, timeout=60, max_ack_batch_size=1) as consumer:
+            for revision in range(600):
+                event = next(consumer)
+                assert (event.stream_name, event.stream_position, event.retry_count) == (secret, revision, 0)
+                consumer.ack(event)
+    assert client.get_subscription_info(group, source).parked_message_count == 0
+
+
+def test_a_consumer_that_loses_its_permission_is_disconnected_and_its_events_go_to_the_others(client, ann, bob):
+    stream, group = fresh(), uuid.uuid4().hex
+    client.append_to_stream(stream, current_version=StreamState.NO_STREAM, events=events(2))
+    client.create_subscription_to_stream(group, stream, from_end=False, message_timeout=3600, max_retry_count=0)
+    with bob.read_subscription_to_stream(group, stream, timeout=60) as revoked:
+        taken = [next(revoked), next(revoked)]
+        allow_consumers(client, stream, group, "sales")
+        with ann.read_subscription_to_stream(group, stream, timeout=60) as consumer:
+            assert [next(consumer).id for _ in taken] == [event.id for event in taken]
+        with pytest.raises(AccessDeniedError):
+            next(revoked)
 
 
 def test_a_disabled_account_and_a_changed_password_prove_nothing(url, ann):

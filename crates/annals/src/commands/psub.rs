@@ -1,6 +1,7 @@
 //! `annals psub`: consumer groups, which the protocol calls persistent subscriptions.
 
 mod consume;
+pub(crate) mod consumers;
 
 use std::time::Duration;
 
@@ -129,6 +130,17 @@ Examples:
   annals psub consume orders-1 mailer -- ./send-mail
   annals psub consume orders-1 mailer --limit 10 -o json")]
     Consume(consume::Arguments),
+    /// Show or set the accounts that may consume from a group.
+    #[command(after_help = "\
+A consumer also needs permission to read the source. Without a list, operators may consume, and
+on an ordinary stream so may accounts that are allowed to delete it. Administrators always may.
+The list can be set before the group is created, and stays when the group is deleted.
+
+Examples:
+  annals psub consumers '$ce-orders' billing --set billing-service,accounting
+  annals psub consumers '$ce-orders' billing
+  annals psub consumers '$ce-orders' billing --reset")]
+    Consumers(consumers::Arguments),
     /// Deliver parked events again, the oldest first.
     #[command(after_help = "\
 Examples:
@@ -242,6 +254,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let format = arguments.connection.format();
     match arguments.command {
         Command::Consume(consume) => consume::run(&client, consume, format).await?,
+        Command::Consumers(consumers) => consumers::run(&client, consumers, format).await?,
         Command::Create {
             which,
             from,

@@ -360,3 +360,60 @@ proptest! {
         prop_assert_eq!(group.take_left().len() as u64, next, "all have left, each once");
     }
 }
+
+#[test]
+fn a_withheld_message_holds_the_checkpoint_but_not_the_messages_after_it() {
+    let mut group = group(with(Strategy::Pinned));
+    group.join(1, 5).expect("room");
+    (10..13).for_each(|at| group.push(message(at, at)));
+    let permitted = group.deliver_permitted(seconds(0), |_, place| place != Origin::Source(11));
+    assert_eq!(permitted.iter().map(|delivery| delivery.message.id).collect::<Vec<_>>(), [id(10), id(12)]);
+    group.ack(1, id(10));
+    group.ack(1, id(12));
+    group.ack(1, id(11));
+    assert!(group.expire(seconds(1_000)).is_empty());
+    assert_eq!((group.withheld(), group.finished_to()), (1, Some(10)));
+    assert!(group.room() > group.settings().history_buffer);
+
+    group.offer_again();
+    assert_eq!(delivered(&mut group, 0), [(1, 11)]);
+    assert_eq!(group.nack(1, id(11), NackAction::Withhold, ""), None);
+    assert_eq!(group.sizes(), (1, 0, 0), "it waits, and was not retried");
+}
+
+proptest! {
+    /// Consumer 0 may receive everything, but has one slot and joins at any time. The others come and go.
+    #[test]
+    fn missing_permissions_neither_lose_nor_reorder_messages(
+        strategy in prop::sample::select(vec![Strategy::RoundRobin, Strategy::DispatchToSingle, Strategy::Pinned]),
+        messages in prop::collection::vec((0..4_u64, any::<[bool; 3]>()), 1..40),
+        changes in prop::collection::vec(0..4_u64, 0..20),
+    ) {
+        let mut group = group(with(strategy));
+        for (at, (key, _)) in (0..).zip(&messages) {
+            group.push(message(at, *key));
+        }
+        let may_receive = |consumer: ConsumerId, place: Origin| {
+            let Origin::Source(at) = place else { unreachable!("nothing is replayed") };
+            consumer == 0 || messages[at as usize].1[consumer as usize - 1]
+        };
+        let mut acked: Vec<Message> = Vec::new();
+        for round in 0..changes.len() + messages.len() {
+            let consumer = changes.get(round).copied().unwrap_or(0);
+            if group.slots(consumer).is_none() {
+                group.join(consumer, 1 + consumer as usize).expect("room");
+            } else if consumer != 0 {
+                group.leave(consumer);
+            }
+            for Delivery { consumer, message } in group.deliver_permitted(seconds(0), may_receive) {
+                prop_assert!(may_receive(consumer, message.place) && message.retries == 0);
+                let overtaken = acked.iter().any(|earlier| earlier.key == message.key && earlier.place > message.place);
+                prop_assert!(!(strategy.is_pinned() && overtaken));
+                group.ack(consumer, message.id);
+                acked.push(message);
+            }
+        }
+        prop_assert_eq!(acked.len(), messages.len());
+        prop_assert_eq!(group.finished_to(), Some(messages.len() as u64 - 1));
+    }
+}

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use super::handle::{ConsumerInfo, Deliveries, Delivery, Who};
 use super::measured::{Rate, Times};
 use super::source::Loaded;
+use crate::access::Caller;
 use crate::status::Failure;
 
 /// All consumers of a group.
@@ -25,6 +26,7 @@ pub(super) struct Consumers {
 struct Consumer {
     deliveries: mpsc::Sender<Result<Delivery, Failure>>,
     who: Who,
+    caller: Caller,
     delivered: u64,
     rate: Rate,
     times: Option<Box<Times>>,
@@ -47,15 +49,25 @@ impl Consumers {
     }
 
     /// Adds a consumer.
-    pub(super) fn add(&mut self, slots: usize, who: Who) -> (ConsumerId, Deliveries) {
+    pub(super) fn add(&mut self, slots: usize, who: Who, caller: Caller) -> (ConsumerId, Deliveries) {
         let consumer = self.next;
         self.next += 1;
         // One more for the final status.
         let (deliveries, delivered) = mpsc::channel(slots + 1);
         let times = self.measures.then(Box::default);
         let rate = Rate::new(Instant::now());
-        self.all.insert(consumer, Consumer { deliveries, who, delivered: 0, rate, times });
+        self.all.insert(consumer, Consumer { deliveries, who, caller, delivered: 0, rate, times });
         (consumer, delivered)
+    }
+
+    /// Returns the ids of all consumers.
+    pub(super) fn ids(&self) -> Vec<ConsumerId> {
+        self.all.keys().copied().collect()
+    }
+
+    /// Returns the caller whose permissions apply to a consumer, or `None` if it has left.
+    pub(super) fn caller(&self, consumer: ConsumerId) -> Option<&Caller> {
+        self.all.get(&consumer).map(|consumer| &consumer.caller)
     }
 
     /// Removes a consumer.
@@ -115,6 +127,13 @@ impl Consumers {
             }
         };
         self.all.iter().map(told).collect()
+    }
+
+    /// Ends the call of one consumer for this reason.
+    pub(super) fn dismiss_one(&self, consumer: ConsumerId, why: Failure) {
+        if let Some(consumer) = self.all.get(&consumer) {
+            let _ = consumer.deliveries.try_send(Err(why));
+        }
     }
 
     /// Ends the calls of all consumers for this reason.

@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::definition::Definition;
 use super::stats::GroupStats;
+use crate::access::Caller;
 use crate::status::Failure;
 
 /// The number of requests that may wait for the task.
@@ -33,6 +34,7 @@ pub(super) enum Ask {
     Join {
         slots: usize,
         who: Who,
+        caller: Caller,
         reply: oneshot::Sender<Result<(ConsumerId, Deliveries), Failure>>,
     },
     Leave(ConsumerId),
@@ -89,6 +91,8 @@ pub(crate) struct Info {
     pub(crate) stuck: bool,
     pub(crate) live: bool,
     pub(crate) replaying: bool,
+    /// True if it has events that none of its consumers may read.
+    pub(crate) withholds: bool,
     pub(crate) delivered: u64,
     /// Deliveries a second, and in the last measured one.
     pub(crate) per_second: u64,
@@ -129,9 +133,14 @@ impl Handle {
     }
 
     /// Adds a consumer.
-    pub(crate) async fn join(&self, slots: usize, who: Who) -> Result<(ConsumerId, Deliveries), Failure> {
+    pub(crate) async fn join(
+        &self,
+        slots: usize,
+        who: Who,
+        caller: Caller,
+    ) -> Result<(ConsumerId, Deliveries), Failure> {
         let slots = slots.clamp(1, SLOTS_MAX);
-        self.ask(|reply| Ask::Join { slots, who, reply }).await?
+        self.ask(|reply| Ask::Join { slots, who, caller, reply }).await?
     }
 
     /// Removes a consumer.

@@ -5,9 +5,11 @@
 //! outlive this node. Nothing blocks the task: reads and writes are futures that run beside it, at
 //! most one read and one checkpoint at a time. Failed ones are tried again a little later.
 //!
-//! [`parked`] has what the task does with parked messages, [`statistics`] what it tells of itself.
+//! [`parked`] has what the task does with parked messages, [`statistics`] what it tells of itself, and
+//! [`permissions`] which consumer may get which message.
 
 mod parked;
+mod permissions;
 mod statistics;
 
 use std::collections::{HashMap, HashSet};
@@ -15,7 +17,7 @@ use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use annals_core::group::{ConsumerId, Delivery, Full, Group, Message, NackAction, Origin, Park};
-use annals_core::{EventId, Revision};
+use annals_core::{EventId, Position, Revision, StreamName};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::sync::{mpsc, watch};
@@ -32,6 +34,7 @@ use super::replay::Replay;
 use super::requests::Requests;
 use super::source::{Loaded, SourceBatch};
 use super::stats::GroupStats;
+use crate::access::Caller;
 use crate::blocking::blocking;
 use crate::context::Shared;
 use crate::status::Failure;
@@ -47,6 +50,9 @@ const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
 /// The bytes of loaded events at which a group reads no more. The last page may exceed this.
 const LOADED_BYTES: usize = 16 * 1024 * 1024;
+
+/// The same while events wait for a consumer that may read them. One large event must not block the rest.
+pub(crate) const LOADED_BYTES_WITHHOLDING: usize = 4 * LOADED_BYTES;
 
 type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
@@ -65,12 +71,17 @@ enum Done {
 struct Runner {
     context: Shared,
     definition: Definition,
+    source: StreamName,
     began: Instant,
     group: Group,
     feed: Feed,
     loaded: HashMap<Origin, Loaded>,
     loaded_bytes: usize,
     consumers: Consumers,
+    /// The end of the log when the permissions of all consumers were last checked.
+    permissions_as_of: Position,
+    /// The time since which events are withheld without having been offered again.
+    withheld_since: Option<Duration>,
     /// The revision of the last checkpoint.
     checkpoint: Option<Revision>,
     /// True if a checkpoint was written. A group that begins in the middle has a place but no
@@ -136,6 +147,9 @@ async fn serve(
             None => Group::new(settings, definition.after, Duration::ZERO),
         },
         consumers: Consumers::new(settings.extra_statistics),
+        permissions_as_of: Position::START,
+        withheld_since: None,
+        source: StreamName::new(definition.name.source.clone())?,
         definition,
         began,
         loaded: HashMap::new(),
@@ -191,8 +205,7 @@ impl Runner {
     }
 
     fn deliver(&mut self) {
-        let now = self.now();
-        for Delivery { consumer, message } in self.group.deliver(now) {
+        for Delivery { consumer, message } in self.permitted_deliveries() {
             if let Some(loaded) = self.loaded.get(&message.place) {
                 self.consumers.send(consumer, loaded, message.retries);
             }
@@ -200,7 +213,8 @@ impl Runner {
     }
 
     fn read(&mut self) {
-        let has_room = self.group.room() >= self.definition.settings.read_batch && self.loaded_bytes < LOADED_BYTES;
+        let bytes_max = if self.group.withheld() > 0 { LOADED_BYTES_WITHHOLDING } else { LOADED_BYTES };
+        let has_room = self.group.room() >= self.definition.settings.read_batch && self.loaded_bytes < bytes_max;
         if has_room && let Some(reading) = self.feed.read(self.context.node.store(), &self.definition) {
             self.beside.push(Box::pin(async move { Done::Read(reading.await) }));
         }
@@ -283,8 +297,8 @@ impl Runner {
 
     async fn carry_out(&mut self, ask: Ask) {
         match ask {
-            Ask::Join { slots, who, reply } => {
-                let joined = self.join(slots, who);
+            Ask::Join { slots, who, caller, reply } => {
+                let joined = self.join(slots, who, caller);
                 if let Err(Ok((consumer, _))) = reply.send(joined) {
                     self.leave(consumer);
                 }
@@ -306,6 +320,8 @@ impl Runner {
     }
 
     fn answer(&mut self, consumer: ConsumerId, ids: Vec<EventId>, nack: Option<&(NackAction, String)>) {
+        // The group ignores the answers of a consumer that has left.
+        self.disconnect_if_denied(consumer);
         let now = self.now();
         for id in ids {
             if self.consumers.measures() {
@@ -324,11 +340,11 @@ impl Runner {
         self.forget();
     }
 
-    fn join(&mut self, slots: usize, who: Who) -> Result<(ConsumerId, Deliveries), Failure> {
+    fn join(&mut self, slots: usize, who: Who, caller: Caller) -> Result<(ConsumerId, Deliveries), Failure> {
         let name = &self.definition.name;
         let joined = self.group.join(self.consumers.next(), slots);
         joined.map_err(|Full| Failure::MaximumSubscribers(name.clone()))?;
-        Ok(self.consumers.add(slots, who))
+        Ok(self.consumers.add(slots, who, caller))
     }
 
     fn leave(&mut self, consumer: ConsumerId) {
@@ -341,6 +357,8 @@ impl Runner {
         for gone in self.consumers.gone() {
             self.leave(gone);
         }
+        // First, so that the messages of a consumer without permission do not time out.
+        self.recheck_permissions();
         for park in self.group.expire(now) {
             self.park(park);
         }

@@ -552,6 +552,17 @@ fn projections(config: &Config) -> Vec<Limit> {
         ),
         limit("time of a query", seconds(query::TIME_MAX), None, "between batches", exhausted),
         limit("states of a query", bytes(query::STATES_BYTES_MAX as u64), None, "after each batch", exhausted),
+        limit(
+            "further events that a group holds while none of its consumers may read some of them",
+            format!(
+                "{}, with {}",
+                count(annals_core::group::WITHHELD_MAX as u64),
+                bytes(crate::groups::LOADED_BYTES_WITHHOLDING as u64)
+            ),
+            None,
+            "`server/groups/runner`",
+            "later events wait",
+        ),
     ]
 }
 

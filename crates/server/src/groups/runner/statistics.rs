@@ -44,6 +44,7 @@ impl Runner {
             stuck: self.feed.is_stuck(),
             live: self.feed.is_live(),
             replaying: self.replay.is_some(),
+            withholds: self.group.withheld() > 0,
             delivered: self.group.counts().delivered,
             per_second: self.rate.per_second(),
             in_last: self.rate.in_last(),

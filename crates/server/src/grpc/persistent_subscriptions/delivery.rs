@@ -5,14 +5,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use annals_core::group::{GroupName, NackAction};
-use annals_core::{Right, StreamName, access};
+use annals_core::{StreamName, access};
 use annals_proto::event_store::client::StreamIdentifier;
 use annals_proto::event_store::client::persistent_subscriptions::ReadResp;
 use annals_proto::event_store::client::persistent_subscriptions::read_resp::read_event::{self, Count, Position};
 use annals_proto::event_store::client::persistent_subscriptions::read_resp::{
     Content, ReadEvent, SubscriptionConfirmation,
 };
-use annals_reading::{RecordedEvent, ResolvedEvent, link_target};
+use annals_reading::{RecordedEvent, ResolvedEvent};
 use annals_store::{IndexName, Record};
 use bytes::Bytes;
 use futures::stream;
@@ -23,6 +23,7 @@ use crate::access::Caller;
 use crate::blocking::blocking;
 use crate::consistency::refuse_v1;
 use crate::context::Context;
+use crate::groups::permission::leads_to;
 use crate::groups::{Deliveries, Delivery, Handle};
 use crate::grpc::streams::answers::fitted;
 use crate::grpc::streams::convert::{self, Ids};
@@ -75,10 +76,12 @@ pub(super) fn delivered(
     })
 }
 
-/// Filters the deliveries to a consumer by its rights. The group itself reads everything.
+/// Checks a consumer's permissions when a message is sent. The group has checked them when it assigned
+/// the message, but they may have changed since.
 pub(super) struct DeliveryRights {
     pub(super) context: Arc<Context>,
     pub(super) caller: Caller,
+    pub(super) name: GroupName,
     pub(super) source: StreamName,
     pub(super) group: Handle,
     pub(super) consumer: u64,
@@ -86,8 +89,7 @@ pub(super) struct DeliveryRights {
 
 impl DeliveryRights {
     /// Returns the message of a delivery as the consumer may see it now, or none if it may not. Then
-    /// the group gets an answer here, because clients skip a link without an event and never answer
-    /// for it.
+    /// the group takes it back for another consumer.
     async fn of(&self, mut delivery: Delivery, ids: Ids) -> Result<Option<ReadResp>, Failure> {
         if !self.may_see(&mut delivery.event).await? {
             return Ok(None);
@@ -99,7 +101,7 @@ impl DeliveryRights {
         if let Caller::Trusted = self.caller {
             return Ok(true);
         }
-        self.context.permit(&self.caller, Right::Read, &self.source)?;
+        self.context.permit_consumer(&self.caller, &self.name)?;
         let scope = self.context.read_scope(&self.caller)?;
         let leads_to = leads_to(event, IndexName::parse(&self.source).is_some());
         let Some(stream) = leads_to.filter(|_| scope.is_limited()) else { return Ok(true) };
@@ -125,29 +127,9 @@ impl DeliveryRights {
             event.event = Some(RecordedEvent::Withheld(record.clone()));
             return Ok(true);
         }
-        let why = format!("{} may not read the stream \"{stream}\".", self.caller.name());
         let id = event.original().id();
-        self.group.answer(self.consumer, vec![id], Some((NackAction::Withhold, why))).await;
+        self.group.answer(self.consumer, vec![id], Some((NackAction::Withhold, String::new()))).await;
         Ok(false)
-    }
-}
-
-/// Returns the stream, besides the group's own source, whose content a delivery reveals. An entry
-/// of an index, which only the server writes, names that stream even if links are not resolved.
-/// Links that users wrote may be read by everybody who may read the stream with the link.
-fn leads_to(event: &ResolvedEvent<Record>, is_of_index: bool) -> Option<StreamName> {
-    if let RecordedEvent::Entry(entry) = event.original()
-        && entry.deleted.is_some()
-    {
-        return entry.deleted.clone();
-    }
-    match (&event.link, &event.event) {
-        (Some(_), Some(target)) => Some(target.stream()),
-        (Some(entry), None) | (None, Some(entry)) if is_of_index => {
-            link_target(&entry.data()).map(|(_, stream)| stream)
-        }
-        (None, Some(own)) => Some(own.stream()).filter(|stream| access::holds_secrets(stream.as_bytes())),
-        (Some(_) | None, None) => None,
     }
 }
 

@@ -21,6 +21,9 @@ pub(super) fn to_proto(info: &Info) -> SubscriptionInfo {
     if info.replaying {
         status.push_str(", ReplayingParkedMessages");
     }
+    if info.withholds {
+        status.push_str(", WaitingForPermission");
+    }
     SubscriptionInfo {
         event_source: name.source.clone(),
         group_name: name.group.clone(),

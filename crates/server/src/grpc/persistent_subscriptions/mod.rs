@@ -43,9 +43,6 @@ use crate::limits::{RemotePeer, Seat};
 use crate::status::Failure;
 use crate::tls::ClientIdentity;
 
-/// The permission on its source that a caller needs to consume a group, and to see its statistics.
-const CONSUME: Right = Right::Read;
-
 /// The service.
 pub(crate) fn service(context: Arc<Context>) -> PersistentSubscriptionsServer<Service> {
     PersistentSubscriptionsServer::new(Service::new(context))
@@ -76,29 +73,28 @@ impl Service {
         refuse_v1(&self.context, failure)
     }
 
-    /// Checks that a caller may see the groups on a source: as an operator, or as a consumer.
-    fn permit_statistics(&self, caller: &Caller, source: &str) -> Result<(), Failure> {
+    /// Checks that a caller may see a group: as an operator, or as one of its consumers.
+    fn permit_statistics(&self, caller: &Caller, name: &GroupName) -> Result<(), Failure> {
         if self.context.is_operator(caller)? {
             return Ok(());
         }
-        self.context.permit(caller, CONSUME, &StreamName::new(source.to_owned())?)
+        self.context.permit_consumer(caller, name)
     }
 
     /// As [`Service::permit_statistics`], for leaving groups out of a list. Nothing is audited.
-    fn may_see_statistics(&self, caller: &Caller, source: &str) -> Result<bool, Failure> {
-        if self.context.is_operator(caller)? {
-            return Ok(true);
-        }
-        self.context.has_permission(caller, CONSUME, &StreamName::new(source.to_owned())?)
+    fn may_see_statistics(&self, caller: &Caller, name: &GroupName) -> Result<bool, Failure> {
+        Ok(self.context.is_operator(caller)? || self.context.may_consume(caller, name)?)
     }
 
-    /// Returns the statistics of a group. Only operators see the login names of other accounts.
+    /// Returns the statistics of a group. Only operators see the names of other accounts and of their
+    /// connections.
     async fn statistics(&self, caller: &Caller, group: &Handle) -> Result<SubscriptionInfo, Failure> {
         let mut statistics = info::to_proto(&group.info().await?);
         if !self.context.is_operator(caller)? {
             for connection in &mut statistics.connections {
                 if connection.username != caller.name() {
                     connection.username = "<hidden>".to_owned();
+                    connection.connection_name = "<hidden>".to_owned();
                 }
             }
         }
@@ -139,12 +135,13 @@ impl Service {
         };
         let (name, slots, ids) = parse::read(options)?;
         let source = StreamName::new(name.source.clone())?;
-        self.context.permit(&caller, CONSUME, &source)?;
+        self.context.permit_consumer(&caller, &name)?;
         let group = leading.group(&name)?;
-        let (consumer, deliveries) = group.join(slots, who(&caller, headers)).await?;
+        let (consumer, deliveries) = group.join(slots, who(&caller, headers), caller.clone()).await?;
         let answering = attend(self.context.clone(), group.clone(), consumer, requests, relay::relayed_by(headers));
         let ended = refuse_v1(&self.context, &Failure::NotReady);
-        let rights = DeliveryRights { context: self.context.clone(), caller, source, group, consumer };
+        let rights =
+            DeliveryRights { context: self.context.clone(), caller, name: name.clone(), source, group, consumer };
         let messages = delivered(deliveries, rights, ids, ended, tokio::spawn(answering), seat);
         Ok(stream::iter([Ok(delivery::confirmation(&name))]).chain(messages).boxed())
     }
@@ -327,7 +324,7 @@ impl PersistentSubscriptions for Service {
     async fn get_info(&self, request: Request<GetInfoReq>) -> Result<Response<GetInfoResp>, Status> {
         on_leader!(self, request, get_info, leading, caller => {
             let name = parse::get_info(request.into_inner())?;
-            self.permit_statistics(&caller, &name.source)?;
+            self.permit_statistics(&caller, &name)?;
             let statistics = self.statistics(&caller, &leading.group(&name)?).await?;
             Ok(GetInfoResp { subscription_info: Some(statistics) })
         })
@@ -357,14 +354,14 @@ impl PersistentSubscriptions for Service {
     async fn list(&self, request: Request<ListReq>) -> Result<Response<ListResp>, Status> {
         on_leader!(self, request, list, leading, caller => {
             let source = parse::list(request.into_inner())?;
-            match &source {
-                Some(source) => self.permit_statistics(&caller, source)?,
-                None => self.context.permit_known(&caller, "subscriptions:statistics")?,
+            self.context.permit_known(&caller, "subscriptions:statistics")?;
+            if let Some(source) = &source && !self.context.is_operator(&caller)? {
+                self.context.permit(&caller, Right::Read, &StreamName::new(source.clone())?)?;
             }
             let mut subscriptions = Vec::new();
             for (name, group) in leading.all() {
                 let is_requested = source.as_ref().is_none_or(|source| *source == name.source);
-                if is_requested && self.may_see_statistics(&caller, &name.source)? {
+                if is_requested && self.may_see_statistics(&caller, &name)? {
                     subscriptions.push(self.statistics(&caller, &group).await?);
                 }
             }

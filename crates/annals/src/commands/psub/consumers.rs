@@ -1,0 +1,56 @@
+//! `annals psub consumers`: shows and sets the accounts that may consume from a group.
+
+use annals_client::Client;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::Which;
+use crate::failure::Failure;
+use crate::output::{self, Format};
+
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    which: Which,
+    /// Allow only these login names and groups of accounts, separated by commas. Replaces the list.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    set: Option<Vec<String>>,
+    /// Remove the list, so that the default rules apply.
+    #[arg(long, conflicts_with = "set")]
+    reset: bool,
+}
+
+/// The accounts that may consume from a group.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct AllowedConsumers {
+    /// Stream or index that the group reads; $all for all streams.
+    source: String,
+    /// Name of the group.
+    group: String,
+    /// Login names and groups of accounts; null if the group has no list and the default rules apply.
+    allowed: Option<Vec<String>>,
+}
+
+pub(super) async fn run(client: &Client, arguments: Arguments, format: Format) -> Result<(), Failure> {
+    let Arguments { which, set, reset } = arguments;
+    let allowed = if set.is_some() || reset {
+        client.groups().set_allowed_consumers(&which.group(), set.as_deref()).await?;
+        set
+    } else {
+        client.groups().allowed_consumers(&which.group()).await?
+    };
+
+    let Which { source, group } = which;
+    match (format, allowed) {
+        (Format::Json, allowed) => output::json(&AllowedConsumers { source, group, allowed })?,
+        (Format::Table, None) => {
+            output::line(&format!("group {group} on {source} has no list of consumers: the default rules apply"))?;
+        }
+        (Format::Table, Some(mut names)) => {
+            names.push("administrators".to_owned());
+            output::line(&format!("group {group} on {source} may be consumed by: {}", names.join(", ")))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,119 @@
+//! The permission to consume from a group, and to receive each of its events.
+//!
+//! Consuming is more than reading: an event that one consumer acknowledges or parks is gone for all
+//! others. So an account needs `$r` on the source, and one of these:
+//!
+//! 1. If the group has a list of consumers, it is on that list. Nothing below applies then.
+//! 2. It is on the list for all groups, or it is an operator, who could delete the group anyway.
+//! 3. The source is a stream of an application that it may delete, which would do more harm.
+//! 4. The group is a connector's, and the account may run workers.
+//!
+//! A list is the `$r` in the `$acl` of a system stream without events. So only administrators change it,
+//! any client can, and it can be set before the group exists.
+
+use annals_core::access::{self, OPS};
+use annals_core::group::GroupName;
+use annals_core::{Principal, Right, StreamName};
+use annals_reading::{RecordedEvent, ResolvedEvent, link_target, permits};
+use annals_store::{IndexName, Record, Store};
+
+use crate::access::Caller;
+use crate::context::Context;
+use crate::status::Failure;
+
+/// The source of the groups that elect the owner of each connector.
+const CONNECTOR_OWNERS: &str = "$connectors-owners";
+/// The group of accounts that may run connector workers.
+const CONNECTOR_WORKERS: &str = "$connectors";
+/// The stream with the list for all groups that have none of their own.
+const DEFAULT_CONSUMERS: &str = "$persistentsubscription-default-consumers";
+
+impl Context {
+    /// Checks that a caller may consume from a group, as of what is applied here now. The result does not
+    /// depend on whether the group exists.
+    ///
+    /// # Errors
+    /// [`Failure::AccessDenied`], which is audited, or as [`Context::principal`].
+    pub(crate) fn permit_consumer(&self, caller: &Caller, group: &GroupName) -> Result<(), Failure> {
+        let Some(principal) = self.principal(caller)? else { return Ok(()) };
+        let source = StreamName::new(group.source.clone())?;
+        self.permit(caller, Right::Read, &source)?;
+        if is_consumer(self.node.store(), &principal, group, &source)? {
+            return Ok(());
+        }
+        let operation = "subscriptions:processMessages";
+        self.access.audit.denied(caller, operation, &group.to_string(), "not a consumer of the group");
+        Err(Failure::AccessDenied { operation, stream: group.source.clone(), who: Some(caller.name().to_owned()) })
+    }
+
+    /// Returns true if [`Context::permit_consumer`] would succeed. A missing permission is not audited.
+    pub(crate) fn may_consume(&self, caller: &Caller, group: &GroupName) -> Result<bool, Failure> {
+        let Some(principal) = self.principal(caller)? else { return Ok(true) };
+        let source = StreamName::new(group.source.clone())?;
+        Ok(self.has_permission(caller, Right::Read, &source)?
+            && is_consumer(self.node.store(), &principal, group, &source)?)
+    }
+}
+
+/// Applies the rules at the top of this module.
+fn is_consumer(store: &Store, principal: &Principal, group: &GroupName, source: &StreamName) -> Result<bool, Failure> {
+    if principal.is_admin() {
+        return Ok(true);
+    }
+    if let Some(is_listed) = is_listed(store, principal, &consumers_stream(group))? {
+        return Ok(is_listed);
+    }
+    if source.as_str() == CONNECTOR_OWNERS {
+        return Ok(principal.is_in(CONNECTOR_WORKERS));
+    }
+    if principal.is_in(OPS) || is_listed(store, principal, DEFAULT_CONSUMERS)? == Some(true) {
+        return Ok(true);
+    }
+    Ok(!source.is_system() && permits(store, principal, Right::Delete, source)?)
+}
+
+/// Returns the name of the stream with a group's list. Colons in the group's name are escaped, so that
+/// `c` on `a::b` and `b::c` on `a` have different lists.
+fn consumers_stream(group: &GroupName) -> String {
+    let escaped = group.group.replace('%', "%25").replace(':', "%3A");
+    format!("$persistentsubscription-{}::{escaped}-consumers", group.source)
+}
+
+/// Looks a principal up in the list of a stream. Returns `None` if it has no list: the defaults in
+/// `$settings` are about reading, and never make anybody a consumer.
+fn is_listed(store: &Store, principal: &Principal, stream: &str) -> Result<Option<bool>, Failure> {
+    // A name that is too long for a stream cannot have been given a list.
+    let Ok(stream) = StreamName::new(stream.to_owned()) else { return Ok(None) };
+    let acl = store.head(&stream)?.metadata.acl;
+    Ok(acl.as_deref().and_then(|acl| acl.names(Right::Read)).map(|names| principal.is_among(names)))
+}
+
+/// Returns the stream, besides the source, that a consumer must be allowed to read to receive an event.
+/// An event of a stream with secrets needs none: it can be delivered without its content.
+pub(crate) fn required_stream(event: &ResolvedEvent<Record>, source: &StreamName) -> Option<StreamName> {
+    if let ResolvedEvent { event: Some(RecordedEvent::Written(record)), link: None } = event
+        && access::holds_secrets(record.stream_slice())
+    {
+        return None;
+    }
+    leads_to(event, IndexName::parse(source).is_some())
+}
+
+/// Returns the stream, besides the group's own source, whose content a delivery reveals. An entry
+/// of an index, which only the server writes, names that stream even if links are not resolved.
+/// Links that users wrote may be read by everybody who may read the stream with the link.
+pub(crate) fn leads_to(event: &ResolvedEvent<Record>, is_of_index: bool) -> Option<StreamName> {
+    if let RecordedEvent::Entry(entry) = event.original()
+        && entry.deleted.is_some()
+    {
+        return entry.deleted.clone();
+    }
+    match (&event.link, &event.event) {
+        (Some(_), Some(target)) => Some(target.stream()),
+        (Some(entry), None) | (None, Some(entry)) if is_of_index => {
+            link_target(&entry.data()).map(|(_, stream)| stream)
+        }
+        (None, Some(own)) => Some(own.stream()).filter(|stream| access::holds_secrets(stream.as_bytes())),
+        (Some(_) | None, None) => None,
+    }
+}

@@ -1,0 +1,79 @@
+//! The permissions of a group's consumers, as the task of the group enforces them.
+//!
+//! The call of a consumer checks each message again when it sends it. That alone is not enough: a client
+//! that never reads its messages would keep them until they time out and are parked.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use annals_core::group::{ConsumerId, Delivery, Origin};
+use annals_core::{Right, StreamName};
+
+use super::Runner;
+use crate::access::Caller;
+use crate::groups::permission::required_stream;
+
+/// The interval at which events that no consumer may read are offered again.
+const RECHECK_EVERY: Duration = Duration::from_secs(5);
+
+impl Runner {
+    /// Returns the messages to deliver now, each for a consumer that may read it.
+    pub(super) fn permitted_deliveries(&mut self) -> Vec<Delivery> {
+        let now = self.now();
+        let Runner { group, consumers, loaded, context, source, .. } = self;
+        let mut decided: HashMap<(&str, StreamName), bool> = HashMap::new();
+        let may_receive = |consumer: ConsumerId, place: Origin| {
+            let Some(caller) = consumers.caller(consumer) else { return false };
+            if let Caller::Trusted = caller {
+                return true;
+            }
+            let Some(stream) = loaded.get(&place).and_then(|loaded| required_stream(&loaded.event, source)) else {
+                return true;
+            };
+            // After an error the event waits, and is offered again later.
+            let may_read =
+                |(_, stream): &(&str, StreamName)| context.has_permission(caller, Right::Read, stream).unwrap_or(false);
+            *decided.entry((caller.name(), stream)).or_insert_with_key(may_read)
+        };
+        group.deliver_permitted(now, may_receive)
+    }
+
+    /// Disconnects a consumer that has lost its permission. Its messages go to the others, and this does
+    /// not count as a retry.
+    pub(super) fn disconnect_if_denied(&mut self, consumer: ConsumerId) {
+        let Some(caller) = self.consumers.caller(consumer) else { return };
+        if let Err(failure) = self.context.permit_consumer(caller, &self.definition.name) {
+            self.consumers.dismiss_one(consumer, failure);
+            self.leave(consumer);
+        }
+    }
+
+    /// Applies changes of accounts and ACLs to the connected consumers.
+    pub(super) fn recheck_permissions(&mut self) {
+        // Permissions change only with the log.
+        let tail = self.context.node.store().tail();
+        if std::mem::replace(&mut self.permissions_as_of, tail) != tail {
+            for consumer in self.consumers.ids() {
+                self.disconnect_if_denied(consumer);
+            }
+        }
+
+        let events = self.group.withheld();
+        if events == 0 {
+            self.withheld_since = None;
+            return;
+        }
+        let now = self.now();
+        match self.withheld_since {
+            None => {
+                tracing::warn!(group = %self.definition.name, events, "events wait for a consumer that may read them");
+                self.withheld_since = Some(now);
+            }
+            Some(since) if now >= since + RECHECK_EVERY => {
+                self.group.offer_again();
+                self.withheld_since = Some(now);
+            }
+            Some(_) => {}
+        }
+    }
+}
