@@ -19,9 +19,8 @@ def test_an_event_that_fails_while_others_are_accepted_is_parked(failure):
     sink.system.answers[sink.name] = lambda data, _: data["n"] == 7 and (attempts.append(7) or FAILURES[failure]())
     sink.append(1_500 if failure == "500" else 50)
     Worker()
-    if failure == "closed":
-        until("the connector has seen a failure", lambda: len(attempts) >= 2)
-        sink.append(1)
+    until("the connector has seen a failure", lambda: len(attempts) >= 2)
+    sink.append(1)
     sink.verify(without=[7])
     assert origins(sink) == [f"0@{sink.name}-7"] and len(attempts) >= 3
     # A replay that fails again blocks nothing either.
@@ -49,7 +48,7 @@ def test_a_backlog_that_fills_the_window_does_not_hide_the_other_streams(is_outa
 
 
 @pytest.mark.parametrize("status", [500, 502])
-def test_a_success_before_the_first_failure_counts_only_if_the_receiver_itself_answers(status):
+def test_an_outage_that_begins_while_an_event_is_slow_does_not_park_it(status):
     sink, failures = Sink("http", "[errors]\nattempts = 2"), []
 
     def answer(data, _):
@@ -61,11 +60,10 @@ def test_a_success_before_the_first_failure_counts_only_if_the_receiver_itself_a
     sink.system.answers[sink.name] = answer
     sink.append(2)
     Worker()
-    if status == 502:
-        until("it has outlasted its attempts", lambda: len(failures) >= 5 or origins(sink))
-        del sink.system.answers[sink.name]
-    sink.verify(without=[0] if status == 500 else [])
-    assert sink.status["parked"] == (status == 500)
+    until("it has outlasted its attempts", lambda: len(failures) >= 5 or origins(sink))
+    assert origins(sink) == []
+    del sink.system.answers[sink.name]
+    sink.verify()
 
 
 def test_an_outage_parks_nothing():

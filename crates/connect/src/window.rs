@@ -7,8 +7,8 @@
 //!   every new event fails, so that is never so.
 //! - Only failures at a healthy receiver use up an event's attempts. So an event is not parked if no later request
 //!   is accepted, however long that lasts.
-//! - A failure without an answer from the receiver itself, such as 502 or a timeout, needs more evidence: an accepted
-//!   request that was sent after the event first failed in that way. One that overlapped may predate an outage.
+//! - An event is parked only if it failed both before and after a request that was accepted, and neither failure
+//!   overlapped that request. So a single outage parks nothing, however slow the responses are at its start and end.
 //! - When a failed event is accepted after all, the others may have failed for the same reason. Their next failures
 //!   count as first ones again, so a receiver that comes back only briefly does not get them parked.
 //! - If the backlog of failing keys fills the window, a probe is admitted out of turn: the first undelivered event of
@@ -47,10 +47,8 @@ pub(crate) enum Blame {
     Event,
     /// The receiver is unavailable for any event, as with a refused connection or status 429.
     Receiver,
-    /// It could be either, and the receiver has answered, as with status 500.
+    /// It could be either, as with status 500 or a timeout.
     Unknown,
-    /// It could be either, and the receiver itself has not answered, as with status 502 or a timeout.
-    Unanswered,
 }
 
 /// The decision about an event whose request has failed.
@@ -68,6 +66,8 @@ pub(crate) struct RequestTicket {
     position: u64,
     /// Counts the requests in the order in which they were sent, from 1.
     sequence: u64,
+    /// The greatest sequence number that had been accepted when it was sent.
+    accepted_before: u64,
 }
 
 /// The undelivered events, each with a payload of type `T`.
@@ -98,8 +98,8 @@ pub(crate) struct DeliveryWindow<T> {
     last_sent: u64,
     last_accepted: u64,
     last_alarm: u64,
-    /// The greatest `unanswered_after` of any event so far.
-    last_unanswered: u64,
+    /// The greatest `suspected_after` of any event so far.
+    last_suspected: u64,
     /// The number of events that were accepted after they had failed.
     recoveries: u64,
     /// Failures at an unhealthy receiver since it last accepted a request.
@@ -122,8 +122,8 @@ struct PendingEvent<T> {
     /// Its failures that counted as first ones, and the value of `recoveries` at its last failure.
     alarms: u32,
     seen_recoveries: u64,
-    /// The sequence number of the last request that had been sent when it first failed without an answer.
-    unanswered_after: Option<u64>,
+    /// The sequence number of the last request that had been sent when it first failed with [`Blame::Unknown`].
+    suspected_after: Option<u64>,
 }
 
 impl<T: Clone> DeliveryWindow<T> {
@@ -145,7 +145,7 @@ impl<T: Clone> DeliveryWindow<T> {
             last_sent: 0,
             last_accepted: 0,
             last_alarm: 0,
-            last_unanswered: 0,
+            last_suspected: 0,
             recoveries: 0,
             failures_in_a_row: 0,
             backoff_until: None,
@@ -178,7 +178,7 @@ impl<T: Clone> DeliveryWindow<T> {
         let is_within_bounds = self.pending.len() < PENDING_WITH_PROBES_MAX
             && self.pending_bytes < PENDING_BYTES_WITH_PROBES_MAX
             && self.probes.len() < PROBES_MAX;
-        let has_evidence = self.is_healthy() && self.last_accepted > self.last_unanswered;
+        let has_evidence = self.is_healthy() && self.last_accepted > self.last_suspected;
         is_blocked && is_within_bounds && !has_evidence
     }
 
@@ -229,7 +229,7 @@ impl<T: Clone> DeliveryWindow<T> {
             attempts: 0,
             alarms: 0,
             seen_recoveries: 0,
-            unanswered_after: None,
+            suspected_after: None,
         };
         self.pending.insert(position, event);
         self.pending_bytes += bytes;
@@ -259,7 +259,8 @@ impl<T: Clone> DeliveryWindow<T> {
             if has_retry && self.is_healthy() { self.ready.pop_last() } else { self.ready.pop_first() }?;
         self.in_flight += 1;
         self.last_sent += 1;
-        Some((RequestTicket { position, sequence: self.last_sent }, self.pending[&position].payload.clone()))
+        let ticket = RequestTicket { position, sequence: self.last_sent, accepted_before: self.last_accepted };
+        Some((ticket, self.pending[&position].payload.clone()))
     }
 
     /// Returns the time at which a request may become possible without any response or new event.
@@ -300,7 +301,7 @@ impl<T: Clone> DeliveryWindow<T> {
         // Update the receiver's health. The repeated failure of a known suspect says nothing new about it.
         let event = self.pending.get_mut(&ticket.position).expect("an event in flight is pending");
         let is_first_failure = blame != Blame::Event && event.failures == 0;
-        let is_ambiguous = matches!(blame, Blame::Unknown | Blame::Unanswered);
+        let is_ambiguous = blame == Blame::Unknown;
         let may_be_relapse = is_ambiguous
             && event.seen_recoveries < self.recoveries
             && event.alarms < ALARMS_PER_EVENT_MAX
@@ -323,11 +324,10 @@ impl<T: Clone> DeliveryWindow<T> {
         let is_event_at_fault = match blame {
             Blame::Event => true,
             Blame::Receiver => false,
-            Blame::Unknown => self.last_accepted > self.last_alarm,
-            Blame::Unanswered => {
-                let unanswered_after = *event.unanswered_after.get_or_insert(self.last_sent);
-                self.last_unanswered = self.last_unanswered.max(unanswered_after);
-                self.last_accepted > self.last_alarm.max(unanswered_after)
+            Blame::Unknown => {
+                let suspected_after = *event.suspected_after.get_or_insert(self.last_sent);
+                self.last_suspected = self.last_suspected.max(suspected_after);
+                ticket.accepted_before > self.last_alarm.max(suspected_after)
             }
         };
         if is_event_at_fault || (is_first_failure && is_ambiguous) {
@@ -339,8 +339,8 @@ impl<T: Clone> DeliveryWindow<T> {
 
         let pause = match blame {
             Blame::Event => REJECTED_PAUSE,
-            Blame::Unknown | Blame::Unanswered if is_event_at_fault => backoff(event.attempts),
-            Blame::Unknown | Blame::Unanswered | Blame::Receiver => backoff(event.failures),
+            Blame::Unknown if is_event_at_fault => backoff(event.attempts),
+            Blame::Unknown | Blame::Receiver => backoff(event.failures),
         };
         self.delayed.insert((now + pause, ticket.position));
 
@@ -496,7 +496,7 @@ mod tests {
     #[test]
     fn a_failing_event_holds_back_only_its_key_and_is_parked_after_its_attempts() {
         for in_flight in [1, 16] {
-            for blame in [Blame::Event, Blame::Unknown, Blame::Unanswered] {
+            for blame in [Blame::Event, Blame::Unknown] {
                 let mut simulation = Simulation::new(900, 300, in_flight);
                 simulation.run(|position, _| fails_if(position == 7, blame));
                 simulation.assert_complete([7]);
@@ -524,6 +524,36 @@ mod tests {
                 simulation.assert_complete([]);
             }
         }
+    }
+
+    #[test]
+    fn responses_that_overlap_the_start_or_the_end_of_an_outage_park_nothing() {
+        let mut window = DeliveryWindow::new(0, 16, 1);
+        let mut now = Instant::now();
+        let mut send = |window: &mut DeliveryWindow<u64>| {
+            now += BACKOFF_MAX;
+            window.next_request(now).expect("a request is due").0
+        };
+        let fail = |window: &mut DeliveryWindow<u64>, ticket| {
+            assert_eq!(window.failed(ticket, Blame::Unknown, None, Instant::now()), AfterFailure::Retry);
+        };
+
+        // The outage begins while the first event is in flight, and after the second one was accepted.
+        window.admit(1, "slow".to_owned(), 100, 1);
+        window.admit(2, "fast".to_owned(), 100, 2);
+        let mut slow = send(&mut window);
+        let fast = send(&mut window);
+        window.accepted(fast);
+        for _ in 0..ATTEMPTS {
+            fail(&mut window, slow);
+            slow = send(&mut window);
+        }
+
+        // It ends while a retry is in flight.
+        window.admit(3, "fast".to_owned(), 100, 3);
+        let fast = send(&mut window);
+        window.accepted(fast);
+        fail(&mut window, slow);
     }
 
     #[test]

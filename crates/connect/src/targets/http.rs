@@ -90,7 +90,7 @@ impl SinkTarget for HttpTarget<'_> {
             // A replay has no other events to compare with. It must not block the log, and parking the event
             // again loses nothing.
             return Err(match blame {
-                Blame::Event | Blame::Unknown | Blame::Unanswered => ConnectorFault::Refused(fault.to_string()),
+                Blame::Event | Blame::Unknown => ConnectorFault::Refused(fault.to_string()),
                 Blame::Receiver => fault.about(&outbound.origin()),
             });
         }
@@ -127,7 +127,7 @@ impl HttpTarget<'_> {
 
         let response = request.send().await.map_err(|error| {
             // Without a connection, the receiver has not seen the event.
-            let blame = if error.is_connect() || error.is_builder() { Blame::Receiver } else { Blame::Unanswered };
+            let blame = if error.is_connect() || error.is_builder() { Blame::Receiver } else { Blame::Unknown };
             let is_private = matches!(find_cause(&error), Some(ConnectorFault::Misconfigured(_)));
             let is_untrusted = matches!(find_cause(&error), Some(rustls::Error::InvalidCertificate(_)));
             let is_misconfigured = error.is_builder() || is_private || is_untrusted;
@@ -169,7 +169,6 @@ impl HttpFailure {
         let blame = match (status, pause) {
             (400 | 409 | 413 | 415 | 422, _) => Blame::Event,
             (401 | 410 | 429, _) | (503, Some(_)) => Blame::Receiver,
-            (408 | 502.., _) => Blame::Unanswered,
             _ => Blame::Unknown,
         };
         let fault = match (status, pause) {
