@@ -125,6 +125,46 @@ def test_a_value_that_would_be_rounded_or_lose_its_offset_is_parked():
     assert sql(f"select {value} from exact where {value} <> '' order by arrival") == [value for *_, value in stored]
 
 
+# The type of a column, the end of an insert into it, the values that are stored, and those that are parked.
+SHORTENING = [
+    ("date", "values ($1)", ["2024-01-02", "Jan 2, 2024", "2024-01-02T00:00:00.000Z"], ["2024-01-02T10:00:00Z", "20240102 100000"]),
+    ("date[]", "values ($1)", [["2024-01-02"]], [["2024-01-02 00:01"], "{2024-01-02 00:01}"]),
+    ("name", "values ($1)", ["x" * 63], ["x" * 64, "ä" * 32]),
+    ('"char"', "values ($1)", ["x"], ["xy", "ä"]),
+    ("varchar(3)", "values ($1)", ["äb "], ["abc "]),
+    ("timestamptz", "values ($1)", ["2024-01-02T10:00:00.1234560+01:00"], ["2024-01-02T10:00:00.1234567Z"]),
+    ("timestamp(0)", "values ($1)", ["2024-01-02 10:00:00.000"], ["2024-01-02 10:00:00.5", "20240102T100000.5"]),
+    ("time", "values ($1)", ["10:00:00.123456", "100000"], ["10:00:00.1234567", "2024-01-02 10:00"]),
+    ("interval", "values ($1)", ["1.5 days", "PT0.000001S", "1.5 ms"], ["0.5 us", "00:00:00.0000001"]),
+    ("interval(0)", "values ($1)", ["2000 ms"], ["1500 ms"]),
+    ("interval day", "values ($1)", [], ["1 day 2 hours"]),
+    ("numeric(4, 1)", "values (0 + $1::numeric)", [1.2], [1.26]),
+    ("numeric(4, 1)", "select $1::numeric", [1.2], [1.26]),
+    ("numeric(4, 1)", "values ($1) -- a comment", [1.2], [1.26]),
+    ("numeric(4, 1)", "values (0) on conflict (id) do update set v = $1", [1.2], [1.26]),
+    ("numeric(4, 1)", "values ($1::text::numeric)", [1.26], []),
+    ("numeric", "values ($1) on conflict (id) do update set v = $1, other = 1", [1.26], []),
+]
+
+
+def test_a_value_that_would_be_shortened_is_parked():
+    connector, rules, events, expected = Connector(), "", [], []
+    for case, (column, statement, stored, parked) in enumerate(SHORTENING):
+        other = ", other numeric(3, 0)" if "other" in statement else ""
+        sql(f"create table short{case} (id serial primary key, v {column}{other})")
+        rules += f"[[target.on]]\ntype = 'T{case}'\nsql = 'insert into short{case} (v) {statement}'\nargs = ['.data.v']\n"
+        expected += [(f"T{case}", value) for value in parked]
+        events += [{"stream": f"{connector.name}-1", "type": f"T{case}", "data": {"v": value}} for value in parked + stored]
+    connector.apply(f"categories = ['{connector.name}']\nfrom = 'start'", f"{system('postgres').head}{rules}[errors]\nattempts = 1")
+    last, worker = load(events), Worker()
+    until("it has caught up", lambda: worker.metric("position") >= last)
+
+    parked_events = [events[int(event["origin"].split("@")[0])] for event in connector("parked")]
+    assert [(event["type"], event["data"]["v"]) for event in parked_events] == expected
+    for case, (_, _, stored, _) in enumerate(SHORTENING):
+        assert sql(f"select count(*) from short{case}") == [str(len(stored))]
+
+
 def test_a_column_is_widened_while_the_connector_runs():
     sink, _ = Sink("postgres"), Worker()
     sink.append(1)

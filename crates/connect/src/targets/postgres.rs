@@ -5,6 +5,7 @@
 
 mod assignments;
 mod session;
+mod times;
 mod values;
 
 use std::borrow::Cow;
@@ -20,7 +21,7 @@ use futures::future::join_all;
 use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
-use self::assignments::direct_assignments;
+use self::assignments::{AssignedColumn, PlainWrite};
 use self::session::{PostgresSession, fault, is_plannable, type_with_oid};
 use self::values::{JsonbFit, ParameterType, SqlArgument};
 use super::SinkTarget;
@@ -262,18 +263,34 @@ impl PostgresTarget<'_> {
             parameters.push((type_with_oid(oid), self.session.resolve(oid).await?));
         }
 
-        // A column such as `numeric(10, 2)` has a scale that the type of its parameter lacks.
-        if let Some((table, assignments)) = direct_assignments(&rule.sql) {
-            for (index, column) in assignments {
-                if let Some((_, resolved)) = parameters.get_mut(index)
-                    && resolved.scalar == Some(Type::NUMERIC)
-                {
-                    let scale = self.session.column_scale(table, &column).await?;
-                    resolved.scale = resolved.scale.into_iter().chain(scale).min();
+        if parameters.iter().any(|(_, resolved)| resolved.precision_kind().is_some()) {
+            self.limit_to_columns(&rule.sql, &mut parameters).await?;
+        }
+        Ok(parameters)
+    }
+
+    /// Gives each parameter the lowest precision of the columns that it can reach. A column such as `numeric(10, 2)`
+    /// has a precision that the type of its parameter lacks.
+    async fn limit_to_columns(&self, sql: &str, parameters: &mut [(Type, ParameterType)]) -> Result<()> {
+        let write = PlainWrite::parse(sql);
+        let columns = match &write {
+            Some(write) => self.session.columns_of(write.table).await?,
+            None => self.session.columns_written_by(sql).await?,
+        };
+        let index_of = |assigned: AssignedColumn<'_>| {
+            columns.iter().enumerate().position(|(index, column)| assigned.is(index, &column.name))
+        };
+        for (parameter, (_, resolved)) in parameters.iter_mut().enumerate() {
+            let assigned = write.as_ref().and_then(|write| write.columns_of(parameter));
+            let known: Option<Vec<usize>> = assigned.and_then(|assigned| assigned.into_iter().map(index_of).collect());
+            for index in known.unwrap_or_else(|| (0..columns.len()).collect()) {
+                let column = &columns[index].resolved;
+                if column.precision_kind().is_some() && column.precision_kind() == resolved.precision_kind() {
+                    resolved.limit_precision(column.precision);
                 }
             }
         }
-        Ok(parameters)
+        Ok(())
     }
 
     async fn execute(&self, sql: &str, arguments: &[(SqlArgument, Type)]) -> Result<()> {
@@ -303,8 +320,8 @@ impl PostgresTarget<'_> {
         self.execute(&format!("explain {}", rule.sql), &nulls).await
     }
 
-    /// Warns of columns such as `numeric(10, 2)` in the tables to which rules write numbers. PostgreSQL does not
-    /// say which column a parameter goes to, so the worker can reject only the values that are assigned directly.
+    /// Warns of columns such as `numeric(10, 2)` in the tables to which rules write numbers. The worker rejects
+    /// arguments that they would round, but cannot see the result of a calculation such as `price * $1`.
     async fn rounding_columns(&self) -> Result<Vec<String>> {
         let mut takes_numeric = false;
         for rule in self.rules {
@@ -324,7 +341,8 @@ impl PostgresTarget<'_> {
         for row in self.session.client.query_typed(query, &[]).await.map_err(fault)? {
             let column: String = row.try_get(0).map_err(fault)?;
             warnings.push(format!(
-                "{column}, so values with more decimal places are rejected or rounded; `numeric` keeps them"
+                "{column}, so arguments with more decimal places are rejected and calculations are rounded; \
+                 `numeric` keeps them"
             ));
         }
         Ok(warnings)

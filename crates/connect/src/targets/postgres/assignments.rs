@@ -1,11 +1,11 @@
-//! The columns to which a statement assigns its parameters directly.
+//! The columns to which a statement assigns its parameters.
 //!
-//! PostgreSQL describes a parameter as `numeric` without the scale of its column, and then rounds to that scale. So
-//! the two plain forms `insert into … values (…)` and `update … set …` are read here. Any other statement has no
-//! known assignments, and neither has a parameter within an expression.
+//! PostgreSQL describes a parameter as `numeric` or `timestamp` without the precision of its column, and then rounds
+//! to that precision. So the two plain forms `insert into … values (…)` and `update … set …` are read here. A
+//! parameter whose columns are not known must fit every column that the statement can write.
 
 /// A column of the table that a statement writes.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AssignedColumn<'a> {
     /// Its name as the statement spells it.
     Named(&'a str),
@@ -13,44 +13,108 @@ pub(super) enum AssignedColumn<'a> {
     At(usize),
 }
 
-/// Returns the table, and each directly assigned parameter (counted from 0) with its column.
-pub(super) fn direct_assignments(sql: &str) -> Option<(&str, Vec<(usize, AssignedColumn<'_>)>)> {
-    let tokens = tokenize(sql)?;
-    let is = |token: &str, keyword: &str| token.eq_ignore_ascii_case(keyword);
-    let mut assignments = Vec::new();
-    let table = match tokens.as_slice() {
-        [insert, into, table, rest @ ..] if is(insert, "insert") && is(into, "into") => {
-            let values_at = rest.iter().position(|token| is(token, "values"))?;
-            let names = match &rest[..values_at] {
-                [] => None,
-                ["(", list @ ..] => Some(list_items(list)),
-                _ => return None,
-            };
-            for (index, item) in list_items(rest.get(values_at + 2..)?).into_iter().enumerate() {
-                let column = match &names {
-                    None => AssignedColumn::At(index),
-                    Some(names) => AssignedColumn::Named(names.get(index)?.first()?),
-                };
-                assignments.extend(bare_parameter(item).map(|parameter| (parameter, column)));
-            }
-            table
-        }
-        [update, table, set, rest @ ..] if is(update, "update") && is(set, "set") => {
-            for item in list_items(rest) {
-                if let [name, "=", value @ ..] = item {
-                    assignments.extend(bare_parameter(value).map(|parameter| (parameter, AssignedColumn::Named(name))));
-                }
-            }
-            table
-        }
-        _ => return None,
-    };
-    Some((*table, assignments))
+/// A plain `insert` or `update`.
+pub(super) struct PlainWrite<'a> {
+    /// The table, as the statement spells it.
+    pub(super) table: &'a str,
+    /// Each use of a parameter, counted from 0, in the value of a column.
+    assignments: Vec<(usize, AssignedColumn<'a>)>,
+    /// Each use of a parameter from which it can reach a column, including those in `assignments`.
+    uses: Vec<usize>,
 }
 
-fn bare_parameter(tokens: &[&str]) -> Option<usize> {
-    let [token] = tokens else { return None };
-    token.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)
+impl<'a> PlainWrite<'a> {
+    /// Reads a statement. Returns `None` if it has another form.
+    pub(super) fn parse(sql: &'a str) -> Option<Self> {
+        let tokens = tokenize(sql)?;
+        match tokens.as_slice() {
+            [insert, into, table, rest @ ..] if is(insert, "insert") && is(into, "into") => {
+                let mut write = PlainWrite { table, assignments: Vec::new(), uses: parameters(rest).collect() };
+                let values_at = rest.iter().position(|token| is(token, "values"))?;
+                let names = match &rest[..values_at] {
+                    [] => None,
+                    ["(", list @ .., ")"] if !list.contains(&")") => Some(list_items(list)),
+                    _ => return None,
+                };
+                for (index, item) in list_items(rest.get(values_at + 2..)?).into_iter().enumerate() {
+                    let column = match &names {
+                        None => AssignedColumn::At(index),
+                        Some(names) => AssignedColumn::Named(names.get(index)?.first()?),
+                    };
+                    write.assignments.extend(parameters(item).map(|parameter| (parameter, column)));
+                }
+                if let Some(at) = rest.windows(2).position(|pair| is(pair[0], "update") && is(pair[1], "set")) {
+                    write.add_set_list(&rest[at + 2..])?;
+                }
+                Some(write)
+            }
+            [update, table, set, rest @ ..] if is(update, "update") && is(set, "set") => {
+                let uses = parameters(before_where(rest)).collect();
+                let mut write = PlainWrite { table, assignments: Vec::new(), uses };
+                write.add_set_list(rest)?;
+                Some(write)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the columns that a parameter is assigned to. `None` if it may reach others too.
+    pub(super) fn columns_of(&self, parameter: usize) -> Option<Vec<AssignedColumn<'a>>> {
+        let assigned = self.assignments.iter().filter(|(assigned, _)| *assigned == parameter);
+        let columns: Vec<_> = assigned.map(|(_, column)| *column).collect();
+        let use_count = self.uses.iter().filter(|used| **used == parameter).count();
+        (columns.len() == use_count).then_some(columns)
+    }
+
+    /// Returns `None` if a value of the rejected row moves to another column, as in `a = excluded.b`.
+    fn add_set_list(&mut self, tokens: &[&'a str]) -> Option<()> {
+        for item in list_items(tokens) {
+            let [name, "=", value @ ..] = item else { return None };
+            for token in value {
+                if token.split_once('.').is_some_and(|(row, column)| is(row, "excluded") && !is(column, name)) {
+                    return None;
+                }
+            }
+            self.assignments.extend(parameters(value).map(|parameter| (parameter, AssignedColumn::Named(name))));
+        }
+        Some(())
+    }
+}
+
+impl AssignedColumn<'_> {
+    /// Returns true if this is the column with that index, from 0, and that name in the catalog.
+    pub(super) fn is(self, index: usize, name: &str) -> bool {
+        match self {
+            AssignedColumn::At(own_index) => own_index == index,
+            AssignedColumn::Named(spelling) => match spelling.strip_prefix('"') {
+                Some(quoted) => quoted.strip_suffix('"') == Some(name),
+                None => spelling.to_ascii_lowercase() == name,
+            },
+        }
+    }
+}
+
+fn is(token: &str, keyword: &str) -> bool {
+    token.eq_ignore_ascii_case(keyword)
+}
+
+/// Returns the parameters among tokens, counted from 0.
+fn parameters(tokens: &[&str]) -> impl Iterator<Item = usize> {
+    tokens.iter().filter_map(|token| token.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1))
+}
+
+/// Returns the tokens before the statement's own `where`, whose parameters only select rows.
+fn before_where<'t, 'a>(tokens: &'t [&'a str]) -> &'t [&'a str] {
+    let mut depth = 0;
+    for (at, token) in tokens.iter().enumerate() {
+        match *token {
+            "(" => depth += 1,
+            ")" => depth -= 1,
+            _ if depth == 0 && is(token, "where") => return &tokens[..at],
+            _ => {}
+        }
+    }
+    tokens
 }
 
 /// Splits a list at its commas. It ends at its closing parenthesis, or with the next clause.

@@ -14,7 +14,6 @@ use tokio_postgres::types::{Kind, Oid, Type};
 use tokio_postgres::{Client, Config, Error};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::assignments::AssignedColumn;
 use super::values::ParameterType;
 use crate::access::ConnectorAccess;
 use crate::definition::PostgresSettings;
@@ -25,6 +24,16 @@ const BEGIN: &str = "begin; set local idle_in_transaction_session_timeout = '20s
 
 /// The first words of the statements that `prepare` and `explain` accept.
 const PLANNABLE: [&str; 7] = ["select", "insert", "update", "delete", "merge", "with", "values"];
+
+/// The bit for the seconds among the fields that the upper half of the type modifier of an `interval` lists.
+const INTERVAL_SECONDS_BIT: i32 = 1 << 12;
+
+/// A column of a table that a statement writes.
+pub(super) struct WrittenColumn {
+    pub(super) name: String,
+    /// Its type, with the precision of the column.
+    pub(super) resolved: ParameterType,
+}
 
 pub(super) struct PostgresSession {
     pub(super) client: Client,
@@ -127,43 +136,66 @@ impl PostgresSession {
             }
         }
         let scalar = Type::from_oid(oid);
-        let scale = match scalar {
-            Some(Type::NUMERIC) => numeric_scale(modifier),
+        let precision = match scalar {
             Some(Type::MONEY) => {
                 // It depends on `lc_monetary`.
                 let row = self.client.query_typed_one("select scale(0::money::numeric)", &[]).await.map_err(fault)?;
                 Some(row.try_get(0).map_err(fault)?)
             }
-            _ => None,
+            _ => precision_of(scalar.as_ref(), modifier),
         };
-        let resolved = ParameterType { scalar, is_array, scale };
+        let resolved = ParameterType { scalar, is_array, precision };
         self.types.lock().insert(declared, resolved.clone());
         Ok(resolved)
     }
 
-    /// Returns the decimal places of a column, if it is `numeric` or an array of that, and limits them.
-    pub(super) async fn column_scale(&self, table: &str, column: &AssignedColumn<'_>) -> Result<Option<i32>> {
-        let (name, offset) = match column {
-            AssignedColumn::Named(name) => (Some(*name), 0),
-            AssignedColumn::At(index) => (None, i64::try_from(*index).unwrap_or(i64::MAX)),
-        };
-        let lookup = "select case when atttypid in ('numeric'::regtype, 'numeric[]'::regtype) \
-            then atttypmod else -1 end \
-            from pg_catalog.pg_attribute where attrelid = to_regclass($1) and attnum > 0 and not attisdropped \
-            and ($2 is null or attname = (parse_ident($2))[1]) order by attnum offset $3 limit 1";
-        let rows = self
-            .client
-            .query_typed(lookup, &[(&table, Type::TEXT), (&name, Type::TEXT), (&offset, Type::INT8)])
-            .await
-            .map_err(fault)?;
-        let Some(row) = rows.first() else { return Ok(None) };
-        Ok(numeric_scale(row.try_get(0).map_err(fault)?))
+    /// Returns the columns of a table, in their order.
+    pub(super) async fn columns_of(&self, table: &str) -> Result<Vec<WrittenColumn>> {
+        self.columns("attrelid = to_regclass($1)", table).await
+    }
+
+    /// Returns the columns of all tables that a statement names and writes. The transaction must have described the
+    /// statement, which locks those tables. The names tell them from the tables of other statements.
+    pub(super) async fn columns_written_by(&self, sql: &str) -> Result<Vec<WrittenColumn>> {
+        let condition = r"attrelid in (select relation from pg_catalog.pg_locks
+            join pg_catalog.pg_class on pg_class.oid = relation
+            where pid = pg_backend_pid() and mode = 'RowExclusiveLock'
+            and $1 ~* ('(^|\W)' || regexp_replace(relname, '\W', '.', 'g') || '(\W|$)'))";
+        self.columns(condition, sql).await
+    }
+
+    async fn columns(&self, condition: &str, argument: &str) -> Result<Vec<WrittenColumn>> {
+        let lookup = format!(
+            "select attname::text, atttypid, atttypmod from pg_catalog.pg_attribute \
+             where {condition} and attnum > 0 and not attisdropped order by attnum"
+        );
+        let rows = self.client.query_typed(&lookup, &[(&argument, Type::TEXT)]).await.map_err(fault)?;
+        let mut columns = Vec::with_capacity(rows.len());
+        for row in rows {
+            let mut resolved = self.resolve(row.try_get(1).map_err(fault)?).await?;
+            let modifier = row.try_get(2).map_err(fault)?;
+            resolved.limit_precision(precision_of(resolved.scalar.as_ref(), modifier));
+            columns.push(WrittenColumn { name: row.try_get(0).map_err(fault)?, resolved });
+        }
+        Ok(columns)
     }
 }
 
-/// Returns the scale in a type modifier of `numeric`: after an offset of 4, the low 11 bits, with a sign.
-fn numeric_scale(modifier: i32) -> Option<i32> {
-    (modifier >= 4).then(|| (((modifier - 4) & 0x7ff) ^ 0x400) - 0x400)
+/// Decodes a type modifier into [`ParameterType::precision`]. A negative modifier sets no limit.
+fn precision_of(scalar: Option<&Type>, modifier: i32) -> Option<i32> {
+    if modifier < 0 {
+        return None;
+    }
+    match *scalar? {
+        // After an offset of 4, the scale is in the low 11 bits, with a sign.
+        Type::NUMERIC => Some((((modifier - 4) & 0x7ff) ^ 0x400) - 0x400),
+        Type::VARCHAR => Some(modifier - 4),
+        Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::TIME | Type::TIMETZ => Some(modifier),
+        // A type such as `interval day` drops whole fields, so no value is known to be safe.
+        Type::INTERVAL if (modifier >> 16) & INTERVAL_SECONDS_BIT == 0 => Some(i32::MIN),
+        Type::INTERVAL => Some(modifier & 0xffff),
+        _ => None,
+    }
 }
 
 /// Returns a type for the library that only has an OID. That is enough for an argument in the text format.

@@ -7,6 +7,7 @@ use bytes::BytesMut;
 use jaq_json::Val;
 use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 
+use super::times;
 use crate::expression;
 use crate::json::{self, JsonTraits};
 
@@ -15,6 +16,8 @@ const NUMERIC_INTEGER_DIGITS_MAX: i64 = 131_072;
 const NUMERIC_FRACTION_DIGITS_MAX: i64 = 16_383;
 /// The parser of `jsonb` recurses. This depth is safe with the default `max_stack_depth`.
 const JSONB_DEPTH_MAX: usize = 1_000;
+/// The type `name` silently drops the bytes after these.
+const NAME_BYTES_MAX: usize = 63;
 
 /// The type of a parameter, with domains resolved to their base types.
 #[derive(Clone, Debug)]
@@ -22,8 +25,18 @@ pub(super) struct ParameterType {
     /// The type itself, or that of its elements. `None` if it is not built in, such as an enum.
     pub(super) scalar: Option<Type>,
     pub(super) is_array: bool,
-    /// The decimal places to which `numeric` or `money` rounds, if they are known.
-    pub(super) scale: Option<i32>,
+    /// The limit that a domain or a column adds to the type: the decimal places of `numeric`, `money` or the seconds
+    /// of a time, or the characters of `varchar`.
+    pub(super) precision: Option<i32>,
+}
+
+/// The groups of types in which a column can have a lower precision than the parameter that is assigned to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PrecisionKind {
+    Decimal,
+    Time,
+    Interval,
+    Length,
 }
 
 /// An argument in PostgreSQL's text format. `None` is SQL's null.
@@ -84,6 +97,22 @@ impl ParameterType {
         Ok(SqlArgument(Some(text)))
     }
 
+    /// Returns `None` for a type whose columns cannot have a precision of their own.
+    pub(super) fn precision_kind(&self) -> Option<PrecisionKind> {
+        match *self.scalar.as_ref()? {
+            Type::NUMERIC => Some(PrecisionKind::Decimal),
+            Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::TIME | Type::TIMETZ => Some(PrecisionKind::Time),
+            Type::INTERVAL => Some(PrecisionKind::Interval),
+            Type::VARCHAR => Some(PrecisionKind::Length),
+            _ => None,
+        }
+    }
+
+    /// Lowers the precision to a limit, if there is one.
+    pub(super) fn limit_precision(&mut self, limit: Option<i32>) {
+        self.precision = self.precision.into_iter().chain(limit).min();
+    }
+
     fn is_json(&self) -> bool {
         matches!(self.scalar, Some(Type::JSON | Type::JSONB))
     }
@@ -104,7 +133,7 @@ impl ParameterType {
     fn check_unchanged(&self, text: &str) -> Result<(), String> {
         let Some(scalar) = &self.scalar else { return Ok(()) };
         let is_rounded = |number: &str| {
-            json::decimal_places(number).zip(self.scale).is_some_and(|(places, scale)| places > i64::from(scale))
+            json::decimal_places(number).zip(self.precision).is_some_and(|(places, scale)| places > i64::from(scale))
         };
         let is_changed = match *scalar {
             Type::FLOAT4 => unsigned_number(text).is_some_and(|number| json::to_float::<f32>(&number).is_none()),
@@ -115,7 +144,16 @@ impl ParameterType {
                 let amount = text.replace(|character: char| !character.is_ascii_digit() && character != '.', "");
                 is_rounded(&format!("0{amount}"))
             }
-            Type::TIMESTAMP | Type::TIME => has_other_zone_than_utc(text),
+            Type::DATE => times::has_time_of_day(text) || times::has_other_zone_than_utc(text),
+            Type::TIME | Type::TIMETZ if times::has_date(text) => true,
+            Type::TIMESTAMP | Type::TIME if times::has_other_zone_than_utc(text) => true,
+            Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::TIME | Type::TIMETZ => {
+                times::rounds_seconds(text, self.precision)
+            }
+            Type::INTERVAL => times::rounds_interval(text, self.precision),
+            Type::NAME => text.len() > NAME_BYTES_MAX,
+            Type::CHAR => text.len() > 1,
+            Type::VARCHAR => self.precision.is_some_and(|length| loses_spaces(text, length)),
             _ => false,
         };
         if is_changed { Err(inexact(text, scalar)) } else { Ok(()) }
@@ -147,7 +185,7 @@ impl ParameterType {
 }
 
 fn inexact(text: &str, scalar: &Type) -> String {
-    format!("{text:.100} does not fit the type {scalar} exactly")
+    format!("{text:.100} does not fit the type {scalar} or its column exactly")
 }
 
 /// Returns the magnitude of a decimal number in PostgreSQL's syntax, such as ` +.5`. `None` for others, such as `NaN`.
@@ -157,21 +195,10 @@ fn unsigned_number(text: &str) -> Option<String> {
     json::decimal_places(&number).map(|_| number)
 }
 
-/// True if the time of day is followed by a time zone that is not UTC. Types without a time zone would ignore it.
-fn has_other_zone_than_utc(text: &str) -> bool {
-    // The time of day has a colon, or follows the `T` of ISO 8601.
-    let is_time_marker = |pair: &[u8]| pair[0].is_ascii_digit() && matches!(pair[1], b':' | b'T' | b't');
-    let Some(marker_at) = text.as_bytes().windows(2).position(is_time_marker) else { return false };
-    let suffix =
-        text[marker_at + 2..].trim_start_matches(|next: char| next.is_ascii_digit() || matches!(next, ':' | '.'));
-
-    let is_neutral = |word: &str| {
-        let is_year = word.bytes().all(|byte| byte.is_ascii_digit());
-        let is_known = ["am", "pm", "ad", "bc"].contains(&word);
-        let zone = word.trim_end_matches(['+', '-', '0', ':']);
-        is_year || is_known || ["", "z", "utc", "gmt"].contains(&zone)
-    };
-    !suffix.to_ascii_lowercase().split_whitespace().all(is_neutral)
+/// Returns true if only spaces exceed a length. PostgreSQL drops those, and rejects other strings that are too long.
+fn loses_spaces(text: &str, length: i32) -> bool {
+    let length = usize::try_from(length).unwrap_or(0);
+    text.chars().count() > length && text.trim_end_matches(' ').chars().count() <= length
 }
 
 impl ToSql for SqlArgument {
@@ -198,7 +225,7 @@ mod tests {
 
     fn encode(scalar: Type, is_array: bool, json: &str) -> Option<String> {
         let value = jaq_json::read::parse_single(json.as_bytes()).expect("the test has valid JSON");
-        ParameterType { scalar: Some(scalar), is_array, scale: None }.encode(&value).ok()?.0
+        ParameterType { scalar: Some(scalar), is_array, precision: None }.encode(&value).ok()?.0
     }
 
     #[test]
