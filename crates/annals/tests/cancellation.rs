@@ -12,6 +12,7 @@ mod raw;
 
 use std::collections::HashMap;
 
+use annals_proto::annals::v1::{ImportBatch, import_batch};
 use annals_proto::event_store::client::streams::append_req::proposed_message::MetadataEntry;
 use annals_proto::event_store::client::streams::{AppendReq, BatchAppendReq, append_req, batch_append_req};
 use annals_proto::event_store::client::{Empty, StreamIdentifier, Uuid as WireUuid, uuid as wire_uuid};
@@ -89,6 +90,27 @@ fn a_batch_append_that_is_interrupted_before_its_final_message_writes_nothing() 
     assert_only_a_finished_write_is_applied(&node, batch_append);
 }
 
+/// Each batch of an import is one message, and is applied when that is complete.
+#[test]
+fn an_import_that_is_interrupted_inside_a_batch_writes_nothing_of_it() {
+    let node = start_node();
+    // A node accepts only two imports at a time, so each must have ended before the next begins.
+    let wait_for_end = || eventually("the call has ended", || (running_appends(&node) == 0).then_some(()));
+    let mut connections = Vec::new();
+    for sent in 1..import("any").frames.len() {
+        for interruption in INTERRUPTIONS {
+            let write = import(&format!("cut-{sent}-{interruption:?}"));
+            connections.push(interrupt(begin(&node, &write, sent), interruption));
+            wait_for_end();
+        }
+        let mut connection = begin(&node, &import(&format!("cut-{sent}-end")), sent);
+        connection.send(DATA, END_STREAM, STREAM_ID, &[]);
+        wait_for_response(&mut connection);
+        wait_for_end();
+    }
+    assert_only_a_finished_write_is_applied(&node, import);
+}
+
 /// END_STREAM or trailers inside a message must not make the messages before it the whole append.
 #[test]
 fn a_request_that_ends_inside_a_message_writes_nothing() {
@@ -150,10 +172,11 @@ fn assert_only_a_finished_write_is_applied(node: &Running, make_write: fn(&str) 
     assert_eq!(streams.iter().filter(|stream| stream.starts_with("finished")).count(), 2);
 }
 
-/// Returns the number of append calls that the node is handling.
+/// Returns the number of append and import calls that the node is handling.
 fn running_appends(node: &Running) -> u64 {
     let metrics = get(node.port, "/metrics").body;
-    let gauges = metrics.lines().filter(|line| line.starts_with("annals_grpc_inflight{") && line.contains("Append"));
+    let is_write = |line: &str| line.contains("Append") || line.contains("Import");
+    let gauges = metrics.lines().filter(|line| line.starts_with("annals_grpc_inflight{") && is_write(line));
     gauges.map(|line| line.rsplit(' ').next().expect("a value").parse::<u64>().expect("a count")).sum()
 }
 
@@ -235,6 +258,19 @@ fn append_session(prefix: &str) -> Write {
 fn append_records(stream: &str) -> Write {
     let request = v2::AppendRecordsRequest { records: vec![record(stream), record(stream)], checks: Vec::new() };
     grpc_write("/kurrentdb.protocol.v2.streams.StreamsService/AppendRecords", &[request])
+}
+
+/// The message is cut between its two events, where the first part is a valid batch too.
+fn import(stream: &str) -> Write {
+    let event = || import_batch::Event {
+        stream: stream.to_owned(),
+        id: Uuid::new_v4().as_bytes().to_vec().into(),
+        r#type: "T".to_owned(),
+        ..import_batch::Event::default()
+    };
+    let batch = ImportBatch { sequence: 1, events: vec![event(), event()], allow_new_times: true };
+    // The fields before and after the events have two bytes each, so the middle is between the events.
+    grpc_write("/annals.v1.Backup/Import", &[batch])
 }
 
 fn http_append(stream: &str) -> Write {
