@@ -144,6 +144,9 @@ fn events_that_no_cluster_can_import_are_named_renamed_or_skipped() {
     // All other events are imported, the invalid ones are kept as they came, and the exit code says
     // so.
     let skipping = ["import", "--file", text(&file), "--skip-refused", text(&refused), "-o", "json"];
+    let leaves_gap = node.run(&skipping).exits(4);
+    assert!(leaves_gap.err.contains("stream \"a\" lacks the revisions 1 to 1"), "{leaves_gap:#?}");
+    let skipping = [&skipping[..], &["--allow-incomplete"]].concat();
     let ran = node.run(&skipping).exits(4);
     let told = ran.json();
     assert_eq!((&told["events"], &told["skipped"], &told["equal"]), (&json!(3), &json!(3), &json!(true)), "{told}");
@@ -176,7 +179,8 @@ fn links_that_lead_elsewhere_after_an_import_are_counted() {
         event["stream"] != "cut" || event["revision"].as_u64() >= Some(2)
     };
     let left: String = exported.lines().filter(is_left).map(|line| format!("{line}\n")).collect();
-    let told = report(run_with_input(&["import", "--file", "-", "-o", "json", "--server", &new.url()], &left));
+    let arguments = ["import", "--allow-incomplete", "--file", "-", "-o", "json", "--server", &new.url()];
+    let told = report(run_with_input(&arguments, &left));
     assert_eq!((&told["events"], &told["movedLinks"]), (&json!(10), &json!(1)), "{told}");
 }
 
@@ -225,7 +229,7 @@ fn a_truncation_is_translated_when_events_are_imported_with_append() {
     let file = directory.path().join("events.ndjson");
     std::fs::write(&file, format!("{}\n{}\n", lines[0], lines[1])).expect("written");
 
-    let imported = node.run(&["import", "--append", "--file", text(&file)]).exits(0);
-    assert!(imported.err.contains("such as a, lack their first events"), "{imported:#?}");
+    let imported = node.run(&["import", "--append", "--allow-incomplete", "--file", text(&file)]).exits(0);
+    assert!(imported.err.contains("such as \"a\", lack events"), "{imported:#?}");
     assert_eq!(node.run(&["stream", "read", "a", "-o", "json"]).exits(0).lines().len(), 1);
 }

@@ -341,8 +341,8 @@ fn moved(commands: &mut Commands, server: &str, directory: &Path) {
     commands.run("backup restore", &["--from", text(&place), "--data", text(&data)]);
     commands.at(server, "export", &["--to", text(&lines)]);
     let other = Running::dev(1, &[]);
-    commands.at(&other.url(), "import", &["--file", text(&lines), "--state", text(&state)]);
-    commands.at(&other.url(), "import", &["--file", text(&lines), "--no-verify"]);
+    commands.at(&other.url(), "import", &["--allow-incomplete", "--file", text(&lines), "--state", text(&state)]);
+    commands.at(&other.url(), "import", &["--allow-incomplete", "--file", text(&lines), "--no-verify"]);
 }
 
 /// Changes of the membership, and commands that compare three nodes.

@@ -20,6 +20,11 @@ pub enum Error {
     /// An argument or other input is invalid, such as a place, a time or an id.
     #[error("{0}")]
     Invalid(String),
+    /// The source of an import lacks events. The string names the stream and the missing events.
+    #[error(
+        "{0}. The cluster could not tell later that its history is incomplete; accept that with --allow-incomplete"
+    )]
+    Incomplete(String),
     /// Something that was asked for is not there.
     #[error("{0}")]
     NotFound(String),

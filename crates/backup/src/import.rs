@@ -13,19 +13,20 @@
 //! Two rolling hashes are computed over what was sent, in the order in which it was
 //! answered, and over what the cluster shows of the same streams afterwards.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Recorded};
 use annals_core::import::NO_TIME;
-use annals_core::snapshot;
+use annals_core::{Revision, metadata, snapshot};
 use annals_proto::annals::v1::{ImportAnswer, ImportBatch, import_batch};
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 
 use crate::admission::link_target;
 use crate::error::Error;
-use crate::history::{EventSelection, METADATA_TYPE, Reader, TOMBSTONE, snapshot_parts};
+use crate::gaps::{GapFinder, truncation};
+use crate::history::{EventSelection, Reader, TOMBSTONE, snapshot_parts};
 use crate::line::{Rolling, Traveller};
 use crate::moved::Moved;
 
@@ -130,6 +131,7 @@ pub struct Import<'a> {
     placing: Placing,
     /// True if events that cannot keep their times get other ones. Otherwise the cluster rejects them.
     allows_new_times: bool,
+    gaps: GapFinder<'a>,
     streams: HashMap<String, StreamProgress>,
     /// Streams whose events have other revisions here than where they come from.
     moved: HashMap<String, Moved>,
@@ -148,12 +150,14 @@ pub struct Import<'a> {
 }
 
 impl<'a> Import<'a> {
-    /// An import without events yet. `moved` comes from an earlier part of the same import.
-    pub fn new(client: &'a Client, placing: Placing, moved: HashMap<String, Moved>) -> Self {
+    /// An import without events yet. `moved` comes from an earlier part of the same import. `gaps` must be for
+    /// the same client and placing, and must not have seen an event.
+    pub fn new(client: &'a Client, placing: Placing, moved: HashMap<String, Moved>, gaps: GapFinder<'a>) -> Self {
         Import {
             client,
             placing,
             allows_new_times: false,
+            gaps,
             streams: HashMap::new(),
             moved,
             links: Links::default(),
@@ -186,11 +190,10 @@ impl<'a> Import<'a> {
         self.unusable_snapshots
     }
 
-    /// Returns the streams of applications whose first events were missing in the source, in no order. They
-    /// begin at revision 0 here, so the cluster cannot tell that their history is incomplete.
-    pub fn incomplete_streams(&self) -> impl Iterator<Item = &str> {
-        let incomplete = self.moved.iter().filter(|(_, moved)| moved.lacks_first_events());
-        incomplete.map(|(stream, _)| stream.as_str()).filter(|stream| !stream.starts_with('$'))
+    /// Returns the streams of applications that lack events in the source. They have no gaps here, so the cluster
+    /// cannot tell that their history is incomplete.
+    pub fn incomplete_streams(&self) -> &BTreeSet<String> {
+        self.gaps.incomplete_streams()
     }
 
     /// Imports what comes. `tell` is called when events are durable, with the number of all so far
@@ -225,6 +228,7 @@ impl<'a> Import<'a> {
         if let Some(error) = self.stopped.take() {
             return Err(error);
         }
+        self.gaps.finish().await?;
         let took = begun.elapsed();
         let found = if verify { Some(self.compare(before).await?) } else { None };
         Ok(Report {
@@ -258,6 +262,11 @@ impl<'a> Import<'a> {
         while !*is_done || !pending.is_empty() || !gathered.is_empty() {
             if gathered.is_empty() && pending.is_empty() {
                 gathered.extend(self.awaits_revisions.take());
+                if let Some(error) = gathered.first().and_then(|next| self.hides_other_events(&next.event)) {
+                    self.stopped = Some(error);
+                    *is_done = true;
+                    return Ok(());
+                }
             }
             let is_waiting = self.awaits_revisions.is_some();
             let is_full = gathered.len() >= BATCH_EVENTS || bytes >= BATCH_BYTES;
@@ -288,7 +297,7 @@ impl<'a> Import<'a> {
                         }
                     }
                 }
-                next = incoming.recv(), if !is_full && !is_waiting && !*is_done => match next {
+                next = incoming.recv(), if !is_full && !is_waiting && !*is_done => match self.examine(next).await {
                     Some(Err(error)) => {
                         self.stopped = Some(error);
                         *is_done = true;
@@ -310,6 +319,27 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
+    /// Passes the next item of the source on, or replaces it with the error about a gap before it.
+    async fn examine(&mut self, next: Option<Result<Incoming, Error>>) -> Option<Result<Incoming, Error>> {
+        match next? {
+            Ok(incoming) => Some(self.gaps.observe(&incoming).await.map(|()| incoming)),
+            Err(error) => Some(Err(error)),
+        }
+    }
+
+    /// Returns an error for a `$tb` whose stream was appended to other events. It would hide those.
+    fn hides_other_events(&self, event: &Traveller) -> Option<Error> {
+        let there = truncation(event)?;
+        let described = event.stream.strip_prefix("$$")?;
+        if self.moved.get(described)?.first_from(there) <= there {
+            return None;
+        }
+        Some(Error::Invalid(format!(
+            "stream {described:?}: its $tb would hide events that the stream had before this import; import it \
+             under another name with --rename"
+        )))
+    }
+
     /// Makes a batch of events, in their order.
     fn batch(&mut self, mut events: Vec<Incoming>) -> Pending {
         self.sequence += 1;
@@ -318,8 +348,8 @@ impl<'a> Import<'a> {
             events: Vec::with_capacity(events.len()),
             allow_new_times: self.allows_new_times,
         };
-        for Incoming { event, .. } in &mut events {
-            self.translate(event);
+        for Incoming { event, place } in &mut events {
+            self.translate(event, *place);
             self.translate_snapshot(event);
             let is_tombstone = event.is_tombstone();
             let known = self.streams.entry(event.stream.clone()).or_default();
@@ -346,18 +376,34 @@ impl<'a> Import<'a> {
     }
 
     /// Translates the revision in metadata that truncates a stream: it is that of the source.
-    fn translate(&self, event: &mut Traveller) {
-        let Some(described) = event.stream.strip_prefix("$$").filter(|_| event.event_type == METADATA_TYPE) else {
-            return;
-        };
-        let first_from = |there| match (self.moved.get(described), self.streams.contains_key(described), self.placing) {
-            (Some(moved), _, _) => moved.first_from(there),
-            (None, true, _) | (None, false, Placing::Next) => there,
-            // Nothing of it has come: what it hides was not there any more.
-            (None, false, Placing::FromTheBeginning) => 0,
-        };
-        if let Some(changed) = lowered(&event.data, first_from) {
-            event.data = changed.into();
+    fn translate(&self, event: &mut Traveller, place: u64) {
+        let Some(there) = truncation(event) else { return };
+        let Some(described) = event.stream.strip_prefix("$$") else { return };
+        let mut here = self.moved.get(described).map_or(there, |moved| moved.first_from(there));
+
+        // Beyond the events so far, the revisions below `$tb` may be a gap, which later events will fill here.
+        let next = self.next_here(described);
+        if here > next
+            && let Some(hidden) = self.gaps.hidden_later(described, place, there)
+        {
+            here = next.saturating_add(hidden);
+        }
+        if here < there {
+            let here = Revision::new(here).expect("it is below a valid revision");
+            event.data = metadata::with_truncate_before(&event.data, here);
+        }
+    }
+
+    /// Returns the revision that the next event of a stream gets. With [`Placing::Next`], all earlier events must
+    /// have been answered.
+    fn next_here(&self, stream: &str) -> u64 {
+        let progress = self.streams.get(stream);
+        match self.placing {
+            Placing::FromTheBeginning => progress.map_or(0, |progress| progress.next),
+            Placing::Next => match progress.and_then(|progress| progress.bounds) {
+                Some((_, last)) => last + 1,
+                None => self.gaps.events_in_target(stream).unwrap_or(0),
+            },
         }
     }
 
@@ -387,11 +433,8 @@ impl<'a> Import<'a> {
             Some(moved) => moved.here(there)?,
             None => progress.map(|_| there)?,
         };
-        let fits = match self.placing {
-            Placing::FromTheBeginning => here < progress?.next,
-            // A higher revision means that the stream had events before, which the snapshot lacks.
-            Placing::Next => here <= there,
-        };
+        // A higher revision means that the stream had events before, which the snapshot lacks.
+        let fits = here <= there && here < self.next_here(covered);
         fits.then_some(here)
     }
 
@@ -490,23 +533,10 @@ fn note(moved: &mut HashMap<String, Moved>, stream: &str, there: u64, here: u64)
     }
 }
 
-/// Metadata with its `$tb` lowered to the revision that the same event has here; none if no change
-/// is needed.
-fn lowered(json: &[u8], first_from: impl Fn(u64) -> u64) -> Option<Vec<u8>> {
-    let mut value: serde_json::Value = serde_json::from_slice(json).ok()?;
-    let before = value.get("$tb")?.as_u64()?;
-    // That of a deleted stream hides everything for good.
-    let here = Some(first_from(before)).filter(|here| before < TOMBSTONE && *here < before)?;
-    *value.get_mut("$tb")? = here.into();
-    serde_json::to_vec(&value).ok()
-}
-
 /// Returns true for a snapshot, and for metadata that truncates a stream. Both name a revision of the source,
 /// which can be translated only when the events before them have their revisions here.
 fn names_a_revision(event: &Traveller) -> bool {
-    let is_metadata = event.stream.starts_with("$$") && event.event_type == METADATA_TYPE;
-    let truncates = is_metadata && lowered(&event.data, |_| 0).is_some();
-    truncates || snapshot_parts(&event.stream).is_some()
+    truncation(event).is_some() || snapshot_parts(&event.stream).is_some()
 }
 
 #[cfg(test)]
@@ -530,7 +560,8 @@ mod tests {
     #[test]
     fn links_to_events_that_have_other_revisions_here_are_counted() {
         let client = Client::from_connection_string("kurrentdb://127.0.0.1:1?tls=false").expect("valid");
-        let mut import = Import::new(&client, Placing::FromTheBeginning, HashMap::new());
+        let gaps = GapFinder::new(&client, Placing::FromTheBeginning, true);
+        let mut import = Import::new(&client, Placing::FromTheBeginning, HashMap::new(), gaps);
         let mut take_in = |events| {
             let batch = import.batch(events);
             let revisions = batch.batch.events.iter().filter_map(|event| event.revision).collect();
@@ -545,24 +576,5 @@ mod tests {
         let links = [("links", 2, "6@cut"), ("links", 3, "0@whole"), ("links", 4, "0@left-out"), ("links", 5, "x")];
         let links = links.map(|(stream, revision, target)| event(stream, revision, Some(target)));
         assert_eq!(take_in(links.into()), 2);
-    }
-
-    #[test]
-    fn a_truncation_means_the_same_events_when_the_stream_begins_later() {
-        let lowered = |json: &str, offset: u64| {
-            let changed = lowered(json.as_bytes(), |there| there.saturating_sub(offset));
-            changed.map(|json| String::from_utf8(json).expect("JSON"))
-        };
-        assert_eq!(lowered(r#"{"$tb":150,"a":1}"#, 100).as_deref(), Some(r#"{"$tb":50,"a":1}"#));
-        assert_eq!(lowered(r#"{"$tb":150}"#, u64::MAX).as_deref(), Some(r#"{"$tb":0}"#));
-        for (json, offset) in [
-            (r#"{"$tb":150}"#, 0),
-            (r#"{"$tb":9223372036854775807}"#, 100),
-            (r#"{"$maxCount":1}"#, 100),
-            (r#"{"$tb":"x"}"#, 100),
-            ("no json", 100),
-        ] {
-            assert_eq!(lowered(json, offset), None, "{json}");
-        }
     }
 }

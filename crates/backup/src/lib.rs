@@ -13,13 +13,14 @@
 //!
 //! Reading order: [`manifest`], [`segment`], [`place`]; then what is done with them:
 //! [`create`], [`verify`], [`restore`]. Beside them, what leaves or enters a cluster event
-//! by event: [`history`], [`line`], [`admission`], [`import`].
+//! by event: [`history`], [`line`], [`admission`], [`gaps`], [`import`].
 #![forbid(unsafe_code)]
 
 pub mod admission;
 mod boundary;
 pub mod create;
 mod error;
+pub mod gaps;
 pub mod history;
 pub mod import;
 pub mod line;

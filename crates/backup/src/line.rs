@@ -126,9 +126,7 @@ pub fn encode(event: &Traveller, position: Option<u64>) -> Result<String, Error>
 /// [`Error::Invalid`] says what is wrong with it.
 pub fn decode(line: &str) -> Result<Traveller, Error> {
     let form: Form<'_> = serde_json::from_str(line).map_err(|error| Error::Invalid(error.to_string()))?;
-    let created = form.created.map(|text| {
-        rfc3339::parse(&text).ok_or_else(|| Error::Invalid(format!("created is \"{text}\", which is no RFC 3339 time")))
-    });
+    let created = form.created.as_deref().map(parse_created);
     Ok(Traveller {
         stream: form.stream,
         revision: form.revision,
@@ -139,6 +137,24 @@ pub fn decode(line: &str) -> Result<Traveller, Error> {
         metadata: bytes("metadata", form.metadata, form.metadata_base64)?,
         data: bytes("data", form.data, form.data_base64)?,
     })
+}
+
+fn parse_created(text: &str) -> Result<Timestamp, Error> {
+    if let Some(created) = rfc3339::parse(text) {
+        return Ok(created);
+    }
+
+    // The calendar repeats every 400 years, so a time that is only too early is valid 2,000 years later.
+    let is_too_early = text.trim().split_at_checked(4).is_some_and(|(year, rest)| {
+        let later = year.parse::<u32>().ok().map(|year| format!("{}{rest}", year + 2_000));
+        later.is_some_and(|later| rfc3339::parse(&later).is_some())
+    });
+    let problem = if is_too_early {
+        "is before 1970, the earliest time of a log; move it to the metadata"
+    } else {
+        "is not an RFC 3339 time"
+    };
+    Err(Error::Invalid(format!("created is {text:?}, which {problem}")))
 }
 
 /// As JSON where that keeps every byte, else in base64.

@@ -31,11 +31,6 @@ impl Moved {
         gap.is_none_or(|next| counted < next).then_some(counted)
     }
 
-    /// Returns true if the stream begins here with an event that was not its first one in the source.
-    pub(crate) fn lacks_first_events(&self) -> bool {
-        self.0.first().is_some_and(|(there, here)| *there > 0 && *here == 0)
-    }
-
     /// True if the event of this revision has the same one here.
     pub(crate) fn keeps(&self, there: u64) -> bool {
         self.here(there) == Some(there)

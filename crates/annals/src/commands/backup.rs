@@ -441,7 +441,9 @@ impl From<Error> for Failure {
         let code = match &error {
             Error::NotFound(_) => Code::NotFound,
             Error::Invalid(_) => Code::Usage,
-            Error::Damaged { .. } | Error::Record { .. } | Error::Diverged { .. } => Code::Conflict,
+            Error::Damaged { .. } | Error::Record { .. } | Error::Diverged { .. } | Error::Incomplete(_) => {
+                Code::Conflict
+            }
             Error::Cluster(error) => Code::of(error),
             Error::Place { .. } | Error::Restore(_) | Error::Cancelled => Code::Failed,
         };

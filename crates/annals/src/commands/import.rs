@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use annals_backup::admission::Renames;
+use annals_backup::gaps::GapFinder;
 use annals_backup::history::{EventSelection, Reader};
 use annals_backup::import::{Import, Incoming, Placing, Report};
 use annals_backup::line::{self, LINE_BYTES_MAX, Traveller};
@@ -45,6 +46,9 @@ import fails with exit code 4 unless --allow-new-times is given. Revisions count
 import can be run again from its beginning; one with --state goes on where it was with
 --resume. Afterwards what came out is compared with what went in, event by event, by count
 and by a hash over both sides. Exit code 4: they differ, or events were skipped.
+
+If the source lacks events of a stream, for example after a scavenge, the import fails
+with exit code 4 unless --allow-incomplete is given.
 
 An event that no cluster can import, because the name of its stream is too long, say, ends
 the import, with its line, when all before it are in. --rename gives a stream another name;
@@ -86,6 +90,11 @@ pub(crate) struct Arguments {
     /// the present time if theirs is in the future.
     #[arg(long)]
     allow_new_times: bool,
+
+    /// Import also streams that lack events. The cluster cannot tell later that they do, so projections
+    /// over them will not report incomplete history.
+    #[arg(long)]
+    allow_incomplete: bool,
 
     /// Import a stream under another name. The last `=` separates the names. May be repeated;
     /// repeat it with --resume.
@@ -167,17 +176,21 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let kept = kept(&arguments, &source)?;
     let resumed = kept.after > 0;
     let can_be_read_twice = arguments.file.as_deref().is_none_or(Path::is_file);
-    if !arguments.allow_new_times && can_be_read_twice {
-        check_times(&arguments, kept.after).await?;
-    }
+    let placing = if resumed || arguments.append { Placing::Next } else { Placing::FromTheBeginning };
+    let gaps = if can_be_read_twice {
+        let mut gaps = GapFinder::for_preview(&target, placing, arguments.allow_incomplete);
+        preview(&arguments, kept.after, &mut gaps).await?;
+        gaps.restart()
+    } else {
+        GapFinder::new(&target, placing, arguments.allow_incomplete)
+    };
     let skipped = match &arguments.skip_refused {
         Some(path) => Some(Arc::new(Mutex::new(Skipped::open(path, resumed)?))),
         None => None,
     };
-    let gate = Gate { renames: Renames::parse(&arguments.rename)?, skipped: skipped.clone(), is_preview: false };
+    let gate = Gate { renames: Renames::parse(&arguments.rename)?, skipped: skipped.clone(), skips_silently: false };
     let SourceEvents { incoming, end } = read_source(&arguments, kept.after, gate).await?;
-    let placing = if resumed || arguments.append { Placing::Next } else { Placing::FromTheBeginning };
-    let mut import = Import::new(&target, placing, kept.moved.clone());
+    let mut import = Import::new(&target, placing, kept.moved.clone(), gaps);
     if arguments.allow_new_times {
         import.allow_new_times();
     }
@@ -205,12 +218,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             import.unusable_snapshots()
         );
     }
-    if let Some(example) = import.incomplete_streams().min() {
+    if let Some(example) = import.incomplete_streams().first() {
         eprintln!(
-            "warning: {} of the imported streams, such as {example}, lack their first events, which were truncated, \
-             deleted or expired in the source. Projections over them compute from incomplete history, and cannot \
-             report that",
-            import.incomplete_streams().count()
+            "warning: {} of the imported streams, such as {example:?}, lack events. Projections over them compute \
+             from incomplete history, and cannot report that",
+            import.incomplete_streams().len()
         );
     }
     let report = result?;
@@ -260,42 +272,55 @@ async fn read_source(arguments: &Arguments, after: u64, gate: Gate) -> Result<So
     Ok(SourceEvents { incoming, end })
 }
 
-/// Reads the whole source before anything is written, and checks that its times never go back and are not in
-/// the future. Then only its first new event can conflict with the log, and the cluster rejects that one.
+/// Reads the whole source before anything is written, and checks it for gaps and for times that cannot be kept.
 ///
 /// # Errors
-/// An event cannot keep its time (exit code 4), or the source cannot be read.
-async fn check_times(arguments: &Arguments, after: u64) -> Result<(), Failure> {
-    let gate = Gate { renames: Renames::parse(&arguments.rename)?, skipped: None, is_preview: true };
+/// Events are missing, or one cannot keep its time (exit code 4). The source cannot be read.
+async fn preview(arguments: &Arguments, after: u64, gaps: &mut GapFinder<'_>) -> Result<(), Failure> {
+    let skips_silently = arguments.skip_refused.is_some();
+    let gate = Gate { renames: Renames::parse(&arguments.rename)?, skipped: None, skips_silently };
     let SourceEvents { mut incoming, end } = read_source(arguments, after, gate).await?;
     let unit = if arguments.from.is_some() { "position" } else { "line" };
     let mut progress = Progress::new();
     let mut newest = Timestamp::default();
+    let rejected = |error: Error| match error {
+        Error::Incomplete(_) => Failure::new(Code::Conflict, anyhow::anyhow!("{error}. Nothing was written")),
+        other => Failure::from(other),
+    };
     while let Some(next) = incoming.recv().await {
-        let Incoming { event, place } = next?;
-        progress.say(place, end, |_| format!("checked the times up to {unit} {place}"));
-
-        // An event without a time gets the present one.
-        let now = SystemTime::now();
-        let Some(created) = event.created else {
-            newest = newest.max(Timestamp::from(now));
-            continue;
+        let next = match next {
+            Ok(next) => next,
+            // The import will end at this event too, and report it.
+            Err(Error::Invalid(_)) => return Ok(()),
+            Err(error) => return Err(error.into()),
         };
-        let problem = if created < newest {
-            format!("is before that of an earlier event, {}, and times never go back", rfc3339::exact(newest))
-        } else if created > Timestamp::from(now + CLOCK_SKEW_MAX) {
-            "is in the future".to_owned()
-        } else {
-            newest = created;
-            continue;
-        };
-        let error = anyhow::anyhow!(
-            "{unit} {place}: the time {} {problem}. Nothing was written; accept new times with --allow-new-times",
-            rfc3339::exact(created)
-        );
-        return Err(Failure::new(Code::Conflict, error));
+        let place = next.place;
+        progress.say(place, end, |_| format!("checked the source up to {unit} {place}"));
+        gaps.observe(&next).await.map_err(rejected)?;
+        if !arguments.allow_new_times {
+            newest = check_time(next.event.created, newest).map_err(|problem| {
+                let hint = "Nothing was written; accept new times with --allow-new-times";
+                Failure::new(Code::Conflict, anyhow::anyhow!("{unit} {place}: {problem}. {hint}"))
+            })?;
+        }
     }
-    Ok(())
+    gaps.finish().await.map_err(rejected)
+}
+
+/// Checks that a time does not go back and is not in the future, and returns the newest time after it. If all
+/// times pass, only the first new event can conflict with the log, and the cluster rejects that one.
+fn check_time(created: Option<Timestamp>, newest: Timestamp) -> Result<Timestamp, String> {
+    // An event without a time gets the present one.
+    let now = SystemTime::now();
+    let Some(created) = created else { return Ok(newest.max(Timestamp::from(now))) };
+    let problem = if created < newest {
+        format!("is before that of an earlier event, {}, and times never go back", rfc3339::exact(newest))
+    } else if created > Timestamp::from(now + CLOCK_SKEW_MAX) {
+        "is in the future".to_owned()
+    } else {
+        return Ok(created);
+    };
+    Err(format!("the time {} {problem}", rfc3339::exact(created)))
 }
 
 fn kept(arguments: &Arguments, source: &str) -> Result<Kept, Failure> {
@@ -345,8 +370,8 @@ struct Gate {
     renames: Renames,
     /// Without it an event that cannot be imported ends the import.
     skipped: Option<Arc<Mutex<Skipped>>>,
-    /// True if nothing is imported yet. Events that cannot be imported are then left out, and reported later.
-    is_preview: bool,
+    /// True in the preview of an import that will skip such events, and report them.
+    skips_silently: bool,
 }
 
 impl Gate {
@@ -360,7 +385,7 @@ impl Gate {
     ) -> Result<Option<Traveller>, Error> {
         let error = match event.and_then(|event| self.renames.admit(&event)) {
             Ok(event) => return Ok(Some(event)),
-            Err(_) if self.is_preview => return Ok(None),
+            Err(_) if self.skips_silently => return Ok(None),
             Err(error) => error,
         };
         let Some(skipped) = &self.skipped else {

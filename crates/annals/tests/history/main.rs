@@ -1,6 +1,7 @@
 //! The history of a log through restores, exports, imports and reads of the past, with the real binary.
 
 mod boundaries;
+mod import_gaps;
 mod import_times;
 mod incomplete;
 mod node;

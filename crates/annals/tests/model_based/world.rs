@@ -393,7 +393,7 @@ impl World {
         self.node.command(&["export", "--to", text(&file)])?;
         let data = self.new_path("imported");
         self.move_to(&data, free_ports(1)).await?;
-        self.node.command(&["import", "--file", text(&file)])?;
+        self.node.command(&["import", "--allow-incomplete", "--file", text(&file)])?;
         self.model = self.model.exported_and_imported();
         self.steps.clear();
         self.inside_appends.clear();

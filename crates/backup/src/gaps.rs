@@ -1,0 +1,247 @@
+//! Finds the events that the source of an import lacks, because they were reclaimed or left out.
+//!
+//! An import numbers each stream without gaps. The new cluster therefore cannot tell that events are missing, and a
+//! projection over them would look complete. So a gap is an error unless the user has accepted incomplete history.
+//!
+//! Events that are only hidden in the source are not gaps. They are imported with the metadata that hides them.
+
+use std::collections::{BTreeSet, HashMap};
+
+use annals_client::{Client, Place};
+use annals_core::Metadata;
+
+use crate::error::Error;
+use crate::history::{METADATA_TYPE, TOMBSTONE, snapshot_parts};
+use crate::import::{Incoming, Placing};
+use crate::line::Traveller;
+
+/// For each `$tb` that is beyond the events before it, by its line or position in the source: the revision with which
+/// its stream continues. `None` if that event has no revision. There is no entry if the stream does not continue.
+pub type Continuations = HashMap<u64, Option<u64>>;
+
+/// Follows the revisions of every stream of a source. It needs some tens of bytes for each stream.
+pub struct GapFinder<'a> {
+    target: &'a Client,
+    placing: Placing,
+    allows_gaps: bool,
+    /// The last position of the target before the first lookup. No stream is looked up after events of it were sent.
+    target_tail: Option<u64>,
+    streams: HashMap<String, SourceStream>,
+    /// True if the source is only being checked, and will be read again.
+    is_preview: bool,
+    /// The continuations that an earlier pass over the source has found. `None` if there was no such pass.
+    previewed: Option<Continuations>,
+    continuations: Continuations,
+    incomplete: BTreeSet<String>,
+}
+
+#[derive(Debug, Default)]
+struct SourceStream {
+    /// The revision that its next event has if none is missing.
+    next: u64,
+    /// The number of events that it had in the target, if that was looked up.
+    events_in_target: Option<u64>,
+    /// True if it was deleted, or had metadata that can have hidden events.
+    had_retention: bool,
+    /// Each `$tb` beyond `next`, with its place in the source.
+    open_truncations: Vec<(u64, u64)>,
+}
+
+impl<'a> GapFinder<'a> {
+    /// Returns a finder that has seen no event. With `allows_gaps` it only collects the incomplete streams.
+    pub fn new(target: &'a Client, placing: Placing, allows_gaps: bool) -> Self {
+        GapFinder {
+            target,
+            placing,
+            allows_gaps,
+            target_tail: None,
+            streams: HashMap::new(),
+            is_preview: false,
+            previewed: None,
+            continuations: Continuations::new(),
+            incomplete: BTreeSet::new(),
+        }
+    }
+
+    /// As [`GapFinder::new`], for a pass that imports nothing. Call [`GapFinder::restart`] after it.
+    pub fn for_preview(target: &'a Client, placing: Placing, allows_gaps: bool) -> Self {
+        GapFinder { is_preview: true, ..GapFinder::new(target, placing, allows_gaps) }
+    }
+
+    /// Returns a finder for a second pass over the same source, which knows what this one has found ahead.
+    #[must_use]
+    pub fn restart(self) -> Self {
+        GapFinder { previewed: Some(self.continuations), ..GapFinder::new(self.target, self.placing, self.allows_gaps) }
+    }
+
+    /// Returns the streams of applications that lack events, or may lack them, in alphabetical order.
+    pub fn incomplete_streams(&self) -> &BTreeSet<String> {
+        &self.incomplete
+    }
+
+    /// Examines the next event of the source. Call it before the event is sent.
+    ///
+    /// # Errors
+    /// [`Error::Incomplete`] if events before it are missing and gaps are not allowed, or the target fails.
+    pub async fn observe(&mut self, incoming: &Incoming) -> Result<(), Error> {
+        let event = &incoming.event;
+        if let Some(described) = event.stream.strip_prefix("$$") {
+            return self.observe_metadata(described, incoming).await;
+        }
+        if event.is_tombstone() {
+            self.stream(&event.stream).had_retention = true;
+            return Ok(());
+        }
+        if let Some((_, covered)) = snapshot_parts(&event.stream) {
+            self.look_up(covered).await?;
+        }
+        if event.revision > Some(0) {
+            self.look_up(&event.stream).await?;
+        }
+
+        let stream = self.stream(&event.stream);
+        let expected = stream.next;
+        let revision = event.revision.unwrap_or(expected);
+        stream.next = revision.saturating_add(1);
+
+        // Without a preview, a `$tb` before this event was translated as if all events below it were gone.
+        let truncations = std::mem::take(&mut stream.open_truncations);
+        let is_only_pass = !self.is_preview && self.previewed.is_none();
+        let has_guessed = self.allows_gaps && is_only_pass && is_of_application(&event.stream);
+        for (before, place) in truncations {
+            if has_guessed && revision < before {
+                return Err(Error::Invalid(format!(
+                    "stream {:?}: revision {revision} comes after the $tb that hides it; import from a file, which \
+                     can be read twice",
+                    event.stream
+                )));
+            }
+            self.continuations.insert(place, event.revision);
+        }
+
+        if revision > expected {
+            self.report(&event.stream, &format!("lacks the revisions {expected} to {}", revision - 1))?;
+        }
+        Ok(())
+    }
+
+    async fn observe_metadata(&mut self, described: &str, incoming: &Incoming) -> Result<(), Error> {
+        let event = &incoming.event;
+        if event.event_type != METADATA_TYPE {
+            return Ok(());
+        }
+        let before = truncation(event);
+        if before.is_some() {
+            self.look_up(described).await?;
+        }
+
+        // Earlier metadata that are not in the source may have had any retention.
+        let is_first_seen = !self.streams.contains_key(&event.stream);
+        let lacks_earlier_metadata = is_first_seen && event.revision > Some(0);
+        self.stream(&event.stream);
+
+        let metadata = Metadata::parse(&event.data);
+        let stream = self.stream(described);
+        stream.had_retention |=
+            lacks_earlier_metadata || metadata.truncate_before.is_some() || metadata.max_age_seconds.is_some();
+        if let Some(before) = before
+            && before > stream.next
+        {
+            stream.open_truncations.push((before, incoming.place));
+        }
+        Ok(())
+    }
+
+    /// Finds the streams of which no event is left. Call it at the end of the source.
+    ///
+    /// # Errors
+    /// As [`GapFinder::observe`].
+    pub async fn finish(&mut self) -> Result<(), Error> {
+        let mut suspects = Vec::new();
+        for (name, stream) in &self.streams {
+            if stream.had_retention && stream.next == 0 && is_of_application(name) {
+                suspects.push(name.clone());
+            }
+        }
+        suspects.sort_unstable();
+        for name in suspects {
+            if self.events_before(&name).await? == 0 {
+                self.report(&name, "has no events, and was deleted or has metadata that can have removed them")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of events that a stream had in the target, if the finder had to look it up.
+    pub(crate) fn events_in_target(&self, stream: &str) -> Option<u64> {
+        self.streams.get(stream)?.events_in_target
+    }
+
+    /// For a `$tb` that is beyond the events before it, returns the number of later events that it hides.
+    /// `None` if no event is missing before those, so that the distance is the same as in the source.
+    pub(crate) fn hidden_later(&self, stream: &str, place: u64, before: u64) -> Option<u64> {
+        let continuation = self.previewed.as_ref().and_then(|previewed| previewed.get(&place));
+        match continuation {
+            Some(revision) => revision.map(|revision| before.saturating_sub(revision)),
+            None if self.allows_gaps || !is_of_application(stream) => Some(0),
+            None => None,
+        }
+    }
+
+    fn stream(&mut self, name: &str) -> &mut SourceStream {
+        self.streams.entry(name.to_owned()).or_default()
+    }
+
+    /// Lets a stream of which no event has come yet continue after its events in the target.
+    async fn look_up(&mut self, name: &str) -> Result<(), Error> {
+        let stream = self.stream(name);
+        if stream.next > 0 || stream.events_in_target.is_some() {
+            return Ok(());
+        }
+        let events = self.events_before(name).await?;
+        let stream = self.stream(name);
+        stream.next = events;
+        stream.events_in_target = Some(events);
+        Ok(())
+    }
+
+    /// Returns the number of events of a stream that the imported ones will follow.
+    async fn events_before(&mut self, name: &str) -> Result<u64, Error> {
+        if self.placing == Placing::FromTheBeginning {
+            return Ok(0);
+        }
+        let tail = match self.target_tail {
+            Some(tail) => tail,
+            None => self.target.cluster().status().await?.tail,
+        };
+        self.target_tail = Some(tail);
+        let located = self.target.events().locate(Place::Position(tail), Some(name)).await?;
+
+        // A tombstone is not an event of the history.
+        Ok(located.revision.filter(|revision| *revision < TOMBSTONE).map_or(0, |revision| revision + 1))
+    }
+
+    fn report(&mut self, stream: &str, finding: &str) -> Result<(), Error> {
+        if !is_of_application(stream) {
+            return Ok(());
+        }
+        if !self.allows_gaps {
+            return Err(Error::Incomplete(format!("stream {stream:?} {finding}")));
+        }
+        self.incomplete.insert(stream.to_owned());
+        Ok(())
+    }
+}
+
+/// Returns the `$tb` of a metadata event, unless it is that of a deletion, which names no revision.
+pub(crate) fn truncation(event: &Traveller) -> Option<u64> {
+    if !event.stream.starts_with("$$") || event.event_type != METADATA_TYPE {
+        return None;
+    }
+    let before = Metadata::parse(&event.data).truncate_before?.get();
+    (before < TOMBSTONE).then_some(before)
+}
+
+fn is_of_application(stream: &str) -> bool {
+    !stream.starts_with('$')
+}
