@@ -142,6 +142,20 @@ impl Cursor {
         }
     }
 
+    /// As [`Cursor::last`], but of an index only as far as [`visible_len`](crate::visible_len) reveals it. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn last_visible(&self, store: &Store, scope: &crate::ReadScope) -> Result<Option<u64>, Error> {
+        let List::Index { index, len, .. } = &self.list else { return Ok(self.last()) };
+        Ok(crate::visible_len(store, scope, index, *len)?.checked_sub(1))
+    }
+
+    /// True if places of the source are numbers in an index, which also count the entries that a reader cannot see.
+    pub fn is_of_index(&self) -> bool {
+        matches!(self.list, List::Index { .. })
+    }
+
     /// Returns the number of events that a read shows behind its snapshot. Without one, of all that the
     /// stream has.
     pub fn since_snapshot(&self) -> u64 {

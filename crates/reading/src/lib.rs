@@ -26,6 +26,7 @@ mod error;
 mod event;
 #[doc(hidden)]
 pub mod failing;
+mod index_end;
 mod merged;
 mod page;
 mod scope;
@@ -41,6 +42,7 @@ mod wakeup;
 pub use cursor::{Cursor, Step};
 pub use error::Error;
 pub use event::{Entry, RecordedEvent, ResolvedEvent, WITHHELD, link_target};
+pub use index_end::visible_len;
 pub use page::{Page, ReadOptions, Sink, entry_at};
 pub use scope::{ReadScope, permits};
 pub use source::{SelectedBy, Selection, Source, Start};

@@ -211,7 +211,7 @@ impl<'a, S: Sink> Page<'a, S> {
     }
 
     /// True if the reader may read an event of an index, and what it leads to if it is a link.
-    fn may_see(&mut self, entry: &Entry, record: &Record) -> Result<bool, Error> {
+    pub(crate) fn may_see(&mut self, entry: &Entry, record: &Record) -> Result<bool, Error> {
         // Readers of a stream learn of its deletion, even if they may not read its metadata.
         if let Some(deleted) = &entry.deleted {
             return Ok(self.target(deleted)?.is_some());

@@ -11,7 +11,7 @@ use annals_proto::annals::v1::place::At;
 use annals_proto::annals::v1::{
     EventsRequest, FindReply, FindRequest, LocateReply, LocateRequest, Place, SearchReply, SearchRequest, locate_reply,
 };
-use annals_reading::{ReadOptions, ReadScope, Source, Start};
+use annals_reading::{ReadOptions, ReadScope, Source, Start, visible_len};
 use annals_store::{Direction, IndexName, Located, Store};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
@@ -210,6 +210,8 @@ async fn locate(context: &Arc<Context>, request: Request<LocateRequest>) -> Resu
     if let Some(name) = &name {
         context.permit(&caller, Right::Read, name)?;
     }
+    // Operators need the real number, at which a group that they create begins.
+    let scope = if context.is_operator(&caller)? { ReadScope::ALL } else { context.read_scope(&caller)? };
     let scavenged = open::scavenged(context).map_or(0, Position::get);
     let store = context.node.store().clone();
     let reply = blocking(move || {
@@ -218,7 +220,7 @@ async fn locate(context: &Arc<Context>, request: Request<LocateRequest>) -> Resu
         let created = store.created(position)?.map_or(0, Timestamp::ticks);
         let len = match name.as_ref().map(|name| (name, IndexName::parse(name))) {
             None => 0,
-            Some((_, Some(index))) => store.index_len_at(&index, position)?,
+            Some((_, Some(index))) => visible_len(&store, &scope, &index, store.index_len_at(&index, position)?)?,
             Some((name, None)) => store.stream_len_at(name, position)?,
         };
         let revision = len.checked_sub(1);

@@ -233,7 +233,8 @@ impl Reading {
         let mut page = Page::new(&reading.store, &reading.options, None, limit, answers);
         let read = reading.cursor.try_read(&mut page, AT_HAND)?;
         let (events, answers) = (page.events(), page.into_sink());
-        let first = read.map(|step| (reading.finish(&step, answers), events));
+        let last = reading.cursor.last();
+        let first = read.map(|step| (reading.finish(&step, last, answers), events));
         Some((reading, first))
     }
 
@@ -264,13 +265,15 @@ impl Reading {
         let mut page = Page::new(&self.store, &self.options, None, limit, answers);
         let step = self.cursor.read(&mut page)?;
         let (events, answers) = (page.events(), page.into_sink());
-        Ok((space.hold(self.finish(&step, answers)), events))
+        let reports_last = step.at_end && self.style.positions;
+        let last = if reports_last { self.cursor.last_visible(&self.store, &self.options.scope)? } else { None };
+        Ok((space.hold(self.finish(&step, last, answers)), events))
     }
 
     /// Ends a page; the last one tells where the stream ends.
-    fn finish(&mut self, step: &Step, mut answers: Answers) -> Bytes {
+    fn finish(&mut self, step: &Step, last: Option<u64>, mut answers: Answers) -> Bytes {
         self.is_over = step.at_end;
-        match (self.cursor.missing(), self.cursor.last()) {
+        match (self.cursor.missing(), last) {
             // The list of accounts always exists: test suites of official clients wait for it
             // before they begin.
             (Some(missing), _) if missing.as_str() != register::USERS => answers.say(not_found(missing)),

@@ -257,7 +257,7 @@ impl Subscription {
                 if let Some(at) = self.cursor.take_checkpoint() {
                     answers.say(checkpoint(at));
                 }
-                answers.say(caught_up(&self.cursor));
+                answers.say(caught_up(&self.cursor, &self.options));
             }
             if self.live && !at_end {
                 self.context.metrics.subscription_fell_behind();
@@ -339,8 +339,11 @@ fn read(
 }
 
 /// Says up to where the client is served.
-fn caught_up(cursor: &Cursor) -> Answer {
-    let (passed, is_of_log) = (cursor.passed(), cursor.is_of_log());
+fn caught_up(cursor: &Cursor, options: &ReadOptions) -> Answer {
+    // The end of an index would count the events that the client may not read.
+    let is_withheld = cursor.is_of_index() && options.scope.is_limited();
+    let passed = if is_withheld { None } else { cursor.passed() };
+    let is_of_log = cursor.is_of_log();
     Answer::CaughtUp(CaughtUp {
         timestamp: Some(prost_types::Timestamp::from(SystemTime::now())),
         stream_revision: passed.filter(|_| !is_of_log).and_then(|revision| i64::try_from(revision).ok()),
