@@ -13,7 +13,8 @@ fn root() -> PathBuf {
 /// Returns the crates on which each crate may depend, of our own and of the hidden ones.
 fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
     BTreeMap::from([
-        ("annals-core", BTreeSet::from([])),
+        ("annals-system-streams", BTreeSet::from([])),
+        ("annals-core", BTreeSet::from(["annals-system-streams"])),
         ("annals-proto", BTreeSet::from(["tonic"])),
         ("annals-store", BTreeSet::from(["annals-core", "rocksdb"])),
         ("annals-reading", BTreeSet::from(["annals-core", "annals-store"])),
@@ -31,7 +32,7 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "tonic",
             ]),
         ),
-        ("annals-client", BTreeSet::from(["annals-proto", "tonic"])),
+        ("annals-client", BTreeSet::from(["annals-proto", "annals-system-streams", "tonic"])),
         (
             "annals-backup",
             BTreeSet::from([

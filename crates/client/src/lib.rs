@@ -23,6 +23,7 @@ mod subscribe;
 mod users;
 
 pub use annals_proto::ErrorCode;
+pub use annals_system_streams as system_streams;
 pub use append_many::{AppendedMany, StreamAppend};
 pub use backup::{Answers, Backups, Importing, Records};
 pub use client::{Appended, Client, Deleted};

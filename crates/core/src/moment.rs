@@ -76,7 +76,7 @@ impl fmt::Display for Cut {
 }
 
 /// The beginning of the names under which the log is read as it was.
-pub const AT: &str = "$at-";
+pub const AT: &str = annals_system_streams::names::AT;
 
 /// Splits the name `$at-<moment>@<stream>`. None for all names that do not begin like it.
 ///

@@ -167,7 +167,7 @@ pub fn is_gone(at: Position, event: &Facts, head: &Head, parent: Option<&Parent>
 /// True if the stub of an event of this stream keeps the data. A node may have the stub before it
 /// decides to reclaim the event, and the rules may read the data until then.
 pub fn keeps_data(stream: &StreamName) -> bool {
-    stream.is_metastream() || stream.as_str() == "$settings"
+    stream.is_metastream() || stream.as_str() == annals_system_streams::names::SETTINGS
 }
 
 const VERSION: u8 = 1;
@@ -267,7 +267,7 @@ impl Answer {
 }
 
 /// Holds a link to each event of the streams that tell of a scavenge (docs/protocol.md#reserved-names).
-const ALL: &str = "$scavenges";
+const ALL: &str = annals_system_streams::names::SCAVENGES;
 const STARTED: &str = "$scavengeStarted";
 const COMPLETED: &str = "$scavengeCompleted";
 

@@ -93,10 +93,7 @@ impl StreamName {
     /// ([`crate::snapshot`]), or say which rules hold
     /// ([`crate::rules`]) and which projections there are.
     pub fn is_virtual(&self) -> bool {
-        const PREFIXES: [&str; 9] =
-            ["$ce-", "$et-", "$bc-", "$mem-", "$idx-", crate::moment::AT, "$$$at-", crate::snapshot::LOAD, "$$$load-"];
-        const NAMES: [&str; 4] = ["$all", "$streams", crate::rules::STREAM, crate::projection::REGISTRY];
-        NAMES.contains(&&*self.0) || PREFIXES.iter().any(|prefix| self.0.starts_with(prefix))
+        annals_system_streams::is_derived(&self.0)
     }
 
     /// The stream whose metadata this stream holds, if it is a metastream.

@@ -46,7 +46,7 @@ use crate::types::{Entry, LogId, Membership, NodeInfo, Proposal, Vote};
 use crate::witness::{Acknowledged, Witness};
 
 /// The stream that records the recovery.
-pub const STREAM: &str = "$system";
+pub const STREAM: &str = annals_core::system_streams::names::RECOVERIES;
 
 /// The type of the event that records it.
 pub const EVENT_TYPE: &str = "$clusterRecovered";

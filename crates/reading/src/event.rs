@@ -2,6 +2,7 @@
 
 use std::borrow::Borrow;
 
+use annals_core::system_streams::names;
 use annals_core::{EventId, EventType, Position, Revision, StreamName, Timestamp};
 use annals_store::Record;
 use annals_store::index::DELETIONS;
@@ -170,7 +171,7 @@ impl Entry {
 /// Returns the stream whose deletion the entry of an index reports. Such an entry outlives a scavenge of
 /// its event: a reader that lags must still learn of the deletion.
 pub(crate) fn reported_deletion(index: &StreamName, record: &Record) -> Option<StreamName> {
-    let reports_deletions = is_category(index) || index.as_str().strip_prefix("$et-") == Some(DELETIONS);
+    let reports_deletions = is_category(index) || index.as_str().strip_prefix(names::EVENT_TYPE) == Some(DELETIONS);
     if !reports_deletions {
         return None;
     }
@@ -178,7 +179,7 @@ pub(crate) fn reported_deletion(index: &StreamName, record: &Record) -> Option<S
 }
 
 fn is_category(index: &StreamName) -> bool {
-    index.as_str().starts_with("$ce-")
+    index.as_str().starts_with(names::CATEGORY)
 }
 
 /// Returns the id of an entry of an index.

@@ -1,6 +1,7 @@
 //! Sources: what can be read, and the events of the log that are selected.
 
 use annals_core::filter::{Filter, TooCostly};
+use annals_core::system_streams::names;
 use annals_core::{Position, Revision, StreamName};
 use annals_store::{IndexName, Record};
 
@@ -63,7 +64,7 @@ impl Source {
         match self {
             Source::Stream { name, .. } | Source::Loaded { stream: name, .. } => name.clone(),
             Source::Index { index, .. } => index.name(),
-            Source::All { .. } | Source::Merged { .. } => StreamName::new("$all").expect("our own names are valid"),
+            Source::All { .. } | Source::Merged { .. } => StreamName::new(names::ALL).expect("our own names are valid"),
         }
     }
 }
@@ -112,11 +113,11 @@ impl SelectedBy {
 /// True for streams that no filtered read shows: a consumer group on everything would
 /// otherwise feed on its own checkpoints.
 fn is_bookkeeping(stream: &str) -> bool {
-    const GROUPS_ON_ALL: &str = "$persistentsubscription-$all::";
     // A metastream is of the kind of the stream that it describes.
     let stream = stream.strip_prefix("$$").unwrap_or(stream);
-    stream == "$epoch-information"
-        || (stream.starts_with(GROUPS_ON_ALL) && (stream.ends_with("-checkpoint") || stream.ends_with("-parked")))
+    let of_group_on_all = stream.strip_prefix(names::GROUP).and_then(|group| group.strip_prefix("$all::"));
+    stream == names::EPOCHS
+        || of_group_on_all.is_some_and(|rest| rest.ends_with("-checkpoint") || rest.ends_with("-parked"))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::status::Failure;
 
 /// The stream with the reports of complete backups.
-const STREAM: &str = "$backups";
+const STREAM: &str = annals_core::system_streams::names::BACKUPS;
 const COMPLETED: &str = "$backup-completed";
 
 /// The limits within which the last backup of each kind is looked for.

@@ -16,6 +16,7 @@
 //! characters) has no index, since nobody could ask for it.
 
 use annals_core::StreamName;
+use annals_core::system_streams::names::{CATEGORY, CORRELATION, EVENT_TYPE, STREAMS};
 
 use crate::database::Reach;
 use crate::error::Error;
@@ -45,11 +46,6 @@ pub struct Link {
     /// The event that it points to.
     pub record: Record,
 }
-
-const CATEGORY: &str = "$ce-";
-const EVENT_TYPE: &str = "$et-";
-const CORRELATION: &str = "$bc-";
-const STREAMS: &str = "$streams";
 
 /// The event type under which deletions are indexed, as in KurrentDB. No event needs to have it.
 pub const DELETIONS: &str = "$deleted";

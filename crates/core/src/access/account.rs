@@ -3,7 +3,7 @@
 use crate::StreamName;
 
 /// The prefix of the names of accounts' streams.
-pub const ACCOUNT_PREFIX: &str = "$user-";
+pub const ACCOUNT_PREFIX: &str = annals_system_streams::names::ACCOUNT;
 
 /// Bytes of a login name, at most.
 pub const LOGIN_BYTES_MAX: usize = 128;

@@ -16,7 +16,7 @@ pub struct GroupName {
 impl GroupName {
     /// Returns true if the source is the whole log.
     pub fn is_all(&self) -> bool {
-        self.source == "$all"
+        self.source == annals_system_streams::names::ALL
     }
 }
 

@@ -9,11 +9,11 @@ use crate::StreamName;
 use crate::limits::STREAM_NAME_BYTES_MAX;
 
 /// The prefix of all streams of projections.
-pub const STREAMS: &str = "$projections-";
+pub const STREAMS: &str = annals_system_streams::names::PROJECTION;
 /// The stream that tells which projections were created and deleted.
-pub const ALL: &str = "$projections-$all";
+pub const ALL: &str = annals_system_streams::names::PROJECTION_LIST;
 /// The stream with each entry of the registry after each change. No client writes it.
-pub const REGISTRY: &str = "$projections-$registry";
+pub const REGISTRY: &str = annals_system_streams::names::PROJECTION_REGISTRY;
 /// The longest suffix of a stream that has no partition in its name.
 const PARTITIONS: &str = "-partitions";
 const RESULT: &str = "-result";

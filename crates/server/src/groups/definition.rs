@@ -11,7 +11,7 @@ use annals_core::seeded::{self, Bug};
 use serde::{Deserialize, Serialize};
 
 /// The stream that holds the definitions.
-pub(crate) const CONFIGURATION: &str = "$persistentSubscriptionConfig";
+pub(crate) const CONFIGURATION: &str = annals_core::system_streams::names::GROUP_DEFINITIONS;
 
 /// The type of its events.
 pub(crate) const CONFIGURATION_TYPE: &str = "$PersistentConfig";

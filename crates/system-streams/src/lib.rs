@@ -1,0 +1,278 @@
+//! The table of system streams: the streams whose names begin with `$`.
+//!
+//! The server, its clients and its tools all take names and permissions from here.
+//!
+//! - A `$` stream without a row is for administrators only, whatever its ACL and the defaults in
+//!   `$settings` say. A feature that forgets to add a row is therefore closed, not open.
+//! - The metadata of a system stream holds its ACL. Only administrators write it, unless the row names a
+//!   group of writers.
+//! - The table is enforced before a command is proposed and when a read is served. `apply` never
+//!   consults it, so a later release can change a row without changing how an old log is decided.
+//!
+//! ```
+//! use annals_system_streams::{Kind, SystemStream, Writers};
+//!
+//! let account = SystemStream::of("$user-ann").expect("the name begins with $");
+//! assert_eq!(account.kind, Kind::Account);
+//! assert_eq!(SystemStream::of("$mine").map(|row| row.writers), Some(Writers::Admins));
+//! assert!(SystemStream::of("order-1").is_none());
+//! ```
+
+pub mod names;
+
+/// The group of accounts that run connector workers.
+pub const CONNECTOR_WORKERS: &str = "$connectors";
+
+/// The prefix that turns the name of a stream into the name of its metadata stream.
+const METADATA: &str = "$$";
+
+/// One row of the table: a system stream, or all streams with one prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SystemStream {
+    /// The names that the row covers.
+    pub pattern: NamePattern,
+    /// The feature to which the streams belong.
+    pub kind: Kind,
+    /// The accounts that may read the streams, besides administrators.
+    pub readers: Readers,
+    /// The callers that may append to the streams.
+    pub writers: Writers,
+    /// The protection that the events need wherever they are shown.
+    pub sensitivity: Sensitivity,
+    /// True if each append by a caller is recorded in the audit trail. Deletions and changes of
+    /// metadata are recorded for every stream.
+    pub audited: bool,
+}
+
+/// The names that a row covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NamePattern {
+    /// Exactly this name.
+    Exact(&'static str),
+    /// Every name that begins with this string.
+    Prefix(&'static str),
+}
+
+/// The feature to which a system stream belongs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// The whole log.
+    Log,
+    /// An index: links to the events of other streams.
+    Index,
+    /// Another way to read one stream. Its name contains the name of that stream, and it has no metadata.
+    View,
+    /// The snapshots of one stream.
+    Snapshot,
+    /// The default permissions.
+    Settings,
+    /// An account, or the list of accounts.
+    Account,
+    /// Console sessions.
+    Session,
+    /// The audit trail.
+    Audit,
+    /// Reports of backups.
+    Backup,
+    /// The cluster's records of its own history: rules levels, recoveries and scavenges.
+    Cluster,
+    /// Definitions, checkpoints and parked events of consumer groups.
+    Group,
+    /// Definitions, results and failures of projections.
+    Projection,
+    /// The definitions of connectors.
+    ConnectorDefinitions,
+    /// Ownership, reports, offsets and parked events of connectors.
+    Connector,
+    /// A name that KurrentDB uses and Annals does not.
+    Reserved,
+    /// A name that is not in the table.
+    Unlisted,
+}
+
+/// The accounts that may read a system stream. Administrators always may.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readers {
+    /// Nobody else, whatever the ACL says.
+    Admins,
+    /// Those whom the stream's own ACL names. The defaults in `$settings` do not apply.
+    Acl,
+    /// Those whom the stream's own ACL names, or else `$systemStreamAcl` in `$settings`.
+    AclOrDefaults,
+    /// Every account, unless the stream's own ACL names readers. Each reader gets only the entries that
+    /// lead to events which it may read.
+    Accounts,
+    /// The readers of the stream whose name is part of this one.
+    OfSubject,
+}
+
+/// The callers that may append to a system stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writers {
+    /// Nobody: the events are derived from other streams, or written by `apply`.
+    Derived,
+    /// No caller, not even an administrator: only the component of the server that owns the stream.
+    Server,
+    /// Administrators, and the component of the server that owns the stream.
+    Admins,
+    /// Administrators, and members of this group if the stream's ACL also permits it.
+    Group(&'static str),
+    /// It depends on the permissions on the stream whose name is part of this one.
+    OfSubject,
+}
+
+/// The protection that the events of a system stream need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sensitivity {
+    /// They hold hashes of passwords or tokens. Readers of `$all` get them without content.
+    Credentials,
+    /// They grant permissions, or configure what the server and its workers do with theirs.
+    Permissions,
+    /// Anything else.
+    Ordinary,
+}
+
+/// All rows. If several match a name, the first one counts.
+pub const TABLE: &[SystemStream] = &rows::TABLE;
+
+/// The row of every `$` stream that is not in [`TABLE`].
+pub const UNLISTED: &SystemStream = &rows::UNLISTED;
+
+#[rustfmt::skip]
+mod rows {
+    use crate::NamePattern::{Exact, Prefix};
+    use crate::Sensitivity::{Credentials, Ordinary, Permissions};
+    use crate::names::*;
+    use crate::{CONNECTOR_WORKERS, Kind, NamePattern, Readers, Sensitivity, SystemStream, Writers};
+
+    const AUDITED: bool = true;
+    const NOT_AUDITED: bool = false;
+    const WORKERS: Writers = Writers::Group(CONNECTOR_WORKERS);
+
+    pub(crate) const TABLE: [SystemStream; 28] = [
+        row(Exact(ALL),                   Kind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(CATEGORY),             Kind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(EVENT_TYPE),           Kind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(CORRELATION),          Kind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Exact(STREAMS),               Kind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(INDEX_FILTER),         Kind::Index,                Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(AT),                   Kind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(LOAD),                 Kind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(SNAPSHOT),             Kind::Snapshot,             Readers::OfSubject,     Writers::OfSubject, Ordinary,    NOT_AUDITED),
+        row(Exact(SETTINGS),              Kind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
+        row(Prefix(ACCOUNT),              Kind::Account,              Readers::Admins,        Writers::Admins,    Credentials, AUDITED),
+        row(Exact(ACCOUNTS),              Kind::Account,              Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
+        row(Prefix(SESSION),              Kind::Session,              Readers::Admins,        Writers::Server,    Credentials, NOT_AUDITED),
+        row(Exact(AUDIT),                 Kind::Audit,                Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(BACKUPS),               Kind::Backup,               Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(RECOVERIES),            Kind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(RULES),                 Kind::Cluster,              Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Exact(SCAVENGES),             Kind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Prefix(SCAVENGE),             Kind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(GROUP_DEFINITIONS),     Kind::Group,                Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
+        row(Prefix(GROUP),                Kind::Group,                Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(PROJECTION_REGISTRY),   Kind::Projection,           Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(PROJECTION),           Kind::Projection,           Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(CONNECTOR_DEFINITIONS), Kind::ConnectorDefinitions, Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
+        row(Exact(CONNECTOR_OWNERS),      Kind::Connector,            Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Prefix(CONNECTOR),            Kind::Connector,            Readers::Acl,           WORKERS,            Ordinary,    NOT_AUDITED),
+        row(Prefix(IN_MEMORY),            Kind::Reserved,             Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Exact(EPOCHS),                Kind::Reserved,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED),
+    ];
+
+    pub(crate) const UNLISTED: SystemStream =
+        row(Prefix("$"),                  Kind::Unlisted,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED);
+
+    const fn row(pattern: NamePattern, kind: Kind, readers: Readers, writers: Writers, sensitivity: Sensitivity, audited: bool) -> SystemStream {
+        SystemStream { pattern, kind, readers, writers, sensitivity, audited }
+    }
+}
+
+impl NamePattern {
+    /// Returns the name or the prefix.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            NamePattern::Exact(name) | NamePattern::Prefix(name) => name,
+        }
+    }
+
+    fn matches(self, name: &[u8]) -> bool {
+        match self {
+            NamePattern::Exact(exact) => name == exact.as_bytes(),
+            NamePattern::Prefix(prefix) => name.starts_with(prefix.as_bytes()),
+        }
+    }
+}
+
+impl SystemStream {
+    /// Returns the row of a stream; none if the name does not begin with `$`.
+    ///
+    /// A metadata stream (`$$…`) is [`UNLISTED`]. Its permissions are those on the metadata of the stream
+    /// that it describes, so look that stream up instead.
+    #[inline]
+    pub fn of(name: impl AsRef<[u8]>) -> Option<&'static SystemStream> {
+        let name = name.as_ref();
+        if name.first() == Some(&b'$') { Some(Self::find(name)) } else { None }
+    }
+
+    fn find(name: &[u8]) -> &'static SystemStream {
+        TABLE.iter().find(|row| row.pattern.matches(name)).unwrap_or(UNLISTED)
+    }
+}
+
+/// Returns the kind of a system stream; none if the name does not begin with `$`.
+pub fn kind_of(name: &str) -> Option<Kind> {
+    SystemStream::of(name).map(|row| row.kind)
+}
+
+/// True if nobody appends to the stream, because its events are derived from other streams or written
+/// by `apply`. The metadata stream of a [`Kind::View`] counts too, because a view has no metadata.
+#[inline]
+pub fn is_derived(name: &str) -> bool {
+    match name.strip_prefix(METADATA) {
+        Some(described) => kind_of(described) == Some(Kind::View),
+        None => SystemStream::of(name).is_some_and(|row| row.writers == Writers::Derived),
+    }
+}
+
+/// True if the events of the stream hold hashes of passwords or tokens.
+#[inline]
+pub fn holds_credentials(name: impl AsRef<[u8]>) -> bool {
+    SystemStream::of(name).is_some_and(|row| row.sensitivity == Sensitivity::Credentials)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_row_is_hidden_by_an_earlier_one() {
+        for row in TABLE {
+            assert_eq!(SystemStream::of(row.pattern.as_str()), Some(row));
+        }
+    }
+
+    #[test]
+    fn a_name_without_a_row_is_for_administrators_only() {
+        for name in ["$mine", "$", "$settings2", "$user", "$connectors-x", "$$order-1"] {
+            let row = SystemStream::of(name).expect("a system stream");
+            assert_eq!((row.kind, row.readers, row.writers), (Kind::Unlisted, Readers::Admins, Writers::Admins));
+        }
+        assert_eq!(SystemStream::of("settings"), None);
+        assert_eq!(SystemStream::of(""), None);
+    }
+
+    #[test]
+    fn defaults_never_open_credentials_or_permissions_and_only_administrators_write_them() {
+        for row in TABLE {
+            let allowed_readers: &[Readers] = match row.sensitivity {
+                Sensitivity::Credentials => &[Readers::Admins],
+                Sensitivity::Permissions => &[Readers::Admins, Readers::Acl],
+                Sensitivity::Ordinary => continue,
+            };
+            assert!(allowed_readers.contains(&row.readers), "{row:?}");
+            let is_protected = row.writers == Writers::Server || (row.writers == Writers::Admins && row.audited);
+            assert!(is_protected, "{row:?}");
+        }
+    }
+}

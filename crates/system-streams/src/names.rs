@@ -1,0 +1,65 @@
+//! The names of system streams, and the prefixes of such names. Each has a row in [`crate::TABLE`].
+
+/// The whole log.
+pub const ALL: &str = "$all";
+/// The prefix of the index of a category: `$ce-order`.
+pub const CATEGORY: &str = "$ce-";
+/// The prefix of the index of an event type: `$et-OrderPlaced`.
+pub const EVENT_TYPE: &str = "$et-";
+/// The prefix of the index of a correlation id: `$bc-4711`.
+pub const CORRELATION: &str = "$bc-";
+/// The index of the first event of each stream.
+pub const STREAMS: &str = "$streams";
+/// The prefix of the filters that select an index from `$all`: `$idx-ce-order`.
+pub const INDEX_FILTER: &str = "$idx-";
+/// The prefix of KurrentDB's in-memory streams. Annals has none, and reserves the names.
+pub const IN_MEMORY: &str = "$mem-";
+/// The prefix of a stream as it was at a position or time: `$at-4711@order-1`.
+pub const AT: &str = "$at-";
+/// The prefix of a snapshot together with the events after it: `$load-cart@order-1`.
+pub const LOAD: &str = "$load-";
+/// The prefix of the streams that hold snapshots: `$snapshot-cart@order-1`.
+pub const SNAPSHOT: &str = "$snapshot-";
+
+/// The default permissions.
+pub const SETTINGS: &str = "$settings";
+/// The prefix of the stream of an account: `$user-ann`.
+pub const ACCOUNT: &str = "$user-";
+/// The login name of every account that was ever created.
+pub const ACCOUNTS: &str = "$users";
+/// The prefix of the streams that hold console sessions.
+pub const SESSION: &str = "$session-";
+/// The audit trail.
+pub const AUDIT: &str = "$audit";
+
+/// The reports of completed backups.
+pub const BACKUPS: &str = "$backups";
+/// The reports of forced recoveries of the cluster.
+pub const RECOVERIES: &str = "$system";
+/// The events that raise the rules level.
+pub const RULES: &str = "$rules";
+/// The start and the end of every scavenge.
+pub const SCAVENGES: &str = "$scavenges";
+/// The prefix of the stream of one scavenge.
+pub const SCAVENGE: &str = "$scavenges-";
+/// KurrentDB's record of elections. Annals does not write it, and filtered reads omit it.
+pub const EPOCHS: &str = "$epoch-information";
+
+/// The definitions of all consumer groups.
+pub const GROUP_DEFINITIONS: &str = "$persistentSubscriptionConfig";
+/// The prefix of the checkpoints and the parked (dead-lettered) events of a consumer group.
+pub const GROUP: &str = "$persistentsubscription-";
+
+/// The prefix of the definitions, results and failures of a projection.
+pub const PROJECTION: &str = "$projections-";
+/// The creation and the deletion of every projection.
+pub const PROJECTION_LIST: &str = "$projections-$all";
+/// Each entry of the registry of projections, after each change.
+pub const PROJECTION_REGISTRY: &str = "$projections-$registry";
+
+/// The definitions of all connectors.
+pub const CONNECTOR_DEFINITIONS: &str = "$connectors";
+/// A stream without events. Its consumer groups decide which worker owns a connector.
+pub const CONNECTOR_OWNERS: &str = "$connectors-owners";
+/// The prefix of the reports, offsets and parked events of a connector.
+pub const CONNECTOR: &str = "$connector-";
