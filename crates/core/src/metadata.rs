@@ -4,16 +4,14 @@
 //! is merged. JSON that cannot be read, and numbers below 1, count as absent
 //! (docs/protocol.md#stream-metadata).
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
-use serde::de::{Deserializer, MapAccess, Visitor};
-use serde_json::value::RawValue;
 
 use crate::Revision;
 use crate::access::Acl;
+use crate::json_object::{for_each_field, last_value};
 
 /// The keys of the metadata that Annals itself acts on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,27 +31,30 @@ pub struct Metadata {
 }
 
 impl Metadata {
-    /// The metadata that a soft delete writes, byte for byte (docs/protocol.md#delete-and-tombstone).
+    /// The metadata that a soft delete writes for a stream without an ACL, byte for byte
+    /// (docs/protocol.md#delete-and-tombstone).
     pub const SOFT_DELETE: &[u8] = br#"{"$tb":9223372036854775807}"#;
 
     /// The metadata in this JSON.
     pub fn parse(json: &[u8]) -> Self {
-        let mut metadata = Metadata { present: true, ..Metadata::default() };
-        let Ok(Object(fields)) = serde_json::from_slice::<Object>(json) else {
-            return metadata;
-        };
-        for (key, value) in &fields {
-            let number = || value.get().parse::<i64>().ok().and_then(|n| u64::try_from(n).ok()).filter(|n| *n >= 1);
-            match key.as_str() {
+        let empty = Metadata { present: true, ..Metadata::default() };
+        let mut metadata = empty.clone();
+        let mut acl = None;
+        let parsed = for_each_field(json, |key, value| {
+            let number = || value.parse::<i64>().ok().and_then(|n| u64::try_from(n).ok()).filter(|n| *n >= 1);
+            match key {
                 "$maxCount" => metadata.max_count = number(),
                 "$maxAge" => metadata.max_age_seconds = number(),
                 "$tb" => metadata.truncate_before = number().and_then(Revision::new),
-                "$acl" => metadata.acl = Some(Arc::new(Acl::parse(value.get()))),
+                "$acl" => acl = Some(value),
                 // Anything else is the application's.
                 _ => {}
             }
+        });
+        if parsed.is_err() {
+            return empty;
         }
-        metadata
+        Metadata { acl: acl.map(|acl| Arc::new(Acl::parse(acl))), ..metadata }
     }
 
     /// True if this metadata soft-deletes the stream.
@@ -62,24 +63,33 @@ impl Metadata {
     }
 }
 
+/// Returns the metadata that a soft delete writes in place of `json`: [`Metadata::SOFT_DELETE`], and the
+/// `$acl` of `json` byte for byte. An ACL that is too long to count is replaced by one that means the same.
+pub fn soft_delete_keeping_acl(json: &[u8]) -> Bytes {
+    const ADMINS_ONLY: &str = r#"{"$r":[],"$w":[],"$d":[],"$mr":[],"$mw":[]}"#;
+    let Some(acl) = last_value(json, "$acl") else { return Bytes::from_static(Metadata::SOFT_DELETE) };
+    let acl = if acl.len() > Acl::BYTES_MAX { ADMINS_ONLY } else { acl };
+    Bytes::from(format!(r#"{{"$tb":{},"$acl":{acl}}}"#, Revision::TOMBSTONE))
+}
+
 /// The same metadata JSON with `$tb` set to `before` and every other key kept
 /// byte for byte in its order: what undeletes a stream
 /// (docs/protocol.md#deleted-streams). JSON that cannot be read counts as `{}`.
 pub fn with_truncate_before(json: &[u8], before: Revision) -> Bytes {
-    let Object(fields) = serde_json::from_slice(json).unwrap_or_default();
     let mut out = String::from("{");
     let mut written = false;
-    for (key, value) in &fields {
+    let parsed = for_each_field(json, |key, value| {
         let quoted = serde_json::to_string(key).expect("a string is always JSON");
         let separator = if out.len() > 1 { "," } else { "" };
-        if key == "$tb" {
-            if !written {
-                out.push_str(&format!("{separator}{quoted}:{before}"));
-                written = true;
-            }
-        } else {
-            out.push_str(&format!("{separator}{quoted}:{}", value.get()));
+        if key != "$tb" {
+            out.push_str(&format!("{separator}{quoted}:{value}"));
+        } else if !written {
+            out.push_str(&format!("{separator}{quoted}:{before}"));
+            written = true;
         }
+    });
+    if parsed.is_err() {
+        return with_truncate_before(b"{}", before);
     }
     if !written {
         let separator = if out.len() > 1 { "," } else { "" };
@@ -107,8 +117,7 @@ pub fn correlation_number(json: &[u8]) -> Option<String> {
     if !KEY.find_iter(json).any(begins_number) {
         return None;
     }
-    let fields: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(json).ok()?;
-    let number: serde_json::Number = serde_json::from_str(fields.get(CORRELATION_ID)?.get()).ok()?;
+    let number: serde_json::Number = serde_json::from_str(last_value(json, CORRELATION_ID)?).ok()?;
     (number.is_i64() || number.is_u64()).then(|| number.to_string())
 }
 
@@ -126,33 +135,8 @@ pub fn correlation_id(json: &[u8]) -> Option<String> {
     // Most metadata does not have the key; looking for its bytes is cheaper
     // than parsing.
     KEY.find(json)?;
-    let fields: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(json).ok()?;
-    let id: String = serde_json::from_str(fields.get(CORRELATION_ID)?.get()).ok()?;
+    let id: String = serde_json::from_str(last_value(json, CORRELATION_ID)?).ok()?;
     (!id.is_empty()).then_some(id)
-}
-
-/// A JSON object with its keys in their order and its values untouched.
-#[derive(Default)]
-struct Object(Vec<(String, Box<RawValue>)>);
-
-impl<'de> serde::Deserialize<'de> for Object {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Fields;
-        impl<'de> Visitor<'de> for Fields {
-            type Value = Object;
-            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("a JSON object")
-            }
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Object, A::Error> {
-                let mut fields = Vec::new();
-                while let Some(field) = map.next_entry()? {
-                    fields.push(field);
-                }
-                Ok(Object(fields))
-            }
-        }
-        deserializer.deserialize_map(Fields)
-    }
 }
 
 #[cfg(test)]
@@ -162,6 +146,23 @@ mod tests {
     #[test]
     fn the_soft_delete_metadata_hides_everything() {
         assert!(Metadata::parse(Metadata::SOFT_DELETE).hides_everything());
+    }
+
+    #[test]
+    fn a_soft_delete_keeps_the_acl_and_nothing_else() {
+        let too_long = format!(r#"{{"$acl":{{"$r":"{}"}}}}"#, "x".repeat(Acl::BYTES_MAX));
+        for json in [
+            r#"{"$maxCount":3,"$acl":{"$r":"ann"},"own":1}"#,
+            r#"{"$acl":{"$r":"$all"},"$acl":{"$r":"ann"}}"#,
+            r#"{"\u0024acl":{"$r":"ann"}}"#,
+            r#"{"$acl":7}"#,
+            r#"{"$maxAge":5}"#,
+            &too_long,
+        ] {
+            let before = Metadata::parse(json.as_bytes());
+            let after = Metadata::parse(&soft_delete_keeping_acl(json.as_bytes()));
+            assert_eq!(after, Metadata { acl: before.acl, ..Metadata::parse(Metadata::SOFT_DELETE) });
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
 use super::Right;
+use crate::json_object::for_each_field;
 
 /// The names that have each right; `None` where the list does not mention the right.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,8 +43,37 @@ impl Acl {
 
     /// The value of `$acl` in a stream's metadata, if it has the key.
     pub fn in_metadata(json: &[u8]) -> Option<Self> {
-        let fields: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(json).ok()?;
-        fields.get("$acl").map(|value| Acl::parse(value.get()))
+        crate::json_object::last_value(json, "$acl").map(Acl::parse)
+    }
+
+    /// Rejects metadata with an `$acl` that would leave open what it is meant to restrict: one with an unknown
+    /// key, or one in a text that is not a JSON object. Any other invalid ACL admits only administrators.
+    ///
+    /// # Errors
+    /// The string names the part that would be ignored.
+    pub fn check_metadata(json: &[u8]) -> Result<(), String> {
+        if memchr::memmem::find(json, b"$acl").is_none() {
+            return Ok(());
+        }
+        let mut acl = "{}";
+        let keep_acl = |key: &str, value| {
+            if key == "$acl" {
+                acl = value;
+            }
+        };
+        for_each_field(json, keep_acl)
+            .map_err(|_| "the metadata is not a JSON object, so its $acl would be ignored")?;
+
+        let mut unknown = None;
+        let find_unknown = |key: &str, _| {
+            if unknown.is_none() && !Right::ALL.iter().any(|right| right.key() == key) {
+                unknown = Some(key.chars().take(50).collect::<String>());
+            }
+        };
+        match (for_each_field(acl.as_bytes(), find_unknown), unknown) {
+            (Ok(()), Some(key)) => Err(format!("$acl has no key `{key}`: the keys are $r, $w, $d, $mr and $mw")),
+            (Ok(()), None) | (Err(_), _) => Ok(()),
+        }
     }
 
     /// The list in this JSON. What cannot be read gives the right to nobody.
