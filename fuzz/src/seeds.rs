@@ -43,8 +43,11 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
     step.emitted = vec![(name(), event.clone())];
     let append = Command::Append(Append::single(name(), Expected::Exactly(Revision::FIRST), vec![event]));
     let delete = Command::Delete { stream: name(), expected: Expected::Any };
-    let principal =
-        Principal { name: "alice".to_owned(), groups: vec!["$ops".to_owned()], account: Some(Revision::FIRST) };
+    let principal = Principal {
+        name: "alice".to_owned(),
+        groups: vec!["$ops".to_owned()],
+        proof: annals_core::Proof::Account(Revision::FIRST),
+    };
     let on_behalf = Command::For { principal, command: Box::new(delete.clone()) };
     let denied = Denied::Right { as_of: Position::new(7), stream: name(), right: Right::Write };
     let commands = [append.encode(), delete.encode()];

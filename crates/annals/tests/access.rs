@@ -182,7 +182,9 @@ fn accounts_have_the_rights_that_the_lists_give_them() {
 
     // A link to an event that the user may not read leads nowhere.
     nodes.append(bob, "links").exits(0);
-    nodes.run(Some(bob), &["stream", "append", "links", "--type", "$>", "--data", "0@order-1", "--binary"]).exits(0);
+    let link = ["stream", "append", "links", "--type", "$>", "--data", "0@order-1", "--binary"];
+    assert!(nodes.run(Some(bob), &link).err.contains("access denied"));
+    nodes.run(Some(ann), &link).exits(0);
     let resolved = |who| {
         let read = nodes.run(Some(who), &["stream", "read", "links", "--resolve-links", "-o", "json"]).exits(0);
         read.lines().iter().filter(|event| event["stream"] == "order-1").count()

@@ -1,17 +1,16 @@
-//! Access control: the rights of callers on streams.
+//! Access control: the permissions of callers on streams.
 //!
-//! A [`Principal`] is whoever a command is proposed for, with the groups that its
-//! account had at a revision of the account's stream. A stream's [`Acl`] is part of
-//! its metadata; what that leaves open the [`Defaults`] in the stream `$settings`
-//! decide, and what those leave open the rules of docs/protocol.md#access-control:
-//! streams of applications are everybody's, streams whose name begins with `$` are for
-//! administrators.
+//! A [`Principal`] is the caller for whom a command is proposed, with its groups and the [`Proof`] that
+//! they rest on. A stream's [`Acl`] is part of its metadata. A permission that the ACL does not mention
+//! follows the [`Defaults`] in the stream `$settings`. If they do not mention it either, every account has
+//! it on streams of applications, and only administrators on streams whose name begins with `$`.
 //!
-//! All of this is in the replicated log, and `apply` asks it for every append, so that
-//! an append that comes after a right was taken away is refused on every node, whatever
-//! the node that accepted it had seen. In doubt the answer is no: an `$acl` that
-//! cannot be read leaves only administrators in. Streams that the server itself believes
-//! are not open to defaults; that is decided before a command is proposed ([`reserved`]).
+//! - All of this is in the replicated log, and `apply` checks it for every append. An append that comes
+//!   after a permission was revoked is rejected on every node, whatever the accepting node had seen.
+//! - An `$acl` that cannot be parsed admits only administrators.
+//! - No permission leads to another one: see [`permits`] for metadata and [`needed`] for snapshots.
+//! - The table of system streams limits what ACLs and defaults can grant ([`grant`]). That is checked
+//!   before a command is proposed.
 
 mod account;
 mod acl;
@@ -19,12 +18,13 @@ mod authority;
 
 pub use self::account::{ACCOUNT_PREFIX, LOGIN_BYTES_MAX, LoginError, account_stream, check_login};
 pub use self::acl::{Acl, Defaults};
-pub use self::authority::{carries_authority, follows_defaults, holds_secrets, reserved};
+pub use self::authority::{Grant, grant, holds_secrets};
 
 use crate::command::{Append, Command, Role};
 use crate::decide::Heads;
 use crate::head::State;
-use crate::{Position, Revision, StreamName, snapshot};
+use crate::rules::Level;
+use crate::{Position, Revision, StreamName};
 
 /// Those who may do everything.
 pub const ADMINS: &str = "$admins";
@@ -32,8 +32,14 @@ pub const ADMINS: &str = "$admins";
 pub const OPS: &str = "$ops";
 /// Everybody who has an account.
 pub const EVERYBODY: &str = "$all";
-/// The stream with the default rights.
-pub const SETTINGS: &str = "$settings";
+/// The accounts that may save snapshots of every stream that they can read and write. See [`needed`].
+pub const SNAPSHOT_WRITERS: &str = "$snapshots";
+/// The stream with the default permissions.
+pub const SETTINGS: &str = annals_system_streams::names::SETTINGS;
+
+/// The rules level from which `apply` derives a missing `$mw` from the other permissions, and a soft
+/// delete keeps the ACL.
+pub const STRICT_ACL_LEVEL: Level = Level::SECOND;
 
 /// A kind of access to a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -85,20 +91,45 @@ pub struct Principal {
     pub name: String,
     /// The groups of its account.
     pub groups: Vec<String>,
-    /// The revision of the account's stream from which the groups were read. None without an
-    /// account: such a principal has no rights.
-    pub account: Option<Revision>,
+    /// The evidence for the name and the groups.
+    pub proof: Proof,
+}
+
+/// The evidence for a principal's name and groups.
+///
+/// The node that accepts a call authenticates it. `apply` only checks that the evidence is still
+/// current, by comparing revisions: no password, token or clock takes part in a decision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// None. The principal has no permissions, whatever name and groups it claims.
+    Anonymous,
+    /// The groups were read from this revision of the account's stream.
+    Account(Revision),
+    /// The token that a node keeps in its data directory. Only that node can check it, so it never
+    /// authorizes a command in the log.
+    LocalToken,
 }
 
 impl Principal {
     /// A caller without credentials.
     pub fn anonymous() -> Self {
-        Principal { name: String::new(), groups: Vec::new(), account: None }
+        Principal { name: String::new(), groups: Vec::new(), proof: Proof::Anonymous }
     }
 
-    /// True if it has an account.
+    /// True if it has proved who it is.
     pub fn is_known(&self) -> bool {
-        self.account.is_some()
+        match self.proof {
+            Proof::Anonymous => false,
+            Proof::Account(_) | Proof::LocalToken => true,
+        }
+    }
+
+    /// Returns the revision of the account from which the groups were read, if it has an account.
+    pub fn account_revision(&self) -> Option<Revision> {
+        match self.proof {
+            Proof::Account(revision) => Some(revision),
+            Proof::Anonymous | Proof::LocalToken => None,
+        }
     }
 
     /// True if it is in a group.
@@ -140,13 +171,64 @@ fn of_described(stream: &StreamName, right: Right) -> (StreamName, Right) {
     }
 }
 
-/// Returns true if a principal has a right on a stream, both as [`asked`] returns them.
-/// Administrators have every right. `defaults` is called only if the stream's own list does not
-/// mention the right.
+/// Returns the stream whose ACL decides an operation, and all permissions that the operation needs there.
+///
+/// That is one permission, except for saving a snapshot. A snapshot replaces events for everybody who
+/// loads the stream, so it needs the permissions with which one could delete or truncate those events.
+/// Members of [`SNAPSHOT_WRITERS`] are trusted to save correct snapshots, and need only read and write.
+pub fn needed(principal: &Principal, stream: &StreamName, right: Right) -> (StreamName, &'static [Right]) {
+    let (subject, right) = asked(stream, right);
+    let saves_snapshot = right == Right::Write && stream.snapshot_of().is_some();
+    let rights: &[Right] = match right {
+        Right::Write if saves_snapshot && principal.is_in(SNAPSHOT_WRITERS) => &[Right::Write, Right::Read],
+        Right::Write if saves_snapshot => &[Right::Write, Right::Read, Right::Delete, Right::WriteMetadata],
+        Right::Write => &[Right::Write],
+        Right::Read => &[Right::Read],
+        Right::Delete => &[Right::Delete],
+        Right::ReadMetadata => &[Right::ReadMetadata],
+        Right::WriteMetadata => &[Right::WriteMetadata],
+    };
+    (subject, rights)
+}
+
+/// Returns true if a principal has a permission on a stream, both as [`asked`] returns them.
+/// Administrators have every permission. `defaults` is called only if the stream's own ACL does not
+/// mention the permission.
+///
+/// Whoever writes metadata can replace the ACL. So a list that restricts anything also restricts
+/// metadata writes, to those whom it does not restrict, unless the same list mentions `$mw`.
 ///
 /// # Errors
 /// Whatever `defaults` could not answer.
 pub fn permits<E>(
+    principal: &Principal,
+    stream: &StreamName,
+    right: Right,
+    own: Option<&Acl>,
+    defaults: impl FnOnce() -> Result<Defaults, E>,
+) -> Result<bool, E> {
+    let is_mentioned = own.is_some_and(|acl| acl.names(right).is_some());
+    if right != Right::WriteMetadata || is_mentioned || principal.is_admin() {
+        return is_listed(principal, stream, right, own, defaults);
+    }
+
+    // The stream's own ACL is silent on `$mw`. The principal must not be restricted by any list that counts.
+    let defaults = defaults()?;
+    let inherited = if stream.is_system() { &defaults.system } else { &defaults.user };
+    let defaults_mention_it = inherited.names(Right::WriteMetadata).is_some();
+    for other in [Right::Read, Right::Write, Right::Delete, Right::ReadMetadata] {
+        let inherited_names = if defaults_mention_it { None } else { inherited.names(other) };
+        let names = own.and_then(|acl| acl.names(other)).or(inherited_names);
+        if names.is_some_and(|names| !principal.is_among(names)) {
+            return Ok(false);
+        }
+    }
+    is_listed(principal, stream, right, own, || Ok(defaults))
+}
+
+/// Looks one permission up: in the stream's own ACL, then in the defaults, then in the built-in rule.
+/// Below [`STRICT_ACL_LEVEL`] this is all that `apply` checks.
+fn is_listed<E>(
     principal: &Principal,
     stream: &StreamName,
     right: Right,
@@ -197,13 +279,25 @@ pub(crate) fn denies<H: Heads>(
     if !is_current(heads, principal)? {
         return Ok(Some(Denied::Account { as_of }));
     }
-    let asked = if heads.registers().level() >= snapshot::LEVEL { asked } else { of_described };
+    let is_strict = heads.registers().level() >= STRICT_ACL_LEVEL;
     let lacks = |stream: &StreamName, right: Right| -> Result<Option<Denied>, H::Error> {
-        let (stream, right) = asked(stream, right);
-        // Administrators need no list.
-        let own = if principal.is_admin() { None } else { heads.head(&stream)?.metadata.acl };
-        let permitted = permits(principal, &stream, right, own.as_deref(), || default_rights(heads))?;
-        Ok((!permitted).then_some(Denied::Right { as_of, stream, right }))
+        if principal.is_admin() {
+            return Ok(None);
+        }
+        if !is_strict {
+            let (stream, right) = of_described(stream, right);
+            let own = heads.head(&stream)?.metadata.acl;
+            let permitted = is_listed(principal, &stream, right, own.as_deref(), || default_rights(heads))?;
+            return Ok((!permitted).then_some(Denied::Right { as_of, stream, right }));
+        }
+        let (stream, rights) = needed(principal, stream, right);
+        let own = heads.head(&stream)?.metadata.acl;
+        for &right in rights {
+            if !permits(principal, &stream, right, own.as_deref(), || default_rights(heads))? {
+                return Ok(Some(Denied::Right { as_of, stream, right }));
+            }
+        }
+        Ok(None)
     };
     match command {
         Command::Append(Append { targets, .. }) => {
@@ -230,7 +324,7 @@ pub(crate) fn denies<H: Heads>(
             Ok(None)
         }
         Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => lacks(stream, Right::Delete),
-        // Only the cluster itself proposes these. Permission is checked before.
+        // These need no permission on a stream. The admission gate has checked the principal's groups.
         Command::For { .. } | Command::Import(_) | Command::Housekeeping(_) => Ok(None),
     }
 }
@@ -246,7 +340,12 @@ fn default_rights<H: Heads>(heads: &H) -> Result<Defaults, H::Error> {
 
 /// True if the account has not changed since the principal was read from it.
 fn is_current<H: Heads>(heads: &H, principal: &Principal) -> Result<bool, H::Error> {
-    let Some(revision) = principal.account else { return Ok(true) };
+    let revision = match principal.proof {
+        Proof::Account(revision) => revision,
+        // It has no permissions that could be out of date.
+        Proof::Anonymous => return Ok(true),
+        Proof::LocalToken => return Ok(false),
+    };
     let Some(stream) = account_stream(&principal.name) else { return Ok(false) };
     let head = heads.head(&stream)?;
     Ok(head.state() == State::Live(revision))
@@ -262,15 +361,54 @@ mod tests {
 
     fn principal(name: &str, groups: &[&str]) -> Principal {
         let groups = groups.iter().map(|group| (*group).to_owned()).collect();
-        Principal { name: name.to_owned(), groups, account: Some(Revision::FIRST) }
+        Principal { name: name.to_owned(), groups, proof: Proof::Account(Revision::FIRST) }
     }
 
     fn may(who: &Principal, name: &str, right: Right, acl: &str, settings: &str) -> bool {
-        let (asked, right) = asked(&stream(name), right);
+        let (subject, rights) = needed(who, &stream(name), right);
         let own = Acl::in_metadata(acl.as_bytes());
         let defaults = || Ok::<_, std::convert::Infallible>(Defaults::parse(settings.as_bytes()));
-        let Ok(permitted) = permits(who, &asked, right, own.as_ref(), defaults);
-        permitted
+        rights.iter().all(|right| permits(who, &subject, *right, own.as_ref(), defaults) == Ok(true))
+    }
+
+    #[test]
+    fn a_list_that_restricts_anything_restricts_metadata_writes_unless_it_mentions_them() {
+        let ann = principal("ann", &[]);
+        let bob = principal("bob", &[]);
+        for key in ["$r", "$w", "$d", "$mr"] {
+            let acl = format!(r#"{{"$acl":{{"{key}":"ann"}}}}"#);
+            let settings = format!(r#"{{"$userStreamAcl":{{"{key}":"ann"}}}}"#);
+            for (acl, settings) in [(acl.as_str(), ""), ("", settings.as_str())] {
+                assert!(may(&ann, "$$s", Right::Write, acl, settings), "{acl} {settings}");
+                assert!(!may(&bob, "$$s", Right::Write, acl, settings), "{acl} {settings}");
+            }
+        }
+
+        let says_otherwise = r#"{"$acl":{"$r":"ann","$mw":"bob"}}"#;
+        assert!(may(&bob, "$$s", Right::Write, says_otherwise, ""));
+        assert!(!may(&ann, "$$s", Right::Write, says_otherwise, ""));
+
+        // Defaults that mention `$mw` do not override the restrictions of a stream's own ACL.
+        let open_defaults = r#"{"$userStreamAcl":{"$r":"ann","$mw":"$all"}}"#;
+        assert!(may(&bob, "$$s", Right::Write, "", open_defaults));
+        assert!(!may(&bob, "$$s", Right::Write, r#"{"$acl":{"$w":"ann"}}"#, open_defaults));
+
+        // Nor does a stream's own ACL widen them by being silent.
+        let closed_defaults = r#"{"$userStreamAcl":{"$mw":"$admins"}}"#;
+        assert!(!may(&ann, "$$s", Right::Write, r#"{"$acl":{"$r":"ann"}}"#, closed_defaults));
+    }
+
+    #[test]
+    fn saving_a_snapshot_needs_every_permission_that_hides_events_or_the_group_for_it() {
+        let snapshots = "$snapshot-cart@order-1";
+        let ann = principal("ann", &[]);
+        let trusted = principal("shop", &[SNAPSHOT_WRITERS]);
+        assert!(may(&ann, snapshots, Right::Write, "", ""));
+        for (key, is_enough_for_group) in [("$r", false), ("$w", false), ("$d", true), ("$mw", true)] {
+            let acl = format!(r#"{{"$acl":{{"{key}":[]}}}}"#);
+            assert!(!may(&ann, snapshots, Right::Write, &acl, ""), "{acl}");
+            assert_eq!(may(&trusted, snapshots, Right::Write, &acl, ""), is_enough_for_group, "{acl}");
+        }
     }
 
     #[test]
@@ -293,7 +431,7 @@ mod tests {
         assert!(may(&ann, "s", Right::Read, acl, "") && may(&bob, "s", Right::Read, acl, ""));
         assert!(may(&ann, "s", Right::Write, acl, "") && !may(&bob, "s", Right::Write, acl, ""));
         assert!(!may(&ann, "s", Right::Delete, acl, ""), "an empty list has nobody");
-        assert!(may(&bob, "s", Right::WriteMetadata, acl, ""), "left to the defaults");
+        assert!(may(&bob, "s", Right::ReadMetadata, acl, ""), "left to the defaults");
         assert!(may(&principal("root", &[ADMINS]), "s", Right::Delete, acl, ""));
         assert!(may(&ann, "$all", Right::Read, r#"{"$acl":{"$r":"$all"}}"#, ""));
         assert!(!may(&Principal::anonymous(), "s", Right::Read, r#"{"$acl":{"$r":"$all"}}"#, ""));
@@ -340,7 +478,7 @@ mod tests {
 
     #[test]
     fn a_name_without_an_account_is_nobodys() {
-        let claimed = Principal { account: None, ..principal("ann", &[ADMINS]) };
+        let claimed = Principal { proof: Proof::Anonymous, ..principal("ann", &[ADMINS]) };
         assert!(!claimed.is_admin());
         assert!(!may(&claimed, "s", Right::Read, r#"{"$acl":{"$r":"ann"}}"#, ""));
     }

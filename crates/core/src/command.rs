@@ -13,7 +13,7 @@ use crate::housekeeping::Housekeeping;
 use crate::import::{self, Import, Imported};
 use crate::projection::Step;
 use crate::wire::{DecodeError, Input};
-use crate::{Expected, Principal, Revision, StreamName, Timestamp};
+use crate::{Expected, Principal, Proof, Revision, StreamName, Timestamp};
 
 /// One decision to be made in `apply`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,7 +158,9 @@ impl Command {
         match self {
             Command::Append(append) => append.events.iter().all(|(target, _)| {
                 let stream = append.targets.get(*target as usize).map(|target| &target.stream);
-                stream.is_some_and(|stream| stream.is_metastream() || stream.as_str() == "$audit")
+                stream.is_some_and(|stream| {
+                    stream.is_metastream() || stream.as_str() == annals_system_streams::names::AUDIT
+                })
             }),
             Command::Import(_) | Command::Project(_) => false,
             Command::For { command, .. } => command.makes_room(),
@@ -324,7 +326,7 @@ fn principal_len(principal: &Principal) -> usize {
 
 fn put_principal(out: &mut BytesMut, principal: &Principal) {
     // No revision lies above TOMBSTONE, so that this number is free.
-    out.put_u64_le(principal.account.map_or(u64::MAX, Revision::get));
+    out.put_u64_le(principal.account_revision().map_or(u64::MAX, Revision::get));
     put_bytes(out, principal.name.as_bytes());
     put_len(out, principal.groups.len());
     for group in &principal.groups {
@@ -333,14 +335,14 @@ fn put_principal(out: &mut BytesMut, principal: &Principal) {
 }
 
 fn read_principal(input: &mut Input) -> Result<Principal, DecodeError> {
-    let account = Revision::new(input.u64()?);
+    let proof = Revision::new(input.u64()?).map_or(Proof::Anonymous, Proof::Account);
     let name = input.text()?.to_string();
     let count = input.count(4)?;
     let mut groups = Vec::with_capacity(count);
     for _ in 0..count {
         groups.push(input.text()?.to_string());
     }
-    Ok(Principal { name, groups, account })
+    Ok(Principal { name, groups, proof })
 }
 
 fn read_import(input: &mut Input, keeps_times: bool) -> Result<Import, DecodeError> {

@@ -354,8 +354,16 @@ fn decide_delete<H: Heads>(heads: &H, stream: &StreamName, expected: Expected) -
     if !allowed {
         return Ok(refused(heads, stream, expected, state));
     }
+
+    // The events stay in the log until a scavenge, and new metadata can show them again. So the ACL stays too.
+    let keeps_acl = head.metadata.acl.is_some() && heads.registers().level() >= access::STRICT_ACL_LEVEL;
+    let json = if keeps_acl {
+        metadata::soft_delete_keeping_acl(&heads.newest_data(&stream.metastream())?)
+    } else {
+        Bytes::from_static(Metadata::SOFT_DELETE)
+    };
     let mut place = Placing::new(heads);
-    place.metadata(stream, Bytes::from_static(Metadata::SOFT_DELETE))?;
+    place.metadata(stream, json)?;
     Ok(place.decided(head.last))
 }
 

@@ -16,7 +16,7 @@
 //! | level | since release | what is new |
 //! |---|---|---|
 //! | 1 | 0.1 | |
-//! | 2 | 0.2 | [snapshots](crate::snapshot), [projections](crate::projection), deletions in `$ce-…` and `$et-$deleted`, records mark the end of each atomic write, [a held clock](crate::clock), imports that must keep their times |
+//! | 2 | 0.2 | [snapshots](crate::snapshot), [projections](crate::projection), deletions in `$ce-…` and `$et-$deleted`, records mark the end of each atomic write, [a held clock](crate::clock), imports that must keep their times, [stricter ACLs](crate::access::STRICT_ACL_LEVEL) |
 
 use std::fmt;
 
@@ -29,7 +29,7 @@ use crate::wire::{DecodeError, Input};
 use crate::{EventId, Outcome, Position, StreamName, Timestamp};
 
 /// The stream that says which rules hold. No client writes it.
-pub const STREAM: &str = "$rules";
+pub const STREAM: &str = annals_system_streams::names::RULES;
 
 /// The type of the events by which the level rises.
 pub const RAISED: &str = "$rulesRaised";

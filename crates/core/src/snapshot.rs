@@ -6,7 +6,7 @@
 //! and should change with the form of the state. Reading `$load-<name>@<stream>` returns the
 //! snapshot that reaches furthest ([`Furthest`]), and then the events after it.
 //!
-//! - The rights on a snapshot are those on its stream.
+//! - The permissions on a snapshot follow from those on its stream ([`crate::access::needed`]).
 //! - Only the furthest snapshot is visible, unless `$maxCount` says that more are kept. The order in
 //!   which snapshots arrive does not matter: a slow writer never replaces a snapshot that covers more.
 //! - It ends with its stream: when that is deleted, or truncated so far that every event which it
@@ -19,10 +19,10 @@ use crate::rules::Level;
 use crate::{Revision, StreamName};
 
 /// The beginning of the names of streams that hold snapshots.
-pub const PREFIX: &str = "$snapshot-";
+pub const PREFIX: &str = annals_system_streams::names::SNAPSHOT;
 
 /// The beginning of the names under which a snapshot is read together with what follows it.
-pub const LOAD: &str = "$load-";
+pub const LOAD: &str = annals_system_streams::names::LOAD;
 
 /// The rules level from which on all of this holds.
 pub const LEVEL: Level = Level::SECOND;

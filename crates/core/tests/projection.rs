@@ -253,7 +253,7 @@ fn event(id: u128, event_type: &str, data: &str) -> Event {
 }
 
 fn ann() -> Principal {
-    Principal { name: "ann".into(), groups: Vec::new(), account: Some(Revision::FIRST) }
+    Principal { name: "ann".into(), groups: Vec::new(), proof: annals_core::Proof::Account(Revision::FIRST) }
 }
 
 /// Both, with what they have in common.

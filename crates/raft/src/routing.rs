@@ -66,7 +66,7 @@ impl Node {
         patience: Patience,
         ticket: Option<&Ticket>,
     ) -> Result<Outcome, AppendError> {
-        let account = if let Command::For { principal, .. } = &command { principal.account } else { None };
+        let account = if let Command::For { principal, .. } = &command { principal.account_revision() } else { None };
         append(self, command.encode(), route, patience, Turn::new(ticket, account)).await
     }
 

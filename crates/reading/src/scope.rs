@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use annals_core::access::{self, Defaults, SETTINGS, asked};
+use annals_core::access::{self, Defaults, Grant, SETTINGS};
 use annals_core::{Principal, Right, State, StreamName};
-use annals_store::{IndexName, Store};
+use annals_store::Store;
 
 use crate::Error;
 
@@ -47,19 +47,25 @@ pub fn permits(store: &Store, principal: &Principal, right: Right, stream: &Stre
     if principal.is_admin() {
         return Ok(true);
     }
-    let (stream, right) = asked(stream, right);
+    let (stream, rights) = access::needed(principal, stream, right);
     let head = store.head(&stream)?;
     let own = head.metadata.acl.as_deref();
-    // An index is for everybody who has an account, unless its own list says otherwise: it
-    // shows to each what that one may read (`Page::entry`).
-    if right == Right::Read && IndexName::parse(&stream).is_some() && own.is_none_or(|own| own.names(right).is_none()) {
-        return Ok(principal.is_known());
+    for &right in rights {
+        let is_mentioned = own.is_some_and(|acl| acl.names(right).is_some());
+        let is_permitted = match access::grant(principal, &stream, right) {
+            Grant::Never => false,
+            // An index shows each reader only what that reader may read (`Page::entry`).
+            Grant::AclOrAnyAccount if !is_mentioned => principal.is_known(),
+            Grant::Acl | Grant::AclOrAnyAccount => {
+                access::permits(principal, &stream, right, own, || Ok::<_, Error>(Defaults::default()))?
+            }
+            Grant::AclOrDefaults => access::permits(principal, &stream, right, own, || defaults(store))?,
+        };
+        if !is_permitted {
+            return Ok(false);
+        }
     }
-    let defaults = || match access::follows_defaults(&stream, right) {
-        true => defaults(store),
-        false => Ok(Defaults::default()),
-    };
-    access::permits(principal, &stream, right, own, defaults)
+    Ok(true)
 }
 
 /// Returns the defaults in `$settings`.

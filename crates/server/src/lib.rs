@@ -7,7 +7,7 @@
 
 mod access;
 mod address;
-mod append;
+mod admission;
 mod backup;
 mod blocking;
 mod calls;

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_raft::{Connect, Contact, Node, OpenError};
+use annals_raft::{Connect, Contact, Node, OpenError, Route};
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use crate::access::first_admin::FirstAdmin;
 use crate::access::local_token::LocalToken;
 use crate::access::{self, Access};
+use crate::admission::{Author, Component};
 use crate::config::{Config, ConfigError};
 use crate::context::Context;
 use crate::groups::registry::Groups;
@@ -394,7 +395,9 @@ async fn follow_contact(context: Arc<Context>) {
 
 /// Writes the audit trail until the process stops.
 async fn audit(context: Arc<Context>) {
-    context.access.audit.run(&context.node, &context.stopping).await;
+    let author = Author::Component(Component::Audit);
+    let commit = |command, deadline: std::time::Instant| context.propose(author, command, Route::Forward, deadline);
+    context.access.audit.run(commit, &context.stopping).await;
 }
 
 fn bytes(configured: u64) -> usize {

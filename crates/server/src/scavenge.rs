@@ -20,6 +20,8 @@ use annals_raft::{Duty, Leadership, Route, Status};
 use annals_store::{LookLimit, Store};
 use uuid::Uuid;
 
+use crate::access::Caller;
+use crate::admission::{Author, Component};
 use crate::blocking::blocking;
 use crate::context::{Context, Shared};
 use crate::grpc::streams::convert::shortened;
@@ -85,16 +87,16 @@ pub(crate) fn last(context: &Context) -> Option<Scavenge> {
 ///
 /// # Errors
 /// The failure of the command.
-pub(crate) async fn start(context: &Context, id: Uuid) -> Result<Answer, Failure> {
-    command(context, Command::Housekeeping(Housekeeping::StartScavenge { id })).await
+pub(crate) async fn start(context: &Context, caller: &Caller, id: Uuid) -> Result<Answer, Failure> {
+    command(context, caller, Command::Housekeeping(Housekeeping::StartScavenge { id })).await
 }
 
 /// Stops the running scavenge. With an id, only if it is that one.
 ///
 /// # Errors
 /// [`Failure::ScavengeNotFound`] if it is not running, or the failure of the command.
-pub(crate) async fn stop(context: &Context, id: Option<Uuid>) -> Result<Scavenge, Failure> {
-    match command(context, Command::Housekeeping(Housekeeping::StopScavenge { id })).await? {
+pub(crate) async fn stop(context: &Context, caller: &Caller, id: Option<Uuid>) -> Result<Scavenge, Failure> {
+    match command(context, caller, Command::Housekeeping(Housekeeping::StopScavenge { id })).await? {
         Answer { carried_out: true, last: Some(last) } => Ok(last),
         _ => Err(Failure::ScavengeNotFound(id.map(|id| id.to_string()).unwrap_or_default())),
     }
@@ -110,9 +112,10 @@ pub(crate) fn parse_id(text: &str) -> Result<Option<Uuid>, Failure> {
 
 /// Always forwarded to the leader, even if the client demands the leader: a scavenge concerns the
 /// whole cluster.
-async fn command(context: &Context, command: Command) -> Result<Answer, Failure> {
+async fn command(context: &Context, caller: &Caller, command: Command) -> Result<Answer, Failure> {
     let deadline = Instant::now() + context.config.request_timeout();
-    Ok(context.node.append(command, Route::Forward, deadline).await?.into_scavenge()?)
+    let author = Author::ComponentFor(Component::Scavenger, caller);
+    Ok(context.propose(author, command, Route::Forward, deadline).await?.into_scavenge()?)
 }
 
 /// Continues a running scavenge whenever this node leads. Runs until the process stops.
@@ -156,10 +159,9 @@ async fn step(context: &Shared, scavenge: &Scavenge, rate: u64) -> Result<Durati
     let gone = blocking(move || store.find_gone(&at, LookLimit { bytes, ..LOOK })).await;
     let gone = gone.map_err(|error| broken(&error))?;
     let due = Duration::from_secs_f64(gone.bytes as f64 / rate as f64);
-    let outcome = context
-        .node
-        .append(Command::Housekeeping(Housekeeping::Reclaim(gone.step)), Route::LeaderOnly, begun + STEP)
-        .await?;
+    let reclaim = Command::Housekeeping(Housekeeping::Reclaim(gone.step));
+    let author = Author::Component(Component::Scavenger);
+    let outcome = context.propose(author, reclaim, Route::LeaderOnly, begun + STEP).await?;
     let answer = outcome.into_scavenge()?;
     if let Some(ended) = answer.last.filter(|last| answer.carried_out && !last.is_running()) {
         let Scavenge { id, events, bytes, point, .. } = ended;

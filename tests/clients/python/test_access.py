@@ -123,9 +123,9 @@ def test_an_append_to_several_streams_needs_a_right_on_each(client, ann):
 def test_a_link_to_what_one_may_not_read_leads_nowhere(client, ann, bob):
     secret, links = fresh(), fresh()
     ann.append_to_stream(secret, current_version=StreamState.NO_STREAM, events=events(1))
-    client.set_stream_metadata(secret, metadata={"$acl": {"$r": "sales"}}, current_version=StreamState.ANY)
     link = events(1, "$>", f"0@{secret}".encode())
     bob.append_to_stream(links, current_version=StreamState.NO_STREAM, events=link)
+    client.set_stream_metadata(secret, metadata={"$acl": {"$r": "sales"}}, current_version=StreamState.ANY)
     assert ann.get_stream(links, resolve_links=True)[0].stream_name == secret
     assert all(event.stream_name != secret for event in bob.get_stream(links, resolve_links=True))
 

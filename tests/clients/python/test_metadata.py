@@ -160,11 +160,18 @@ def test_a_subscription_does_not_see_what_is_truncated(client):
 
 def test_a_soft_delete_is_one_metadata_event_of_exact_bytes(client):
     stream = make_live(client)
-    client.set_stream_metadata(stream, metadata={"$maxCount": 9, "$acl": {"$r": "$all"}})
+    client.set_stream_metadata(stream, metadata={"$maxCount": 9, "own": 1})
     client.delete_stream(stream, current_version=ANY)
     written = metastream(client, stream)
     assert (written.type, written.stream_position) == ("$metadata", 1)
     assert written.data == b'{"$tb":%d}' % MAX_REVISION
+
+
+def test_a_soft_delete_keeps_the_acl(client):
+    stream = make_live(client)
+    client.set_stream_metadata(stream, metadata={"$maxCount": 9, "$acl": {"$r": "$all"}})
+    client.delete_stream(stream, current_version=ANY)
+    assert metastream(client, stream).data == b'{"$tb":%d,"$acl":{"$r": "$all"}}' % MAX_REVISION
 
 
 def test_coming_back_moves_the_truncation_to_the_first_new_revision(client):

@@ -629,7 +629,7 @@ def test_a_loop_through_the_streams_of_a_projection_is_stopped(p, stream, tail):
     assert "feeds itself" in p.fault()
 
 
-def test_a_loop_through_deleting_and_recreating_a_stream_is_stopped(p):
+def test_a_script_cannot_loop_through_deleting_and_recreating_a_stream(p):
     p.append("B", to=p.t)
     p.append("A")
     p.create(
@@ -638,7 +638,8 @@ def test_a_loop_through_deleting_and_recreating_a_stream_is_stopped(p):
             else emit('$$<T>', '$metadata', {$tb: JSON.rawJSON('9223372036854775807')}) }})""",
         emit_enabled=True,
     )
-    assert "feeds itself" in p.fault()
+    assert "system stream" in p.fault()
+    assert len(p.client.get_stream(p.t)) == 1
 
 
 def test_a_pipeline_may_fan_out_and_a_short_loop_may_end(p):

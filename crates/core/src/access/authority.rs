@@ -1,162 +1,121 @@
-//! Streams that carry authority: the server acts on what they say.
+//! The permissions on system streams, from their table (`annals_system_streams`).
 //!
-//! An account is what its stream says, a consumer group delivers what its parked events
-//! lead to, and so on. Whoever may write such a stream can give rights to themselves,
-//! so that a default for all system streams must not open it:
+//! The server acts on what many system streams say: an account is the newest event of its stream. Whoever
+//! may write such a stream can grant permissions to themselves. So the table limits what ACLs and defaults
+//! can grant.
 //!
-//! - Only administrators write, delete or describe one. Nothing in the log but the
-//!   principal's own groups takes part in that. It can therefore be decided before a
-//!   command is proposed: `apply` refuses the command if the account has changed since.
-//! - Reading one follows its own `$acl` and never the defaults, except for `$all`, for what
-//!   groups have parked, which hold nothing but events of other streams, and for what
-//!   projections have made of those.
+//! The limit on writes depends only on the principal's own groups. It can therefore be checked before a
+//! command is proposed: `apply` rejects the command if the account has changed since.
 
-use super::{ACCOUNT_PREFIX, Principal, Right, SETTINGS, asked};
-use crate::command::{Append, Command, Role};
-use crate::{StreamName, projection};
+use annals_system_streams::{Readers, SystemStream, Writers};
 
-/// The whole log. Its metadata say who may read everything.
-const ALL: &str = "$all";
-/// The prefix of all streams of groups: checkpoints and parked events.
-const GROUPS: &str = "$persistentsubscription-";
+use super::{Principal, Right};
+use crate::StreamName;
 
-/// Streams on whose content the server acts, besides accounts and groups.
-const BELIEVED: [&str; 8] =
-    [ALL, SETTINGS, "$users", "$audit", "$backups", "$persistentSubscriptionConfig", "$system", crate::rules::STREAM];
-/// The same for several streams, by the prefix of their names.
-const BELIEVED_PREFIXES: [&str; 4] = [ACCOUNT_PREFIX, GROUPS, "$scavenges", projection::STREAMS];
-
-/// True if the server acts on what a stream says, or on its metadata.
-pub fn carries_authority(stream: &StreamName) -> bool {
-    if !stream.is_system() {
-        return false;
-    }
-    let mut described = stream.clone();
-    while let Some(next) = described.described() {
-        described = next;
-    }
-    let name = described.as_str();
-    BELIEVED.contains(&name) || BELIEVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+/// The sources from which a principal can have a permission on a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grant {
+    /// None: the principal lacks the permission, whatever the ACL and the defaults say.
+    Never,
+    /// The stream's own ACL.
+    Acl,
+    /// The stream's own ACL, or else the defaults in `$settings`.
+    AclOrDefaults,
+    /// The stream's own ACL. If that does not mention the permission, every account has it.
+    AclOrAnyAccount,
 }
 
-/// True if the defaults in `$settings` may give a right on a stream, both as [`asked`] returns
-/// them.
-pub fn follows_defaults(stream: &StreamName, right: Right) -> bool {
-    let reads = matches!(right, Right::Read | Right::ReadMetadata);
-    let begins_with = |prefix| stream.as_str().starts_with(prefix);
-    let shows_others = stream.as_str() == ALL || begins_with(GROUPS) || begins_with(projection::STREAMS);
-    !carries_authority(stream) || (reads && shows_others)
+/// Returns the sources from which a principal other than an administrator can have a permission.
+/// `stream` and `right` are as [`super::asked`] returns them.
+pub fn grant(principal: &Principal, stream: &StreamName, right: Right) -> Grant {
+    let Some(row) = SystemStream::of(stream.as_bytes()) else { return Grant::AclOrDefaults };
+    match right {
+        Right::Read | Right::ReadMetadata => match row.readers {
+            // `asked` has replaced every valid name that has a subject.
+            Readers::Admins | Readers::OfSubject => Grant::Never,
+            Readers::Acl => Grant::Acl,
+            Readers::Accounts if right == Right::Read => Grant::AclOrAnyAccount,
+            Readers::AclOrDefaults | Readers::Accounts => Grant::AclOrDefaults,
+        },
+        Right::Write | Right::WriteMetadata => match row.writers {
+            Writers::Group(group) if principal.is_in(group) => Grant::Acl,
+            Writers::Group(_) | Writers::Derived | Writers::Server | Writers::Admins | Writers::OfSubject => {
+                Grant::Never
+            }
+        },
+        Right::Delete => Grant::Never,
+    }
 }
 
 /// True if a stream holds secrets. Readers of the whole log who may not read this stream see its
 /// events without their content.
+#[inline]
 pub fn holds_secrets(stream: &[u8]) -> bool {
-    stream.starts_with(ACCOUNT_PREFIX.as_bytes())
-}
-
-/// Returns the first right that a command needs and that only administrators have. None if the
-/// principal is an administrator.
-pub fn reserved(principal: &Principal, command: &Command) -> Option<(StreamName, Right)> {
-    if principal.is_admin() {
-        return None;
-    }
-    let only_admins = |stream: &StreamName, right| carries_authority(stream).then(|| asked(stream, right));
-    match command {
-        Command::Append(Append { targets, .. }) => {
-            let mut written = targets.iter().filter(|target| target.role == Role::Write);
-            written.find_map(|target| only_admins(&target.stream, Right::Write))
-        }
-        Command::Project(step) => {
-            // Its own streams are among those of projections. For others `apply` asks for the right.
-            let mut named = step.streams().filter(|stream| !stream.as_str().starts_with(projection::STREAMS));
-            named.find_map(|stream| only_admins(stream, Right::Write))
-        }
-        Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => only_admins(stream, Right::Delete),
-        // Permission for these is checked where they are requested.
-        Command::For { .. } | Command::Import(_) | Command::Housekeeping(_) => None,
-    }
+    annals_system_streams::holds_credentials(stream)
 }
 
 #[cfg(test)]
 mod tests {
+    use annals_system_streams::{CONNECTOR_WORKERS, Kind, TABLE};
+
     use super::*;
-    use crate::access::ADMINS;
-    use crate::{Expected, Revision, Target};
+    use crate::Revision;
+    use crate::access::{OPS, Proof, asked};
 
-    fn stream(name: &str) -> StreamName {
-        StreamName::new(name.to_owned()).expect("a valid name")
-    }
+    const CHANGES: [Right; 3] = [Right::Write, Right::Delete, Right::WriteMetadata];
 
-    fn member_of(group: &str) -> Principal {
-        Principal { name: "ann".into(), groups: vec![group.to_owned()], account: Some(Revision::FIRST) }
-    }
-
-    /// Every command that changes a stream or its metadata.
-    fn changes(name: &str) -> [(Command, Right); 4] {
-        let (stream, expected) = (stream(name), Expected::Any);
-        let append = |stream: StreamName| Command::Append(Append::single(stream, expected, Vec::new()));
-        [
-            (append(stream.clone()), Right::Write),
-            (append(stream.metastream()), Right::WriteMetadata),
-            (Command::Delete { stream: stream.clone(), expected }, Right::Delete),
-            (Command::Tombstone { stream, expected }, Right::Delete),
-        ]
+    fn grant_for(group: &str, name: &str, right: Right) -> Grant {
+        let principal =
+            Principal { name: "ann".into(), groups: vec![group.to_owned()], proof: Proof::Account(Revision::FIRST) };
+        let stream = StreamName::new(name.to_owned()).expect("a valid name");
+        let (stream, right) = asked(&stream, right);
+        grant(&principal, &stream, right)
     }
 
     #[test]
-    fn only_administrators_change_streams_that_carry_authority() {
-        for name in [
-            "$all",
-            "$settings",
-            "$users",
-            "$user-ann",
-            "$user-admin",
-            "$audit",
-            "$scavenges",
-            "$scavenges-1",
-            "$backups",
-            "$system",
-            "$rules",
-            "$persistentSubscriptionConfig",
-            "$persistentsubscription-s::g-checkpoint",
-            "$persistentsubscription-s::g-parked",
-            "$projections-totals",
+    fn an_operator_changes_no_system_stream_and_no_metadata_of_one() {
+        let listed = TABLE.iter().map(|row| row.pattern.as_str());
+        for name in listed.chain(["$mine", "$$order-1", "$snapshot-cart@$settings"]) {
+            for right in CHANGES {
+                assert_eq!(grant_for(OPS, &format!("$${name}"), right), Grant::Never, "metadata of {name}");
+                if name != "$$order-1" {
+                    assert_eq!(grant_for(OPS, name, right), Grant::Never, "{name} {right:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_worker_can_write_only_the_streams_of_single_connectors() {
+        for row in TABLE {
+            let name = row.pattern.as_str();
+            let is_writable = grant_for(CONNECTOR_WORKERS, name, Right::Write) != Grant::Never;
+            assert_eq!(is_writable, row.kind == Kind::Connector && name.ends_with('-'), "{name}");
+        }
+    }
+
+    #[test]
+    fn streams_of_applications_with_their_metadata_and_snapshots_follow_acl_and_defaults() {
+        for name in ["order-1", "settings", "$$order-1", "$snapshot-cart@order-1", "$$$snapshot-cart@order-1"] {
+            for right in Right::ALL {
+                assert_eq!(grant_for(OPS, name, right), Grant::AclOrDefaults, "{name} {right:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn defaults_open_only_streams_that_show_other_streams() {
+        for (name, expected) in [
+            ("$all", Grant::AclOrDefaults),
+            ("$persistentsubscription-s::g-parked", Grant::AclOrDefaults),
+            ("$ce-order", Grant::AclOrAnyAccount),
+            ("$settings", Grant::Acl),
+            ("$audit", Grant::Acl),
+            ("$connectors", Grant::Acl),
+            ("$user-ann", Grant::Never),
+            ("$mine", Grant::Never),
         ] {
-            for (command, right) in changes(name) {
-                assert_eq!(reserved(&member_of("$ops"), &command), Some((stream(name), right)), "{command:?}");
-                assert_eq!(reserved(&member_of(ADMINS), &command), None, "{command:?}");
-            }
-        }
-        for name in ["order-1", "settings", "$mine", "$ce-order", "$usage"] {
-            for (command, _) in changes(name) {
-                assert_eq!(reserved(&member_of("$ops"), &command), None, "{command:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn one_such_stream_among_others_is_found_and_a_mere_check_is_none() {
-        let target = |name: &str, role| Target { stream: stream(name), expected: Expected::Any, role };
-        let append = |targets| Command::Append(Append { targets, events: Vec::new() });
-        let both = append(vec![target("s", Role::Write), target("$$$$$settings", Role::Write)]);
-        assert_eq!(reserved(&member_of("x"), &both), Some((stream("$$$settings"), Right::WriteMetadata)));
-        let check = append(vec![target("s", Role::Write), target("$settings", Role::Check)]);
-        assert_eq!(reserved(&member_of("x"), &check), None);
-    }
-
-    #[test]
-    fn defaults_open_what_shows_other_streams_for_reading_and_nothing_else_that_carries_authority() {
-        for right in Right::ALL {
-            let reads = matches!(right, Right::Read | Right::ReadMetadata);
-            for name in ["$all", "$persistentsubscription-s::g-parked", "$projections-totals-result"] {
-                assert_eq!(follows_defaults(&stream(name), right), reads, "{name} {right:?}");
-            }
-            for name in ["$user-ann", "$settings", "$audit"] {
-                assert!(!follows_defaults(&stream(name), right), "{name} {right:?}");
-            }
-            for name in ["order-1", "$ce-order", "$mine"] {
-                assert!(follows_defaults(&stream(name), right), "{name} {right:?}");
-            }
+            assert_eq!(grant_for(OPS, name, Right::Read), expected, "{name}");
         }
     }
 }

@@ -171,14 +171,8 @@ impl Step {
         Digest::new(xxh3_128(&bytes))
     }
 
-    /// The streams that the script has named: those of emitted events and of results.
-    pub(crate) fn streams(&self) -> impl Iterator<Item = &StreamName> {
-        let results = self.results.iter().flat_map(|result| std::iter::once(&result.stream).chain(&result.link));
-        self.emitted.iter().map(|(stream, _)| stream).chain(results)
-    }
-
     /// The streams that are not the projection's own: its owner needs the right to write them.
-    pub(crate) fn foreign_streams(&self, name: &Name) -> impl Iterator<Item = StreamName> + use<> {
+    pub fn foreign_streams(&self, name: &Name) -> impl Iterator<Item = StreamName> + use<> {
         let written = self.plan(name).streams.into_iter();
         written.filter(|written| !written.is_own).map(|written| written.stream)
     }

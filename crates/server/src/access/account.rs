@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use annals_core::access::{Principal, account_stream};
+use annals_core::access::{Principal, Proof, account_stream};
 use annals_core::{Revision, State, StreamName, Timestamp, rfc3339};
 use annals_store::{Record, Store};
 use bytes::Bytes;
@@ -107,7 +107,7 @@ fn read(store: &Store, stream: &StreamName, revision: Revision) -> Result<Option
         return Ok(None);
     };
     let principal =
-        Principal { name: account.login_name.clone(), groups: account.groups.clone(), account: Some(revision) };
+        Principal { name: account.login_name.clone(), groups: account.groups.clone(), proof: Proof::Account(revision) };
     if account_stream(&account.login_name).as_ref() != Some(stream) {
         tracing::warn!(%stream, %revision, "the account is another's");
         return Ok(None);

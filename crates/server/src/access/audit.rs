@@ -1,36 +1,40 @@
 //! Administrative acts and denials, as events of the stream `$audit`: who, what, on what, from
 //! where, and the decision. Never payload, never secrets.
 //!
-//! One task per node gathers acts and appends them in their order. A failed append is repeated with
+//! One task per node gathers entries and appends them in their order. A failed append is repeated with
 //! the same ids. Denials are limited per second, so that nobody can fill the log with them; the
-//! number of omitted ones is recorded. Acts that are still in memory are lost with the process. New
-//! and changed accounts do not come through this task: their audit event is in the same append as
-//! the account ([`super::register`]).
+//! number of omitted ones is recorded. Entries of commands come from the admission gate, which reserves
+//! their place first, so they are never omitted. Entries that are still in memory are lost with the
+//! process. New and changed accounts do not come through this task: their audit event is in the same
+//! append as the account ([`super::register`]).
 
 use std::collections::VecDeque;
+use std::fmt::Debug;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use annals_core::{Append, Command, Content, Event, EventId, EventType, Expected, Properties, StreamName};
-use annals_raft::{Node, Route};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::caller::Caller;
 use crate::time::rfc3339;
 
 /// The stream.
-pub(crate) const AUDIT: &str = "$audit";
+pub(crate) const AUDIT: &str = annals_core::system_streams::names::AUDIT;
 const AUDIT_TYPE: &str = "$audited";
 
 /// The largest number of acts in memory.
 const WAITING_MAX: usize = 10_000;
+/// The share of [`WAITING_MAX`] that commands can reserve. The rest is left for other entries.
+const RESERVED_MAX: u32 = 5_000;
 /// The largest number of denials recorded per second.
 const DENIALS_PER_SECOND: u32 = 20;
 /// The largest number of events in one append.
-const APPENDED_AT_ONCE: usize = 100;
+const APPENDED_AT_ONCE: usize = 500;
 /// The largest number of characters of a name that are recorded.
 const TEXT_MAX: usize = 600;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,7 +49,25 @@ pub(crate) enum Decision {
     Denied,
     /// It was asked for. A denial has a record of its own.
     Requested,
+    /// It was allowed, and its caller did not learn if it took effect: the call ended or timed out first.
+    Unknown,
 }
+
+/// An operation and its object, such as `streams:delete` on `order-1`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Action {
+    name: &'static str,
+    on: String,
+}
+
+impl Action {
+    pub(crate) fn new(name: &'static str, on: impl Into<String>) -> Action {
+        Action { name, on: on.into() }
+    }
+}
+
+/// A place in the queue for the entries of one command.
+pub(crate) struct Reservation(OwnedSemaphorePermit);
 
 impl Decision {
     fn word(self) -> &'static str {
@@ -53,20 +75,31 @@ impl Decision {
             Decision::Allowed => "allowed",
             Decision::Denied => "denied",
             Decision::Requested => "requested",
+            Decision::Unknown => "unknown",
         }
     }
 }
 
 /// The acts that wait to be written.
-#[derive(Default)]
 pub(crate) struct Audit {
     waiting: Mutex<Waiting>,
     wake: Notify,
+    /// One permit for each entry that commands can reserve.
+    places: Arc<Semaphore>,
+}
+
+impl Default for Audit {
+    fn default() -> Self {
+        let places = Arc::new(Semaphore::new(RESERVED_MAX as usize));
+        Audit { waiting: Mutex::default(), wake: Notify::new(), places }
+    }
 }
 
 #[derive(Default)]
 struct Waiting {
     events: VecDeque<Event>,
+    /// The places of the entries in `events`. They are released when the queue is empty.
+    reserved: Vec<OwnedSemaphorePermit>,
     left_out: u64,
     second: Option<Instant>,
     denials: u32,
@@ -99,18 +132,47 @@ impl Audit {
         self.wake.notify_one();
     }
 
-    /// Writes waiting acts until the process stops.
-    pub(crate) async fn run(&self, node: &Node, stopping: &CancellationToken) {
+    /// Waits until the queue has a place for this many entries. More than [`RESERVED_MAX`] wait for an
+    /// empty queue.
+    pub(crate) async fn reserve(&self, entries: usize) -> Reservation {
+        let permits = u32::try_from(entries).unwrap_or(u32::MAX).min(RESERVED_MAX);
+        Reservation(self.places.clone().acquire_many_owned(permits).await.expect("it is never closed"))
+    }
+
+    /// Records the actions of one command.
+    pub(crate) fn record(&self, caller: &Caller, actions: &[Action], decision: Decision, reservation: Reservation) {
+        let events: Vec<Event> =
+            actions.iter().map(|action| event(caller, action.name, &action.on, decision, "")).collect();
+        let mut waiting = self.waiting.lock();
+        waiting.events.extend(events);
+        waiting.reserved.push(reservation.0);
+        drop(waiting);
+        self.wake.notify_one();
+    }
+
+    /// Writes waiting entries until the process stops. `commit` proposes a command with a deadline.
+    pub(crate) async fn run<F, T, E>(&self, commit: impl Fn(Command, Instant) -> F, stopping: &CancellationToken)
+    where
+        F: Future<Output = Result<T, E>>,
+        E: Debug,
+    {
         loop {
-            tokio::select! {
-                () = self.wake.notified() => {}
-                () = stopping.cancelled() => return self.write_all(node, stopping).await,
+            let is_stopping = tokio::select! {
+                () = self.wake.notified() => false,
+                () = stopping.cancelled() => true,
+            };
+            self.write_all(&commit, stopping).await;
+            if is_stopping {
+                return;
             }
-            self.write_all(node, stopping).await;
         }
     }
 
-    async fn write_all(&self, node: &Node, stopping: &CancellationToken) {
+    async fn write_all<F, T, E>(&self, commit: &impl Fn(Command, Instant) -> F, stopping: &CancellationToken)
+    where
+        F: Future<Output = Result<T, E>>,
+        E: Debug,
+    {
         loop {
             let events = self.waiting.lock().take();
             if events.is_empty() {
@@ -118,17 +180,13 @@ impl Audit {
             }
             loop {
                 let command = Command::Append(Append::single(stream(), Expected::Any, events.clone()));
-                match node.append(command, Route::Forward, Instant::now() + APPEND_TIMEOUT).await {
-                    Ok(_) => break,
-                    Err(error) if stopping.is_cancelled() => {
-                        tracing::warn!(%error, acts = events.len(), "acts are not in the audit stream");
-                        return;
-                    }
-                    Err(error) => {
-                        tracing::debug!(%error, "the audit stream cannot be written yet");
-                        tokio::time::sleep(AGAIN).await;
-                    }
+                let Some(error) = commit(command, Instant::now() + APPEND_TIMEOUT).await.err() else { break };
+                if stopping.is_cancelled() {
+                    tracing::warn!(?error, acts = events.len(), "acts are not in the audit stream");
+                    return;
                 }
+                tracing::debug!(?error, "the audit stream cannot be written yet");
+                tokio::time::sleep(AGAIN).await;
             }
         }
     }
@@ -149,7 +207,11 @@ impl Waiting {
             self.events.push_back(written(&json!({ "at": now(), "decision": "denied", "leftOut": left_out })));
         }
         let count = self.events.len().min(APPENDED_AT_ONCE);
-        self.events.drain(..count).collect()
+        let taken = self.events.drain(..count).collect();
+        if self.events.is_empty() {
+            self.reserved.clear();
+        }
+        taken
     }
 }
 
@@ -190,8 +252,6 @@ pub(crate) fn stream() -> StreamName {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::super::caller::Identity;
     use super::*;
 
@@ -215,6 +275,24 @@ mod tests {
         assert_eq!(first, expected);
         assert_eq!(told(&events[events.len() - 1])["leftOut"], 5);
         assert!(audit.waiting.lock().take().is_empty());
+    }
+
+    #[test]
+    fn a_command_waits_for_a_place_in_a_full_queue_and_loses_no_entry() {
+        use futures::FutureExt;
+
+        let audit = Audit::default();
+        let actions = vec![Action::new("streams:delete", "order-1"); RESERVED_MAX as usize];
+        let reservation = audit.reserve(actions.len()).now_or_never().expect("the queue is empty");
+        audit.record(&Caller::Trusted, &actions, Decision::Allowed, reservation);
+        assert!(audit.reserve(1).now_or_never().is_none());
+
+        let mut written = 0;
+        while let events @ [_, ..] = audit.waiting.lock().take().as_slice() {
+            written += events.len();
+        }
+        assert_eq!(written, actions.len());
+        assert!(audit.reserve(1).now_or_never().is_some());
     }
 
     #[test]

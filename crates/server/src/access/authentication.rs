@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use annals_core::access::OPS;
-use annals_core::{Principal, Revision};
+use annals_core::{Principal, Proof};
 use http::Extensions;
 use ring::hmac;
 use tonic::Request;
@@ -106,7 +106,7 @@ impl Context {
         }
         if identity.local {
             let (name, groups) = (identity.name.clone(), vec![OPS.to_owned()]);
-            return Ok(Some(Arc::new(Principal { name, groups, account: Some(Revision::FIRST) })));
+            return Ok(Some(Arc::new(Principal { name, groups, proof: Proof::LocalToken })));
         }
         let known = self.access.accounts.find(self.node.store(), &identity.name)?;
         let known = known.filter(|known| !known.account.disabled).ok_or(Failure::Unauthenticated)?;
@@ -123,7 +123,7 @@ impl Context {
         let known = self.access.accounts.find(self.node.store(), login).ok()??;
         let key = hmac::Key::new(hmac::HMAC_SHA256, known.account.hash.as_bytes());
         // With the revision, an account that is enabled again does not get its old sessions back.
-        let revision = known.principal.account?;
+        let revision = known.principal.account_revision()?;
         hmac::sign(&key, format!("annals session {revision}").as_bytes()).as_ref().try_into().ok()
     }
 

@@ -1,7 +1,7 @@
 //! Authorization: the rights of a caller, as of what is applied on this node now.
 //!
 //! Reads and operations are authorized here. Appends are authorized when they are applied
-//! ([`crate::append`]).
+//! ([`crate::admission`]).
 
 use annals_core::access::{ADMINS, OPS, asked};
 use annals_core::{Right, StreamName};

@@ -34,11 +34,6 @@ impl Caller {
         }
     }
 
-    /// Returns true if it showed the node's own token.
-    pub(crate) fn is_local(&self) -> bool {
-        matches!(self, Caller::Known(identity) if identity.local)
-    }
-
     /// Returns the address from which the call came.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         match self {

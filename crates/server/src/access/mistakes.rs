@@ -4,8 +4,7 @@ use std::collections::HashSet;
 use std::sync::LazyLock;
 
 use annals_core::seeded::{self, Bug};
-use annals_core::{Command, Outcome, Principal, Right, Role, StreamName};
-use annals_raft::{Patience, Route};
+use annals_core::{Command, Principal, Right, Role, StreamName};
 use parking_lot::Mutex;
 
 use super::Caller;
@@ -31,15 +30,12 @@ fn place(principal: &Principal, stream: &StreamName) -> (String, String) {
 }
 
 impl Context {
-    /// S26: authorizes an append by what this node knows, instead of when it is applied.
-    pub(crate) async fn append_by_own_lights(
-        &self,
-        caller: &Caller,
-        command: Command,
-        route: Route,
-        patience: Patience,
-    ) -> Result<Outcome, Failure> {
-        match &command {
+    /// S26: authorizes a command by what this node knows. Returns true if `apply` is then not asked.
+    pub(crate) fn authorizes_without_apply(&self, caller: &Caller, command: &Command) -> Result<bool, Failure> {
+        if !seeded::is(Bug::S26) {
+            return Ok(false);
+        }
+        match command {
             Command::Append(append) => {
                 for target in &append.targets {
                     let right = if target.role == Role::Write { Right::Write } else { Right::Read };
@@ -51,6 +47,6 @@ impl Context {
             }
             Command::For { .. } | Command::Import(_) | Command::Project(_) | Command::Housekeeping(_) => {}
         }
-        Ok(self.node.append(command, route, patience).await?)
+        Ok(true)
     }
 }

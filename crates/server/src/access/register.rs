@@ -12,12 +12,13 @@ use bytes::Bytes;
 use super::account::{self, ACCOUNT_TYPE, Account, StoredAccount};
 use super::audit::{self, Decision};
 use super::{Caller, account::load};
+use crate::admission::{Author, Component};
 use crate::context::Context;
 use crate::deadline::Deadline;
 use crate::status::{Failure, broken};
 
 /// The stream with the name of every account that was ever created.
-pub(crate) const USERS: &str = "$users";
+pub(crate) const USERS: &str = annals_core::system_streams::names::ACCOUNTS;
 
 /// The limits for the groups of one account: their number, and the bytes of all names.
 const GROUPS_MAX: usize = 100;
@@ -77,9 +78,7 @@ pub(crate) async fn replace(
 pub(crate) async fn remove(context: &Context, caller: &Caller, known: &StoredAccount) -> Result<(), Failure> {
     let login = &known.account.login_name;
     let command = Command::Delete { stream: stream_of(login)?, expected: Expected::Exactly(known.revision) };
-    carry_out(context, caller, login, command).await?;
-    context.access.audit.administered(caller, "users:delete", login, Decision::Allowed);
-    Ok(())
+    commit(context, caller, login, command).await
 }
 
 async fn write(
@@ -104,13 +103,15 @@ async fn write(
         targets.push(target(audit::stream(), Expected::Any));
         events.push((index, audit::event(caller, act, login, Decision::Allowed, "")));
     }
-    carry_out(context, caller, login, Command::Append(Append { targets, events })).await
+    commit(context, caller, login, Command::Append(Append { targets, events })).await
 }
 
-/// Appends without further authorization. The caller's rights were checked before: even for changes
-/// of its own account, the events are in system streams.
-async fn carry_out(context: &Context, _: &Caller, login: &str, command: Command) -> Result<(), Failure> {
-    match context.node.append(command, Route::Forward, Deadline::NONE.patience(&context.config)).await?.into_append()? {
+/// Commits a change of an account. The component writes it, because a caller that changes its own
+/// password has no permission on the stream.
+async fn commit(context: &Context, caller: &Caller, login: &str, command: Command) -> Result<(), Failure> {
+    let author = Author::ComponentFor(Component::Accounts, caller);
+    let patience = Deadline::NONE.patience(&context.config);
+    match context.propose(author, command, Route::Forward, patience).await?.into_append()? {
         Ok(_) => Ok(()),
         Err(refusal) => {
             let gone = refusal.violations.iter().any(|violation| violation.actual == Actual::NoStream);

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::definition::{CONFIGURATION, CONFIGURATION_TYPE, Definition, Definitions, Written};
 use super::source::{self, Reason, Told};
 use super::stats::age;
+use crate::admission::{Author, Component};
 use crate::blocking::blocking;
 use crate::context::Context;
 use crate::deadline::Deadline;
@@ -27,6 +28,7 @@ use crate::grpc::streams::refused;
 use crate::status::{Failure, broken};
 use crate::time::rfc3339;
 
+const AUTHOR: Author<'static> = Author::Component(Component::Groups);
 const CHECKPOINT_TYPE: &str = "$SubscriptionCheckpoint";
 const METADATA_TYPE: &str = "$metadata";
 
@@ -39,7 +41,7 @@ fn written_by(definition: &Definition) -> Result<Written, Failure> {
 /// Appends one event as the leader. Returns its revision.
 async fn append(context: &Context, stream: StreamName, expected: Expected, event: Event) -> Result<Revision, Failure> {
     let command = Command::Append(Append::single(stream, expected, vec![event]));
-    let outcome = context.node.append(command, Route::LeaderOnly, Deadline::NONE.patience(&context.config)).await?;
+    let outcome = context.propose(AUTHOR, command, Route::LeaderOnly, Deadline::NONE.patience(&context.config)).await?;
     match outcome.into_append()? {
         Ok(appended) => Ok(appended.revisions.first().copied().flatten().unwrap_or(Revision::FIRST)),
         Err(refusal) => Err(refused(refusal)),
@@ -275,7 +277,7 @@ pub(crate) async fn remove(context: &Context, definition: &Definition) -> Result
     for stream in [checkpoints, parked] {
         let command = Command::Delete { stream, expected: Expected::Any };
         let patience = Deadline::NONE.patience(&context.config);
-        match context.node.append(command, Route::LeaderOnly, patience).await?.into_append()? {
+        match context.propose(AUTHOR, command, Route::LeaderOnly, patience).await?.into_append()? {
             // A stream that was never written cannot be deleted, and need not be.
             Ok(_) | Err(_) => {}
         }

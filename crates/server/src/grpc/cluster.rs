@@ -154,20 +154,18 @@ impl Cluster for Service {
 
     async fn start_scavenge(&self, request: Request<StartScavengeRequest>) -> Result<Response<ScavengeReply>, Status> {
         let caller = self.operator(&request, "operations:startScavenge").await?;
-        let started = scavenge::start(&self.context, Uuid::new_v4()).await;
+        let started = scavenge::start(&self.context, &caller, Uuid::new_v4()).await;
         let answer = started.map_err(|failure| consistency::refuse_v1(&self.context, &failure))?;
-        self.context.access.audit.administered(&caller, "operations:startScavenge", "", Decision::Allowed);
         Ok(Response::new(self.scavenge_to_proto(answer.last, answer.carried_out)))
     }
 
     async fn stop_scavenge(&self, request: Request<StopScavengeRequest>) -> Result<Response<ScavengeReply>, Status> {
         let caller = self.operator(&request, "operations:stopScavenge").await?;
         let stopped = match scavenge::parse_id(&request.into_inner().scavenge) {
-            Ok(id) => scavenge::stop(&self.context, id).await,
+            Ok(id) => scavenge::stop(&self.context, &caller, id).await,
             Err(failure) => Err(failure),
         };
         let scavenge = stopped.map_err(|failure| consistency::refuse_v1(&self.context, &failure))?;
-        self.context.access.audit.administered(&caller, "operations:stopScavenge", "", Decision::Allowed);
         Ok(Response::new(self.scavenge_to_proto(Some(scavenge), true)))
     }
 

@@ -57,9 +57,8 @@ impl Operations for Service {
     async fn start_scavenge(&self, request: Request<StartScavengeReq>) -> Result<Response<ScavengeResp>, Status> {
         let caller = self.operator(&request, "operations:startScavenge").await?;
         let id = Uuid::new_v4();
-        let started = scavenge::start(&self.context, id).await;
+        let started = scavenge::start(&self.context, &caller, id).await;
         let answer = started.map_err(|failure| refuse_v1(&self.context, &failure))?;
-        self.note(&caller, "operations:startScavenge", &id.to_string());
         let result = if answer.carried_out { ScavengeResult::Started } else { ScavengeResult::InProgress };
         let scavenge_id = answer.last.map_or(id, |last| last.id).to_string();
         Ok(Response::new(ScavengeResp { scavenge_id, scavenge_result: result.into() }))
@@ -69,11 +68,10 @@ impl Operations for Service {
         let caller = self.operator(&request, "operations:stopScavenge").await?;
         let asked = request.into_inner().options.unwrap_or_default().scavenge_id;
         let stopped = match scavenge::parse_id(&asked) {
-            Ok(id) => scavenge::stop(&self.context, id).await,
+            Ok(id) => scavenge::stop(&self.context, &caller, id).await,
             Err(failure) => Err(failure),
         };
         let scavenge = stopped.map_err(|failure| refuse_v1(&self.context, &failure))?;
-        self.note(&caller, "operations:stopScavenge", &scavenge.id.to_string());
         let scavenge_result = ScavengeResult::Stopped.into();
         Ok(Response::new(ScavengeResp { scavenge_id: scavenge.id.to_string(), scavenge_result }))
     }

@@ -20,6 +20,7 @@ use super::owner::owner;
 use super::waiting::named;
 use super::{emitted, failures, progress, step};
 use crate::access::Caller;
+use crate::admission::{Author, Component};
 use crate::blocking::blocking;
 use crate::context::{Context, Shared};
 use crate::deadline::Deadline;
@@ -100,7 +101,9 @@ pub(crate) async fn apply(
     patience: Patience,
 ) -> Result<Option<Arc<Projection>>, Failure> {
     let name = change.name().map(ToString::to_string).unwrap_or_default();
-    let outcome = context.node.append(Housekeeping::ChangeProjection(change).into(), Route::Forward, patience).await?;
+    let author = Author::Component(Component::Projections);
+    let outcome =
+        context.propose(author, Housekeeping::ChangeProjection(change).into(), Route::Forward, patience).await?;
     match outcome.into_projection()?.map_err(|refusal| Failure::Inconsistent(refusal.violations))? {
         Answer::Changed(projection) => {
             // So that the caller's next read on this node shows it. The change is made either way.
@@ -170,8 +173,9 @@ pub(crate) async fn checkpoint(context: &Shared, name: &str, patience: Patience)
     let (here, empty) = (context.clone(), step::empty(&projection, &projection.live));
     let through = blocking(move || progress::done_through(&here, &projection, here.node.store().tail())).await?;
     if through > empty.after {
-        let _ =
-            context.node.append(Command::Project(Box::new(Step { through, ..empty })), Route::Forward, patience).await;
+        let command = Command::Project(Box::new(Step { through, ..empty }));
+        // The step writes nothing, so it needs no permissions.
+        let _ = context.propose(Author::Projection { owner: None }, command, Route::Forward, patience).await;
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ use annals_core::projection::{Change, Id, Projection};
 use annals_raft::{Duty, Member, Route, Status};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::admission::{Author, Component};
 use crate::config::Placement;
 use crate::context::Context;
 use crate::deadline::Deadline;
@@ -58,7 +59,8 @@ async fn assign(context: &Context) -> Result<(), Failure> {
         let moves: Vec<_> = context.node.store().projections().iter().filter_map(|own| moved(own)).collect();
         if !moves.is_empty() {
             let command = Housekeeping::ChangeProjection(Change::Assign(moves)).into();
-            context.node.append(command, Route::LeaderOnly, Deadline::NONE.patience(&context.config)).await?;
+            let author = Author::Component(Component::Projections);
+            context.propose(author, command, Route::LeaderOnly, Deadline::NONE.patience(&context.config)).await?;
         }
     }
 }

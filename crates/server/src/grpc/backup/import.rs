@@ -20,6 +20,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use uuid::Uuid;
 
+use crate::access::Caller;
+use crate::admission::Author;
 use crate::consistency::refuse_v1;
 use crate::context::Context;
 use crate::status::Failure;
@@ -32,6 +34,7 @@ pub(super) type ImportAnswers = Pin<Box<dyn Stream<Item = Result<ImportAnswer, S
 /// Imports batches until the client stops sending.
 pub(super) fn take_in(
     context: Arc<Context>,
+    caller: Caller,
     batches: Streaming<ImportBatch>,
     turn: OwnedSemaphorePermit,
 ) -> ImportAnswers {
@@ -40,7 +43,7 @@ pub(super) fn take_in(
     tokio::spawn(receive(context.clone(), batches, checked));
     tokio::spawn(async move {
         let _turn = turn;
-        decide_all(&context, waiting, &answers).await;
+        decide_all(&context, &caller, waiting, &answers).await;
     });
     Box::pin(ReceiverStream::new(receiver))
 }
@@ -68,12 +71,13 @@ async fn receive(context: Arc<Context>, mut batches: Streaming<ImportBatch>, che
 
 async fn decide_all(
     context: &Context,
+    caller: &Caller,
     mut waiting: mpsc::Receiver<Checked>,
     answers: &mpsc::Sender<Result<ImportAnswer, Status>>,
 ) {
     while let Some(checked) = waiting.recv().await {
         let answer = match checked {
-            Ok((sequence, import)) => decide(context, sequence, import).await,
+            Ok((sequence, import)) => decide(context, caller, sequence, import).await,
             Err(status) => Err(status),
         };
         let failed = answer.is_err();
@@ -83,14 +87,13 @@ async fn decide_all(
     }
 }
 
-async fn decide(context: &Context, sequence: u64, import: Import) -> Result<ImportAnswer, Status> {
+async fn decide(context: &Context, caller: &Caller, sequence: u64, import: Import) -> Result<ImportAnswer, Status> {
     let deadline = Instant::now() + context.config.request_timeout();
-    let command = context.node.readable_by_all(Command::Import(import));
-    let outcome = context.node.append(command, Route::Forward, deadline).await;
+    let outcome = context.propose(Author::Caller(caller), Command::Import(import), Route::Forward, deadline).await;
     if let Ok(Outcome::TimeConflict(conflict)) = &outcome {
         return Err(time_conflict(conflict));
     }
-    let outcome = outcome.map_err(Failure::from).and_then(|outcome| Ok(outcome.into_append()?));
+    let outcome = outcome.and_then(|outcome| Ok(outcome.into_append()?));
     match outcome.map_err(|failure| refuse_v1(context, &failure))? {
         Ok(appended) => Ok(ImportAnswer {
             sequence,

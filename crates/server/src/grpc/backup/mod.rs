@@ -18,6 +18,7 @@ use self::import::ImportAnswers;
 use self::records::Records;
 use crate::access::Caller;
 use crate::access::audit::Decision;
+use crate::admission::{Author, Component};
 use crate::backup::{self, Completed, KINDS};
 use crate::consistency::refuse_v1;
 use crate::context::Context;
@@ -61,7 +62,7 @@ impl Backup for Service {
     }
 
     async fn report(&self, request: Request<ReportRequest>) -> Result<Response<ReportReply>, Status> {
-        self.operator(&request, "backup:report").await?;
+        let caller = self.operator(&request, "backup:report").await?;
         let ReportRequest { kind, backup, through, bytes, began, ended } = request.into_inner();
         if !KINDS.contains(&kind.as_str()) {
             return Err(Status::invalid_argument("the kind of a backup is full or incremental"));
@@ -72,7 +73,7 @@ impl Backup for Service {
             )));
         }
         let completed = Completed { kind, backup, through, bytes, began, ended };
-        let position = self.record(&completed).await.map_err(|failure| refuse_v1(&self.context, &failure))?;
+        let position = self.record(&caller, &completed).await.map_err(|failure| refuse_v1(&self.context, &failure))?;
         Ok(Response::new(ReportReply { position }))
     }
 
@@ -84,15 +85,16 @@ impl Backup for Service {
         permitted.map_err(|failure| refuse_v1(&self.context, &failure))?;
         let turn = turn(&self.bringing)?;
         self.context.access.audit.administered(&caller, "backup:import", "", Decision::Allowed);
-        Ok(Response::new(import::take_in(self.context.clone(), batches, turn)))
+        Ok(Response::new(import::take_in(self.context.clone(), caller, batches, turn)))
     }
 }
 
 impl Service {
     /// Records a complete backup in the log. Returns the position of the event.
-    async fn record(&self, completed: &Completed) -> Result<u64, Failure> {
+    async fn record(&self, caller: &Caller, completed: &Completed) -> Result<u64, Failure> {
         let deadline = Instant::now() + self.context.config.request_timeout();
-        let outcome = self.context.node.append(backup::report(completed)?, Route::Forward, deadline).await?;
+        let author = Author::ComponentFor(Component::Backups, caller);
+        let outcome = self.context.propose(author, backup::report(completed)?, Route::Forward, deadline).await?;
         match outcome.into_append()? {
             Ok(appended) => Ok(appended.position.get()),
             Err(refusal) => Err(UnexpectedOutcome::from(Outcome::Refused(refusal)).into()),

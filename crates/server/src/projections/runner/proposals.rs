@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_core::projection::{Answer, Change, Ending, Generation, Projection, Reason, Step};
-use annals_core::{Command, Denied, Housekeeping, Outcome, Principal, access};
-use annals_raft::{AppendError, Patience, Route};
+use annals_core::{Command, Housekeeping, Outcome, Principal, Right};
+use annals_raft::{Patience, Route};
 use tokio::sync::watch;
 
+use crate::admission::{Author, Component};
 use crate::context::Shared;
 use crate::deadline::LEADERLESS_MAX;
 use crate::projections::stats::Stats;
@@ -88,21 +89,10 @@ impl Proposals {
     ) -> Result<Result<(), String>, Interruption> {
         let (number, events, emitted) = (step.generation, step.events, step.emitted.len());
         let version = step.version.wrapping_add(u32::from(step.after == step.through));
-        let may_not_write = |stream| Ok(Err(format!("its owner may not write to the stream {stream}")));
-        let command = Command::Project(Box::new(step));
-        let command = match owner {
-            // As for appends: what the server believes is written by administrators alone.
-            Some(owner) if let Some((stream, _)) = access::reserved(&owner, &command) => return may_not_write(stream),
-            Some(owner) => Command::For { principal: (*owner).clone(), command: Box::new(command) },
-            None => command,
-        };
-        let answer = match self.propose(command).await {
-            Ok(Outcome::Denied(Denied::Right { stream, .. })) => return may_not_write(stream),
-            // This node has not applied a change of the account yet.
-            Ok(Outcome::Denied(Denied::Account { .. })) => return Err(Failure::NotReady.into()),
+        let author = Author::Projection { owner: owner.as_ref() };
+        let answer = match self.propose(author, Command::Project(Box::new(step))).await {
             Ok(outcome) => outcome.into_projection().map_err(Failure::from)?,
-            Err(error @ AppendError::TooLarge { .. }) => return Ok(Err(error.to_string())),
-            Err(error) => return Err(Failure::from(error).into()),
+            Err(failure) => return rejection_of_event(failure).map(Err),
         };
         let checkpoint = match answer {
             Ok(Answer::Stepped(checkpoint)) => checkpoint,
@@ -143,9 +133,12 @@ impl Proposals {
 
     /// Proposes a change. If that has no effect, somebody else has made one.
     pub(super) async fn change(&mut self, change: Change) -> Interruption {
-        match self.propose(Housekeeping::ChangeProjection(change).into()).await {
+        match self
+            .propose(Author::Component(Component::Projections), Housekeeping::ChangeProjection(change).into())
+            .await
+        {
             Ok(_) => self.applied().await,
-            Err(error) => Interruption::Failed(error.into()),
+            Err(failure) => Interruption::Failed(failure),
         }
     }
 
@@ -154,8 +147,24 @@ impl Proposals {
         tokio::time::timeout(PATIENCE, self.changed()).await.unwrap_or(Interruption::Failed(Failure::NotReady))
     }
 
-    async fn propose(&self, command: Command) -> Result<Outcome, AppendError> {
+    async fn propose(&self, author: Author<'_>, command: Command) -> Result<Outcome, Failure> {
         let patience = Patience { outcome: Instant::now() + PATIENCE, leader: LEADERLESS_MAX };
-        self.context.node.append(command, Route::Forward, patience).await
+        self.context.propose(author, command, Route::Forward, patience).await
+    }
+}
+
+/// Returns the reason why the log rejects an event of a step. Any other failure interrupts the runner.
+fn rejection_of_event(failure: Failure) -> Result<String, Interruption> {
+    match failure {
+        Failure::AccessDenied { operation, stream, .. } => Ok(if operation == Right::Read.operation() {
+            format!("it links to the stream {stream}, which its owner may not read")
+        } else if stream.starts_with('$') {
+            format!("it writes to {stream}, and no projection may write to a system stream")
+        } else {
+            format!("its owner may not write to the stream {stream}")
+        }),
+        Failure::AppendTooLarge { size, max } => Ok(format!("the append has {size} bytes, at most {max} are possible")),
+        Failure::Invalid { why, .. } => Ok(why),
+        other => Err(Interruption::Failed(other)),
     }
 }

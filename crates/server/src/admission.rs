@@ -1,0 +1,157 @@
+//! The admission gate: the only way from this process into the log.
+//!
+//! Every command passes [`Context::admit`] before it is proposed, whoever its [`Author`] is: a caller over
+//! any protocol, an import, a projection, or a component of the server.
+//!
+//! - Every check matches exhaustively on [`Command`]. A new command does not compile until each check has
+//!   handled it. `clippy.toml` forbids calling the node's `append` from any other place.
+//! - The gate checks what follows from the principal alone, from the table of system streams, or from the
+//!   content of the command. ACLs are checked by `apply`, on every node alike. For that the gate wraps the
+//!   command with its principal ([`Command::For`]).
+//! - If the principal's account has changed, `apply` rejects the command, and the gate admits it again
+//!   with the new account. So a node that lags cannot use a permission that was revoked.
+//! - The audit trail is derived from the admitted command ([`auditing`]).
+//!
+//! Membership, the maintenance lease and the rules level belong to `annals_raft`, which proposes their
+//! commands itself.
+
+mod auditing;
+mod author;
+mod content;
+mod links;
+mod permissions;
+mod wait;
+
+use annals_core::access::Denied;
+use annals_core::{Command, Outcome, Principal};
+use annals_raft::{Patience, Route, Ticket};
+
+use self::auditing::PendingAudit;
+pub(crate) use self::author::{Author, Component};
+use self::wait::Wait;
+use crate::access::Caller;
+use crate::context::Context;
+use crate::status::Failure;
+
+/// The permission to propose one command. Only [`Context::admit`] makes one.
+struct Admitted {
+    /// The principal whose permissions `apply` checks. None if the gate's own checks are all that applies.
+    principal: Option<Principal>,
+}
+
+impl Context {
+    /// Commits a command with the permissions of a caller.
+    ///
+    /// # Errors
+    /// As [`Context::propose`].
+    pub(crate) async fn append(
+        &self,
+        caller: &Caller,
+        command: Command,
+        route: Route,
+        patience: Patience,
+    ) -> Result<Outcome, Failure> {
+        self.propose(Author::Caller(caller), command, route, patience).await
+    }
+
+    /// As [`Context::append`]. With a ticket, the command keeps its place among those of the
+    /// ticket's pipeline through admission, forwarding and retries.
+    pub(crate) async fn append_in_order(
+        &self,
+        caller: &Caller,
+        command: Command,
+        route: Route,
+        patience: Patience,
+        ticket: Option<&Ticket>,
+    ) -> Result<Outcome, Failure> {
+        self.admit_and_commit(Author::Caller(caller), command, route, Wait { patience, ticket }).await
+    }
+
+    /// Admits a command and commits it. The outcome is never [`Outcome::Denied`].
+    ///
+    /// # Errors
+    /// After [`Failure::TimedOut`] the command may have been applied. After any other failure it was not:
+    /// [`Failure::AccessDenied`] and [`Failure::Unauthenticated`] for the author's permissions,
+    /// [`Failure::Invalid`] and [`Failure::RulesTooOld`] for the content, and those of the node.
+    pub(crate) async fn propose(
+        &self,
+        author: Author<'_>,
+        command: Command,
+        route: Route,
+        patience: impl Into<Patience>,
+    ) -> Result<Outcome, Failure> {
+        let wait = Wait { patience: patience.into(), ticket: None };
+        self.admit_and_commit(author, command, route, wait).await
+    }
+
+    async fn admit_and_commit(
+        &self,
+        author: Author<'_>,
+        command: Command,
+        route: Route,
+        wait: Wait<'_>,
+    ) -> Result<Outcome, Failure> {
+        loop {
+            let admitted = self.admit(author, &command, wait).await?;
+            let audit = PendingAudit::prepare(self, author, &command, wait).await?;
+
+            // Without a principal `apply` cannot deny the command, so no copy is kept for a retry.
+            let Some(principal) = admitted.principal else {
+                let result = self.replicate(command, route, wait).await;
+                audit.finish(&result);
+                return result;
+            };
+            let wrapped = Command::For { principal, command: Box::new(command.clone()) };
+            let result = self.replicate(wrapped, route, wait).await;
+            audit.finish(&result);
+
+            match result? {
+                // The account has changed, and this node may not know that yet. Nothing was applied.
+                Outcome::Denied(Denied::Account { as_of }) => {
+                    self.node.wait_for(as_of, wait.patience.outcome).await?;
+                    if let Author::Projection { .. } = author {
+                        // Its runner has read the events with the old permissions too.
+                        return Err(Failure::NotReady);
+                    }
+                }
+                Outcome::Denied(Denied::Right { as_of, stream, right }) => {
+                    let failure = permissions::denied(self, author, &stream, right, "no right on the stream");
+                    return Err(match author.caller() {
+                        Some(_) => failure.decided(as_of),
+                        None => failure,
+                    });
+                }
+                outcome => return Ok(outcome),
+            }
+        }
+    }
+
+    /// Runs every check that precedes a proposal. Permissions come first, so that the errors of the later
+    /// checks reveal nothing to an author who lacks them.
+    async fn admit(&self, author: Author<'_>, command: &Command, wait: Wait<'_>) -> Result<Admitted, Failure> {
+        let principal = permissions::check(self, author, command)?;
+        content::check(self, author, command, wait).await?;
+        if let Some(principal) = &principal {
+            links::check(self, author, principal, command, wait).await?;
+        }
+        #[cfg(feature = "seeded-bugs")]
+        if let Author::Caller(caller) = author
+            && self.authorizes_without_apply(caller, command)?
+        {
+            return Ok(Admitted { principal: None });
+        }
+        Ok(Admitted { principal: principal.map(std::sync::Arc::unwrap_or_clone) })
+    }
+
+    /// Hands an admitted command to the node, as a step in the trace of the current call.
+    #[allow(clippy::disallowed_methods, reason = "this is the gate")]
+    async fn replicate(&self, command: Command, route: Route, wait: Wait<'_>) -> Result<Outcome, Failure> {
+        let command = self.node.readable_by_all(command);
+        let step = self.tracing.as_ref().and_then(|tracing| tracing.inner("raft.propose"));
+        let outcome = self.node.append_in_order(command, route, wait.patience, wait.ticket).await;
+        if let Some(step) = step {
+            step.proposed(&outcome);
+        }
+        Ok(outcome?)
+    }
+}

@@ -1,0 +1,232 @@
+//! The audit entries of a command, derived from the command itself.
+//!
+//! - Every deletion, every change of metadata, and every append to a stream that the table of system
+//!   streams marks as audited has an entry, whichever protocol it came through.
+//! - A caller cannot avoid the entry by disconnecting. If the outcome is not known, the entry says so.
+//! - No entry is dropped for lack of memory: the command waits for a place in the queue.
+
+use std::collections::BTreeMap;
+
+use annals_core::access::ACCOUNT_PREFIX;
+use annals_core::system_streams::{Kind, SystemStream};
+use annals_core::{Append, Command, Expected, Housekeeping, Outcome, Right, Role, StreamName};
+use annals_store::Store;
+use serde_json::Value;
+
+use super::author::{Author, Component};
+use super::wait::Wait;
+use crate::access::Caller;
+use crate::access::audit::{Action, Audit, Decision, Reservation};
+use crate::blocking::blocking;
+use crate::context::Context;
+use crate::status::Failure;
+
+/// The entries of a command that is being proposed. If this is dropped before [`PendingAudit::finish`],
+/// they are recorded with [`Decision::Unknown`].
+pub(super) struct PendingAudit<'a>(Option<Box<Entries<'a>>>);
+
+struct Entries<'a> {
+    audit: &'a Audit,
+    caller: &'a Caller,
+    actions: Vec<Action>,
+    reservation: Reservation,
+}
+
+impl<'a> PendingAudit<'a> {
+    /// Derives the entries of an admitted command, and reserves their place in the queue.
+    ///
+    /// # Errors
+    /// [`Failure::Overloaded`]: the queue has no place until the deadline.
+    pub(super) async fn prepare(
+        context: &'a Context,
+        author: Author<'a>,
+        command: &Command,
+        wait: Wait<'_>,
+    ) -> Result<PendingAudit<'a>, Failure> {
+        let Some(caller @ Caller::Known(_)) = author.caller() else { return Ok(PendingAudit(None)) };
+        let actions = actions_of(context.node.store(), author, command).await;
+        if actions.is_empty() {
+            return Ok(PendingAudit(None));
+        }
+        let audit = &context.access.audit;
+        let reserved = tokio::time::timeout_at(wait.patience.outcome.into(), audit.reserve(actions.len())).await;
+        let reservation = reserved.map_err(|_elapsed| Failure::Overloaded)?;
+        Ok(PendingAudit(Some(Box::new(Entries { audit, caller, actions, reservation }))))
+    }
+
+    /// Records the entries, unless the command certainly had no effect. A denial has its own entry.
+    pub(super) fn finish(mut self, result: &Result<Outcome, Failure>) {
+        let decision = match result {
+            Ok(
+                Outcome::Appended(_)
+                | Outcome::Scavenge(_)
+                | Outcome::Projection(_)
+                | Outcome::Node(_)
+                | Outcome::Lease(_)
+                | Outcome::Level(_),
+            ) => Decision::Allowed,
+            Err(Failure::TimedOut(_)) => Decision::Unknown,
+            Ok(Outcome::Refused(_) | Outcome::Denied(_) | Outcome::TimeConflict(_)) | Err(_) => {
+                self.0 = None;
+                return;
+            }
+        };
+        self.record(decision);
+    }
+
+    fn record(&mut self, decision: Decision) {
+        if let Some(entries) = self.0.take() {
+            entries.audit.record(entries.caller, &entries.actions, decision, entries.reservation);
+        }
+    }
+}
+
+impl Drop for PendingAudit<'_> {
+    fn drop(&mut self) {
+        self.record(Decision::Unknown);
+    }
+}
+
+async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec<Action> {
+    let changes_account = matches!(author, Author::ComponentFor(Component::Accounts, _));
+    match command {
+        // The entry is one of the events of this append.
+        Command::Append(_) if changes_account => Vec::new(),
+        Command::Append(append) => {
+            let mut actions = Vec::new();
+            for (index, target) in (0u32..).zip(&append.targets) {
+                let is_written = target.role == Role::Write;
+                let Some(action) = write_action(&target.stream).filter(|_| is_written) else { continue };
+                let details = Box::pin(connector_actions(store, append, index)).await;
+                if details.is_empty() {
+                    actions.push(action);
+                }
+                actions.extend(details);
+            }
+            actions
+        }
+        Command::Delete { stream, .. } => match stream.as_str().strip_prefix(ACCOUNT_PREFIX) {
+            Some(login) => vec![Action::new("users:delete", login)],
+            None => vec![Action::new(Right::Delete.operation(), stream.as_str())],
+        },
+        Command::Tombstone { stream, .. } => vec![Action::new("streams:tombstone", stream.as_str())],
+        // The import as a whole has an entry too. It covers the streams of applications and their metadata.
+        Command::Import(import) => {
+            let mut actions: Vec<Action> = Vec::new();
+            for imported in &import.events {
+                if SystemStream::of(imported.stream.as_str()).is_some_and(|row| row.kind != Kind::Unlisted) {
+                    actions.extend(write_action(&imported.stream));
+                }
+            }
+            actions.sort();
+            actions.dedup();
+            actions
+        }
+        Command::Housekeeping(housekeeping) => match housekeeping {
+            Housekeeping::StartScavenge { id } => vec![Action::new("operations:startScavenge", id.to_string())],
+            Housekeeping::StopScavenge { id } => {
+                let object = id.map(|id| id.to_string()).unwrap_or_default();
+                vec![Action::new("operations:stopScavenge", object)]
+            }
+            // No caller requests these through the gate.
+            Housekeeping::ChangeProjection(_)
+            | Housekeeping::Reclaim(_)
+            | Housekeeping::AllocateNode { .. }
+            | Housekeeping::AcquireLease(_)
+            | Housekeeping::ReleaseLease { .. }
+            | Housekeeping::RaiseRules { .. } => Vec::new(),
+        },
+        Command::Project(_) | Command::For { .. } => Vec::new(),
+    }
+}
+
+/// Returns the entry for an append to a stream, if that is audited.
+fn write_action(stream: &StreamName) -> Option<Action> {
+    let row = SystemStream::of(stream.as_str())?;
+    let changes_permissions = stream.is_metastream() || row.kind == Kind::Settings;
+    if changes_permissions {
+        Some(Action::new(Right::WriteMetadata.operation(), stream.as_str()))
+    } else if row.audited {
+        Some(Action::new(Right::Write.operation(), stream.as_str()))
+    } else {
+        None
+    }
+}
+
+/// Returns an entry for each connector that an append to the stream of definitions changes.
+///
+/// Each event there holds all definitions, so the changes are the differences to the event that the append
+/// expects. The result is empty for other streams, and if that event is not known.
+async fn connector_actions(store: &Store, append: &Append, index: u32) -> Vec<Action> {
+    let target = &append.targets[index as usize];
+    if SystemStream::of(target.stream.as_str()).is_none_or(|row| row.kind != Kind::ConnectorDefinitions) {
+        return Vec::new();
+    }
+    let mut events = append.events.iter().filter(|(target, _)| *target == index);
+    let (Some((_, event)), None) = (events.next(), events.next()) else { return Vec::new() };
+
+    let store = store.clone();
+    let target = target.clone();
+    let after = event.data().clone();
+    let compare = move || {
+        let before = match target.expected {
+            Expected::NoStream => "{}".into(),
+            Expected::Exactly(revision) => store.record_at(&target.stream, revision).ok()??.data(),
+            Expected::Any | Expected::Exists | Expected::SoftDeleted | Expected::Tombstoned => return None,
+        };
+        connector_changes(&before, &after)
+    };
+    blocking(compare).await.unwrap_or_default()
+}
+
+/// Compares two documents of `annals_client::connectors`. None if one of them cannot be parsed.
+fn connector_changes(before: &[u8], after: &[u8]) -> Option<Vec<Action>> {
+    let before: BTreeMap<String, Value> = serde_json::from_slice(before).ok()?;
+    let after: BTreeMap<String, Value> = serde_json::from_slice(after).ok()?;
+    let mut actions = Vec::new();
+    for (name, new) in &after {
+        let Some(old) = before.get(name) else {
+            actions.push(Action::new("connectors:create", name));
+            continue;
+        };
+        let mut changes = Vec::new();
+        if old["definition"] != new["definition"] {
+            changes.push("connectors:update");
+        }
+        if old["generation"] != new["generation"] {
+            changes.push("connectors:reset");
+        }
+        if old["paused"] != new["paused"] {
+            changes.push(if new["paused"] == true { "connectors:pause" } else { "connectors:resume" });
+        }
+        if changes.is_empty() && old != new {
+            // A replay, a skipped event, or a restart.
+            changes.push("connectors:change");
+        }
+        actions.extend(changes.into_iter().map(|change| Action::new(change, name)));
+    }
+    let deleted = before.keys().filter(|name| !after.contains_key(*name));
+    actions.extend(deleted.map(|name| Action::new("connectors:delete", name)));
+    Some(actions)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_change_of_a_connector_has_an_entry_that_names_it() {
+        let before = br#"{"gone":{},"kept":{"version":1},"reset":{"generation":1},"edited":{"definition":"a"}}"#;
+        let after =
+            br#"{"new":{},"kept":{"version":1},"reset":{"generation":2},"edited":{"definition":"b","paused":true}}"#;
+        let expected = [
+            ("connectors:update", "edited"),
+            ("connectors:pause", "edited"),
+            ("connectors:create", "new"),
+            ("connectors:reset", "reset"),
+            ("connectors:delete", "gone"),
+        ];
+        assert_eq!(connector_changes(before, after), Some(expected.map(|(name, on)| Action::new(name, on)).to_vec()));
+        assert_eq!(connector_changes(before, b"[]"), None);
+    }
+}

@@ -1,0 +1,114 @@
+//! The authors of commands, and the commands that each component of the server may propose.
+
+use std::sync::Arc;
+
+use annals_core::system_streams::{self, Kind};
+use annals_core::{Command, Housekeeping, Principal, StreamName};
+
+use crate::access::Caller;
+
+/// The party that proposes a command. It decides whose permissions apply.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Author<'a> {
+    /// A caller, with its own permissions.
+    Caller(&'a Caller),
+    /// A component, on its own initiative.
+    Component(Component),
+    /// A component, at the request of a caller. The handler has authorized the request, and the audit
+    /// trail names the caller.
+    ComponentFor(Component, &'a Caller),
+    /// A step of a projection, with the permissions of its owner. There is no owner without authentication.
+    Projection { owner: Option<&'a Arc<Principal>> },
+}
+
+impl<'a> Author<'a> {
+    /// Returns the caller that waits for the outcome, if there is one.
+    pub(super) fn caller(self) -> Option<&'a Caller> {
+        match self {
+            Author::Caller(caller) | Author::ComponentFor(_, caller) => Some(caller),
+            Author::Component(_) | Author::Projection { .. } => None,
+        }
+    }
+}
+
+/// A part of the server that writes to the log. Each may write only its own system streams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Component {
+    /// Accounts. A change of an account is one append together with its audit entry.
+    Accounts,
+    /// The audit trail.
+    Audit,
+    /// Reports of backups.
+    Backups,
+    /// Consumer groups.
+    Groups,
+    /// The registry of projections.
+    Projections,
+    /// Scavenging.
+    Scavenger,
+}
+
+impl Component {
+    /// True if the command stays within what belongs to this component.
+    pub(super) fn owns(self, command: &Command) -> bool {
+        match command {
+            Command::Append(append) => append.targets.iter().all(|target| self.owns_stream(&target.stream)),
+            Command::Delete { stream, .. } => self.owns_stream(stream),
+            Command::Housekeeping(housekeeping) => match housekeeping {
+                Housekeeping::StartScavenge { .. } | Housekeeping::Reclaim(_) | Housekeeping::StopScavenge { .. } => {
+                    self == Component::Scavenger
+                }
+                Housekeeping::ChangeProjection(_) => self == Component::Projections,
+                // `annals_raft` proposes these.
+                Housekeeping::AllocateNode { .. }
+                | Housekeeping::AcquireLease(_)
+                | Housekeeping::ReleaseLease { .. }
+                | Housekeeping::RaiseRules { .. } => false,
+            },
+            Command::Tombstone { .. } | Command::Import(_) | Command::Project(_) | Command::For { .. } => false,
+        }
+    }
+
+    /// True for the component's streams and for their metadata.
+    fn owns_stream(self, stream: &StreamName) -> bool {
+        let kinds: &[Kind] = match self {
+            Component::Accounts => &[Kind::Account, Kind::Audit],
+            Component::Audit => &[Kind::Audit],
+            Component::Backups => &[Kind::Backup],
+            Component::Groups => &[Kind::Group],
+            Component::Projections | Component::Scavenger => &[],
+        };
+        let described = stream.described();
+        let subject = described.as_ref().unwrap_or(stream);
+        system_streams::kind_of(subject.as_str()).is_some_and(|kind| kinds.contains(&kind))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_core::{Append, Expected};
+
+    use super::*;
+
+    fn append_to(name: &'static str) -> Command {
+        let stream = StreamName::new(name).expect("a valid name");
+        Command::Append(Append::single(stream, Expected::Any, Vec::new()))
+    }
+
+    #[test]
+    fn a_component_writes_only_its_own_streams() {
+        for name in ["$persistentSubscriptionConfig", "$$$persistentsubscription-s::g-parked"] {
+            assert!(Component::Groups.owns(&append_to(name)), "{name}");
+        }
+        for name in ["order-1", "$$order-1", "$user-ann", "$settings", "$audit", "$mine"] {
+            assert!(!Component::Groups.owns(&append_to(name)), "{name}");
+        }
+    }
+
+    #[test]
+    fn housekeeping_belongs_to_one_component() {
+        let stop = Command::Housekeeping(Housekeeping::StopScavenge { id: None });
+        assert!(Component::Scavenger.owns(&stop));
+        assert!(!Component::Projections.owns(&stop));
+    }
+}

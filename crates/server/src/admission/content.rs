@@ -1,0 +1,121 @@
+//! The check of events on which the server acts: default permissions, ACLs and snapshots.
+//!
+//! An event that the server could not use later is rejected now, so that it is not silently ignored.
+
+use annals_core::access::{Defaults, SETTINGS};
+use annals_core::{Acl, Append, Command, Event, Revision, Right, StreamName, snapshot};
+
+use super::author::Author;
+use super::wait::Wait;
+use crate::blocking::blocking;
+use crate::context::Context;
+use crate::status::Failure;
+
+/// Checks the content of a command.
+///
+/// # Errors
+/// [`Failure::Invalid`], [`Failure::RulesTooOld`], or [`Failure::AccessDenied`] for a snapshot.
+pub(super) async fn check(
+    context: &Context,
+    author: Author<'_>,
+    command: &Command,
+    wait: Wait<'_>,
+) -> Result<(), Failure> {
+    match command {
+        Command::Append(append) => {
+            if !append.targets.iter().any(|target| target.stream.is_system()) {
+                return Ok(());
+            }
+            for (target, event) in &append.events {
+                let stream = &append.targets[*target as usize].stream;
+                check_settings(stream, event)?;
+                if stream.is_metastream() {
+                    Acl::check_metadata(event.data()).map_err(|why| Failure::invalid("data", why))?;
+                }
+            }
+            // Rare, and boxed so that it does not enlarge the future of every append.
+            Box::pin(check_snapshots(context, author, append, wait)).await
+        }
+        // Imported metadata is history, and is kept as it was. Imported snapshots may precede their events;
+        // one that is ahead of its stream is never used.
+        Command::Import(import) => {
+            import.events.iter().try_for_each(|imported| check_settings(&imported.stream, &imported.event))
+        }
+        // A step writes neither settings nor snapshots, and the others have no events.
+        Command::Project(_)
+        | Command::Delete { .. }
+        | Command::Tombstone { .. }
+        | Command::For { .. }
+        | Command::Housekeeping(_) => Ok(()),
+    }
+}
+
+fn check_settings(stream: &StreamName, event: &Event) -> Result<(), Failure> {
+    if stream.as_str() != SETTINGS {
+        return Ok(());
+    }
+    Defaults::check(event.data()).map_err(|why| Failure::invalid("data", format!("{SETTINGS}: {why}")))
+}
+
+/// Rejects snapshots that nobody could use: in a log whose rules do not know them, or without the
+/// revision through which they reach. One that reaches beyond its stream would hide the next event.
+async fn check_snapshots(
+    context: &Context,
+    author: Author<'_>,
+    append: &Append,
+    wait: Wait<'_>,
+) -> Result<(), Failure> {
+    for (index, target) in (0u32..).zip(&append.targets) {
+        let is_written = target.role == annals_core::Role::Write;
+        let Some(stream) = target.stream.snapshot_of().filter(|_| is_written) else { continue };
+        check_level(context, wait).await?;
+
+        // Find the furthest revision that the snapshots for this stream claim.
+        let mut furthest = None;
+        for (_, event) in append.events.iter().filter(|(target, _)| *target == index) {
+            let through = snapshot::through(event.metadata()).ok_or_else(|| {
+                let why = "a snapshot says in its metadata, as JSON, through which revision of its stream it reaches: \
+                           {\"$through\": 1999}";
+                Failure::invalid("metadata", why)
+            })?;
+            furthest = furthest.max(Some(through));
+        }
+        let Some(through) = furthest else { continue };
+
+        // `apply` checks the permission too, but the next error would reveal the length of the stream.
+        if let Some(caller) = author.caller()
+            && !context.has_permission(caller, Right::Write, &target.stream)?
+        {
+            let why = "a snapshot needs $r, $w, $d and $mw on its stream, or $r, $w and the group $snapshots";
+            return Err(context.denied(caller, &target.stream, Right::Write, why));
+        }
+
+        if through.get() >= length_after(context, append, &stream).await? {
+            wait.for_earlier_appends(context).await?;
+            if through.get() >= length_after(context, append, &stream).await? {
+                let why = format!("a snapshot reaches through revision {through}, which {stream} does not have");
+                return Err(Failure::invalid("metadata", why));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn check_level(context: &Context, wait: Wait<'_>) -> Result<(), Failure> {
+    let has_snapshots = || context.node.store().registers().level() >= snapshot::LEVEL;
+    if !has_snapshots() {
+        // This node may not know yet that the level was raised.
+        context.node.read_barrier(wait.patience.outcome).await?;
+    }
+    if has_snapshots() { Ok(()) } else { Err(Failure::RulesTooOld { what: "snapshots", needed: snapshot::LEVEL }) }
+}
+
+/// Returns the number of events that a stream has at least, once the append is applied.
+async fn length_after(context: &Context, append: &Append, stream: &StreamName) -> Result<u64, Failure> {
+    let index = (0u32..).zip(&append.targets).find(|(_, target)| target.stream == *stream).map(|(index, _)| index);
+    let added = append.events.iter().filter(|(target, _)| Some(*target) == index).count();
+    let store = context.node.store().clone();
+    let stream = stream.clone();
+    let head = blocking(move || store.head(&stream)).await?;
+    Ok(Revision::after(head.last).get() + added as u64)
+}

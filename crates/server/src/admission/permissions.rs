@@ -1,0 +1,209 @@
+//! The first check of the gate: which streams and commands are open to an author at all.
+//!
+//! The result depends on the principal and on the table of system streams. ACLs are left to `apply`,
+//! except where its rules are weaker than those of this release.
+
+use std::sync::Arc;
+
+use annals_core::access::{self, Grant, STRICT_ACL_LEVEL, account_stream, asked};
+use annals_core::projection::Step;
+use annals_core::system_streams::{Kind, SystemStream, Writers};
+use annals_core::{Command, Principal, Proof, Right, Role, StreamName};
+
+use super::author::{Author, Component};
+use crate::access::Caller;
+use crate::context::Context;
+use crate::status::{Failure, broken};
+
+/// Returns the principal whose permissions `apply` must check; none if there is nothing for it to check.
+///
+/// # Errors
+/// [`Failure::AccessDenied`], [`Failure::Unauthenticated`] or [`Failure::RulesTooOld`].
+/// [`Failure::Broken`] for a command that the code of this author must never build.
+pub(super) fn check(
+    context: &Context,
+    author: Author<'_>,
+    command: &Command,
+) -> Result<Option<Arc<Principal>>, Failure> {
+    match author {
+        Author::Caller(caller) => check_caller(context, caller, command),
+        Author::Component(component) | Author::ComponentFor(component, _) if !component.owns(command) => {
+            Err(not_for(author))
+        }
+        Author::ComponentFor(Component::Accounts, caller) => check_account_change(context, caller, command),
+        Author::Component(_) | Author::ComponentFor(..) => Ok(None),
+        Author::Projection { owner } => match command {
+            Command::Project(step) => {
+                check_step(context, author, step)?;
+                Ok(owner.cloned())
+            }
+            Command::Append(_)
+            | Command::Delete { .. }
+            | Command::Tombstone { .. }
+            | Command::Import(_)
+            | Command::For { .. }
+            | Command::Housekeeping(_) => Err(not_for(author)),
+        },
+    }
+}
+
+fn check_caller(context: &Context, caller: &Caller, command: &Command) -> Result<Option<Arc<Principal>>, Failure> {
+    let principal = context.principal(caller)?;
+    if principal.as_ref().is_some_and(|principal| principal.proof == Proof::LocalToken) {
+        return Err(context.deny(caller, "streams:write", "the token for local use is for operating the node"));
+    }
+
+    let check = |stream, right| check_stream(context, caller, principal.as_deref(), stream, right);
+    match command {
+        Command::Append(append) => {
+            for target in &append.targets {
+                match target.role {
+                    Role::Write => check(&target.stream, Right::Write)?,
+                    // A check that fails reveals the state of the stream.
+                    Role::Check => check(&target.stream, Right::Read)?,
+                }
+            }
+        }
+        Command::Delete { stream, .. } => {
+            check(stream, Right::Delete)?;
+            check_acl_survives(context, caller, stream)?;
+        }
+        Command::Tombstone { stream, .. } => {
+            check(stream, Right::Delete)?;
+            if SystemStream::of(stream.as_str()).is_some_and(|row| row.kind == Kind::Audit) {
+                // Nothing could be audited afterwards, and no account could be changed.
+                return Err(denied_to_all(context, caller, stream, Right::Delete));
+            }
+        }
+        Command::Import(import) => {
+            context.permit_admin(caller, "backup:import")?;
+            for imported in &import.events {
+                check(&imported.stream, Right::Write)?;
+            }
+        }
+        Command::Project(_) | Command::For { .. } | Command::Housekeeping(_) => {
+            return Err(not_for(Author::Caller(caller)));
+        }
+    }
+    Ok(principal)
+}
+
+/// Checks one permission of a caller, as far as `apply` does not. There is no principal without
+/// authentication.
+fn check_stream(
+    context: &Context,
+    caller: &Caller,
+    principal: Option<&Principal>,
+    stream: &StreamName,
+    right: Right,
+) -> Result<(), Failure> {
+    let deny = |why| {
+        let (stream, right) = asked(stream, right);
+        Err(context.denied(caller, &stream, right, why))
+    };
+    if principal.is_some_and(|principal| !principal.is_known()) {
+        return deny("no credentials");
+    }
+    if !stream.is_system() {
+        return Ok(());
+    }
+
+    // Some streams are closed even to administrators.
+    let (subject, subject_right) = asked(stream, right);
+    let belongs_to_server = SystemStream::of(subject.as_str()).is_some_and(|row| row.writers == Writers::Server);
+    if right != Right::Read && (belongs_to_server || stream.is_virtual()) {
+        return Err(denied_to_all(context, caller, stream, right));
+    }
+    let Some(principal) = principal.filter(|principal| !principal.is_admin()) else { return Ok(()) };
+    if access::grant(principal, &subject, subject_right) == Grant::Never {
+        return deny("the system stream is for administrators");
+    }
+
+    // `apply` does not know the table, so it would let the defaults open any system stream. In a log at an
+    // older level it also has the weaker rule for metadata.
+    let is_checked_by_apply = !subject.is_system() && context.node.store().registers().level() >= STRICT_ACL_LEVEL;
+    if is_checked_by_apply { Ok(()) } else { context.permit(caller, right, stream) }
+}
+
+/// Rejects the soft delete of a stream with an ACL in a log whose rules would drop that ACL.
+fn check_acl_survives(context: &Context, caller: &Caller, stream: &StreamName) -> Result<(), Failure> {
+    let store = context.node.store();
+    if !context.access.is_required() || store.registers().level() >= STRICT_ACL_LEVEL {
+        return Ok(());
+    }
+    context.permit(caller, Right::Delete, stream)?;
+    let head = store.head(stream).map_err(|error| broken(&error))?;
+    match head.metadata.acl {
+        Some(_) => Err(Failure::RulesTooOld { what: "deletions that keep an ACL", needed: STRICT_ACL_LEVEL }),
+        None => Ok(()),
+    }
+}
+
+/// Checks that the caller may still change an account when the change is applied. An administrator's
+/// command is wrapped for that. Other callers change only their own account, at the revision they know.
+fn check_account_change(
+    context: &Context,
+    caller: &Caller,
+    command: &Command,
+) -> Result<Option<Arc<Principal>>, Failure> {
+    let Some(principal) = context.principal(caller)? else { return Ok(None) };
+    if principal.is_admin() {
+        return Ok(Some(principal));
+    }
+    let own_account = account_stream(&principal.name);
+    let is_own_or_audit =
+        |stream: &StreamName| Some(stream) == own_account.as_ref() || *stream == crate::access::audit::stream();
+    let changes_only_own_account = match command {
+        Command::Append(append) => append.targets.iter().all(|target| is_own_or_audit(&target.stream)),
+        Command::Delete { .. }
+        | Command::Tombstone { .. }
+        | Command::Import(_)
+        | Command::Project(_)
+        | Command::For { .. }
+        | Command::Housekeeping(_) => false,
+    };
+    if changes_only_own_account {
+        Ok(None)
+    } else {
+        Err(context.deny(caller, "users:update", "not in a group that may"))
+    }
+}
+
+/// Rejects a step that writes to a system stream other than the projection's own, whoever owns it.
+///
+/// A script can take the name of a stream from an event that any account has written. Metadata streams
+/// and snapshots are system streams too.
+fn check_step(context: &Context, author: Author<'_>, step: &Step) -> Result<(), Failure> {
+    let registry = context.node.store().projections();
+    // Its name tells which streams are its own. The runner has the projection from this registry.
+    let Some(projection) = registry.get(step.projection) else { return Err(Failure::NotReady) };
+    match step.foreign_streams(&projection.name).find(StreamName::is_system) {
+        Some(stream) => Err(denied(context, author, &stream, Right::Write, "projections write no system streams")),
+        None => Ok(()),
+    }
+}
+
+/// Returns the failure for a missing permission. It is audited if the author is a caller.
+pub(super) fn denied(context: &Context, author: Author<'_>, stream: &StreamName, right: Right, why: &str) -> Failure {
+    match author.caller() {
+        Some(caller) => context.denied(caller, stream, right, why),
+        None => Failure::AccessDenied { operation: right.operation(), stream: stream.to_string(), who: None },
+    }
+}
+
+/// Returns the failure for an operation that no permission allows.
+fn denied_to_all(context: &Context, caller: &Caller, stream: &StreamName, right: Right) -> Failure {
+    context.access.audit.denied(caller, right.operation(), stream.as_str(), "no caller may do this");
+    Failure::AccessDenied { operation: right.operation(), stream: stream.to_string(), who: None }
+}
+
+/// Returns the failure for a defect in the server: the author's code has built a command of another author.
+fn not_for(author: Author<'_>) -> Failure {
+    let author = match author {
+        Author::Caller(_) => "a caller".to_owned(),
+        Author::Component(component) | Author::ComponentFor(component, _) => format!("{component:?}"),
+        Author::Projection { .. } => "a projection".to_owned(),
+    };
+    tracing::error!(author, "rejected a command that its author must never propose");
+    Failure::Broken
+}
