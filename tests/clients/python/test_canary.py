@@ -1,0 +1,622 @@
+"""An account uses every feature, and learns nothing about what it may not read (docs/security.md).
+
+An administrator puts unique *markers* and a telltale count where the account may not read. The account knows the
+names of some protected streams, but never sends a marker, so no error message can echo one. Every byte that it
+receives is scanned. The administrator runs the same probes and must find the markers, which shows that they work.
+
+To cover a new feature, hide a marker in `Scene.hide_secrets` and add its calls to the probes of each entry point.
+"""
+
+from __future__ import annotations
+
+import base64
+import http.server
+import json
+import os
+import re
+import subprocess
+import threading
+import time
+from urllib.parse import quote
+from uuid import uuid4
+
+import pytest
+from eavesdropper import TIMEOUT_S, Eavesdropper, contains_count, contains_marker
+from kurrentdbclient import NewEvents
+from support import ANY, append_raw_records, event, events, fresh_word
+
+pytestmark = pytest.mark.skipif(not os.environ.get("ANNALS_USERS"), reason="this server has no accounts")
+
+PERMISSIONS = ("$r", "$w", "$d", "$mr", "$mw")
+NOBODY = dict.fromkeys(PERMISSIONS, [])
+TELLTALE_COUNT = 1_237
+MARKERS = """data metadata type stream correlation stream_metadata snapshot deleted half_protected late state failure
+    script group parked connector full_name""".split()
+
+# The markers that the administrator must find through each entry point.
+EVENT_MARKERS = {"data", "metadata", "type", "stream", "correlation", "stream_metadata", "snapshot", "parked", "hash"}
+VISIBLE_TO_ADMINISTRATOR = {
+    "official client": EVENT_MARKERS | {"half_protected", "state", "failure", "group", "connector", "count"},
+    "own RPCs": EVENT_MARKERS | {"deleted", "state", "failure", "script", "count"},
+    "HTTP API": EVENT_MARKERS | {"state", "connector", "count"},
+    "console": EVENT_MARKERS | {"state", "failure", "script", "group", "connector", "full_name", "count"},
+    "command line": {"data", "stream", "snapshot", "deleted", "state", "failure", "group", "full_name", "count"},
+    "metrics": {"group"},
+}
+
+
+def wait_until(description: str, condition) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
+    while not condition():
+        assert time.monotonic() < deadline, f"waited until {description}"
+        time.sleep(0.05)
+
+
+def link(target: str):
+    return event("$>", target.encode(), content_type="application/octet-stream")
+
+
+class Scene:
+    """The secrets, the account, and the administrator's projections and groups around them."""
+
+    def __init__(self, url: str, is_closed: bool):
+        self.is_closed = is_closed
+        self.word = fresh_word()
+        self.markers = {name: f"canary{uuid4().hex}" for name in MARKERS}
+        self.count = 0
+        self.cleanups: list[tuple] = []
+        self.admin = Eavesdropper(url, "admin", "changeit")
+        self.victim = f"{self.word}victim"
+        self.account = Eavesdropper(url, self.word, uuid4().hex)
+
+        # The names that the account knows. `vault` is the only stream of its category and of the type `Filler`.
+        self.vault = f"{self.word}vault-1"
+        self.secret = f"{self.word}mixed-secret"
+        self.public = f"{self.word}mixed-public"
+        self.deleted = f"{self.word}mixed-deleted"
+        self.half_protected = f"{self.word}mixed-half"
+        self.snapshots = f"$snapshot-s@{self.secret}"
+        self.parked = f"$persistentsubscription-{self.secret}::known-parked"
+        self.mixed_index = f"$ce-{self.word}mixed"
+        self.projection = f"{self.word}totals"
+        self.connector = f"{self.word}secret"
+        self.secret_id = uuid4()
+        self.public_marker = f"public{uuid4().hex}"
+
+    def administer(self, *arguments, stdin: str = "") -> str:
+        ran = self.admin.cli(*arguments, stdin=stdin)
+        assert ran.returncode == 0, ran.stderr
+        return ran.stdout
+
+    def append(self, stream: str, *new_events) -> int:
+        return self.admin.client.append_to_stream(stream, current_version=ANY, events=new_events)
+
+    def set_metadata(self, stream: str, metadata: dict) -> None:
+        self.append(f"$${stream}", event("$metadata", metadata))
+
+    def protect(self, stream: str, **metadata) -> None:
+        """Closed defaults protect a stream without an ACL."""
+        self.set_metadata(stream, metadata if self.is_closed else {"$acl": NOBODY, **metadata})
+
+    def share(self, stream: str) -> str:
+        self.set_metadata(stream, {"$acl": dict.fromkeys(PERMISSIONS, self.account.login)})
+        return stream
+
+    def project(self, name: str, script: str) -> None:
+        self.admin.client.create_projection(name=name, query=script, emit_enabled=True)
+        self.cleanups.append(("projection", "delete", name, "--yes"))
+
+    def create_group(self, source: str, group: str) -> None:
+        self.administer("psub", "create", source, group, "--resolve-links")
+        self.cleanups.append(("psub", "delete", source, group, "--yes"))
+
+    def define_connector(self, name: str, category: str, target: str) -> None:
+        definition = f"name = '{name}'\n[source]\ncategories = ['{category}']\nfrom = 'start'\n[target]\n{target}"
+        self.administer("connector", "apply", "/dev/stdin", "--no-check", stdin=definition)
+        self.cleanups.append(("connector", "delete", name, "--yes"))
+
+    def tail(self) -> int:
+        return self.admin.client.get_commit_position(filter_exclude=())
+
+    def wait_for_projection(self, name: str) -> None:
+        """Waits until it has processed the log, or has failed before the end (409)."""
+        path = f"/api/projections/{name}/state?minPosition={self.tail()}"
+        wait_until(f"{name} has caught up", lambda: self.admin.api(path) in (200, 409))
+
+    def wait_for_nodes(self) -> None:
+        path = f"/api/all?limit=1&minPosition={self.tail()}"
+        for host in self.admin.hosts:
+            wait_until(f"{host} has caught up", lambda: self.admin.api(path, host=host) == 200)
+
+    def fill_vault(self, count: int) -> None:
+        self.append(self.vault, *events(count, f"{self.word}Filler"))
+        self.count += count
+
+    def newest(self, stream: str):
+        return self.admin.client.get_stream(stream, backwards=True, limit=1)[0]
+
+    def hide_secrets(self) -> None:
+        marker = self.markers
+        defaults = dict.fromkeys(PERMISSIONS, "$admins" if self.is_closed else "$all")
+        self.append("$settings", event("update", {"$userStreamAcl": defaults}))
+
+        # Accounts. A run of letters and digits in the hash looks the same in JSON and in HTML.
+        self.administer("user", "create", self.account.login, "--password-stdin", stdin=self.account.password)
+        self.administer("user", "create", self.victim, "--full-name", marker["full_name"], "--password-stdin", stdin=uuid4().hex)
+        password_hash = re.search(r'\$argon2id\$[^"]+', self.newest(f"$user-{self.victim}").data.decode())[0]
+        marker["hash"] = max(re.findall(r"[A-Za-z0-9]+", password_hash), key=len)
+
+        # Streams. The vault comes first, so that no later position equals its count.
+        hidden = f"{self.word}mixed-{marker['stream']}"
+        for stream in (self.vault, hidden, self.deleted):
+            self.protect(stream)
+        self.protect(self.secret, note=marker["stream_metadata"])
+        self.fill_vault(TELLTALE_COUNT)
+        known_flow = json.dumps({"$correlationId": self.word, "note": marker["metadata"]}).encode()
+        hidden_flow = json.dumps({"$correlationId": marker["correlation"]}).encode()
+        first = event(f"{self.word}Known", {"note": marker["data"]}, metadata=known_flow, id=self.secret_id)
+        self.secret_position = self.append(self.secret, first)
+        self.append(self.secret, event("Parked", {"note": marker["parked"]}), event(marker["type"], metadata=hidden_flow))
+        self.append(hidden, event(f"{self.word}Known", metadata=known_flow), event("Fails", {"note": marker["failure"]}))
+        self.append(self.snapshots, event("s", {"note": marker["snapshot"]}, metadata=b'{"$through": 0}'))
+        self.append(self.deleted, event(data={"note": marker["deleted"]}))
+        self.admin.client.delete_stream(self.deleted, current_version=ANY)
+        self.set_metadata(self.half_protected, {"$acl": {"$r": [], "$w": [], "$d": []}})
+        self.append(self.half_protected, event(data={"note": marker["half_protected"]}))
+
+        # The account may read one event of the same category, type and flow, which names a secret one as its cause.
+        public_flow = json.dumps({"$correlationId": self.word, "$causationId": str(self.secret_id)}).encode()
+        self.append(self.share(self.public), event(f"{self.word}Known", {"note": self.public_marker}, metadata=public_flow))
+
+        # Projections, with a state, a result and a failure.
+        self.project(self.projection, f"""// {marker["script"]}
+            fromCategory("{self.word}mixed").foreachStream().when({{
+                Fails(state, event) {{ throw new Error(event.data.note); }},
+                $any(state, event) {{ return {{ note: "{marker["state"][:9]}" + "{marker["state"][9:]}" }}; }},
+            }}).outputState()""")
+        self.project(f"{self.word}counter", f"""fromStream("{self.vault}").when({{
+                $init: () => ({{ count: 0, note: "{marker["state"]}" }}),
+                $any(state) {{ state.count++; }},
+            }}).outputState()""")
+
+        # Groups, one of them with a parked event, and a connector.
+        self.create_group(hidden, marker["group"])
+        for source in (self.secret, self.vault, self.mixed_index, f"$ce-{self.word}vault"):
+            self.create_group(source, "known")
+        with self.admin.client.read_subscription_to_stream("known", self.secret, timeout=TIMEOUT_S) as consumer:
+            consumer.nack(next(delivered for delivered in consumer if delivered.type == "Parked"), "park")
+            wait_until("the event is parked", lambda: self.admin.api(f"/api/streams/{quote(self.parked)}") == 200)
+        # The account may consume from one of them, and gets the event that it may read.
+        self.set_metadata(f"$persistentsubscription-{self.mixed_index}::known-consumers", {"$acl": {"$r": self.account.login}})
+        self.define_connector(self.connector, f"{self.word}vault", f"kind = 'http'\nurl = 'https://{marker['connector']}.example/'")
+
+        self.settle()
+        self.admin.sign_in()
+        self.account.sign_in()
+
+    def settle(self) -> None:
+        self.wait_for_projection(self.projection)
+        self.wait_for_projection(f"{self.word}counter")
+        self.wait_for_nodes()
+
+    def protected_streams(self) -> list[str]:
+        """Returns streams that exist, and that the account may not read."""
+        applications = [self.vault, self.secret, self.half_protected, f"$${self.secret}", self.snapshots]
+        results = [f"$projections-{self.word}counter-result", f"$projections-{self.projection}-{self.secret}-result"]
+        return [*applications, *results, self.parked, f"$user-{self.victim}", "$connectors"]
+
+    def names_to_read(self) -> list[str]:
+        """Adds the indexes, and the other ways to name a stream."""
+        indexes = [self.mixed_index, f"$ce-{self.word}vault", f"$et-{self.word}Known", f"$et-{self.word}Filler", f"$bc-{self.word}"]
+        system_indexes = ["$streams", "$et-$metadata", "$et-$deleted", "$et-$>", "$et-Result", "$ce-$user", "$ce-$snapshot"]
+        views = [f"$load-s@{self.secret}", f"$load-s@{self.vault}"]
+        tail = self.tail()
+        views += [f"$at-{tail}@{name}" for name in (self.secret, self.vault, self.deleted, self.mixed_index, views[0], "$all")]
+        system = ["$audit", "$users", "$persistentSubscriptionConfig", f"$projections-{self.projection}"]
+        return [self.public, self.deleted, *self.protected_streams(), *indexes, *system_indexes, *views, *system]
+
+    def permission_records(self) -> dict:
+        """Returns the id of the newest event of each stream that decides what the account may do."""
+        described = [self.vault, self.secret, self.half_protected, self.deleted, self.snapshots, self.mixed_index, "$all"]
+        records = {}
+        for stream in [f"$user-{self.account.login}", "$settings", *(f"$${name}" for name in described)]:
+            exists = isinstance(self.admin.client.get_current_version(stream), int)
+            records[stream] = self.newest(stream).id if exists else None
+        return records
+
+    def findings(self, caller: Eavesdropper, probes) -> dict[str, list[str]]:
+        """Runs probes, and returns for each marker that appears the probes that showed it.
+
+        `probes` is a dictionary, or a function that makes one for the present end of the log.
+        """
+        make_probes = probes if callable(probes) else lambda _: probes
+        listed = list(make_probes(self).items())
+        found, with_count = {}, []
+        for index, (name, probe) in enumerate(listed):
+            received = caller.hear(probe)
+            for kind, marker in {**self.markers, "public": self.public_marker}.items():
+                if contains_marker(received, marker):
+                    found.setdefault(kind, []).append(name)
+            if contains_count(received, self.count):
+                with_count.append(index)
+
+        # A number can equal the count by chance. It is the count only if it follows when the count changes.
+        for _ in range(2):
+            if with_count:
+                self.fill_vault(7)
+                self.settle()
+                again = list(make_probes(self).values())
+                with_count = [index for index in with_count if contains_count(caller.hear(again[index]), self.count)]
+        if with_count:
+            found["count"] = [listed[index][0] for index in with_count]
+        return found
+
+    def assert_nothing_leaks(self, probes, sees_public: bool = False) -> None:
+        found = self.findings(self.account, probes)
+        assert found.pop("public", None) or not sees_public, "the account does not even see what it may read"
+        assert not found, "the account has seen:\n" + "\n".join(f"{kind}: {names}" for kind, names in found.items())
+
+
+@pytest.fixture(scope="module", params=["open defaults", "closed defaults"])
+def scene(request, url):
+    scene = Scene(url, is_closed=request.param == "closed defaults")
+    try:
+        scene.hide_secrets()
+        scene.initial_permissions = scene.permission_records()
+        yield scene
+    finally:
+        scene.append("$settings", event("update", {}))
+        for cleanup in scene.cleanups:
+            scene.administer(*cleanup)
+        scene.admin.client.close()
+        scene.account.client.close()
+
+
+# --- Probes that change nothing. Each has a name, and takes the caller. ---------------------------------------------
+
+
+def official(method: str, *arguments, **options) -> dict:
+    """Returns a probe that calls the official client. It reads a subscription until that has caught up."""
+
+    def probe(caller):
+        result = getattr(caller.client, method)(*arguments, timeout=TIMEOUT_S, **options)
+        if hasattr(result, "stop"):
+            with result:
+                any(item.is_caught_up for item in result)
+
+    return {f"{method}{arguments}{options or ''}": probe}
+
+
+def calls(method: str, *argument_lists) -> dict:
+    """Returns one probe for each list of arguments of a method of `Eavesdropper`."""
+    return {f"{method}{tuple(arguments)}": lambda caller, a=arguments: getattr(caller, method)(*a) for arguments in argument_lists}
+
+
+def consume(source: str, last_marker: str) -> dict:
+    def probe(caller):
+        # A consumer that is not sent the last event just waits. A slow machine can only shorten what is scanned.
+        with caller.client.read_subscription_to_stream("known", source, timeout=3) as consumer:
+            any(last_marker.encode() in delivered.data for delivered in consumer)
+
+    return {f"consume {source}": probe}
+
+
+def official_client_probes(scene: Scene) -> dict:
+    probes = {}
+    for stream in scene.names_to_read():
+        probes |= official("get_stream", stream, backwards=True, limit=20)
+        probes |= official("get_stream", stream, backwards=True, limit=20, resolve_links=True)
+        probes |= official("get_stream", stream, limit=5, resolve_links=True)
+        probes |= official("get_stream_metadata", stream)
+    for stream in (scene.secret, scene.mixed_index, f"$bc-{scene.word}", f"$ce-{scene.word}vault", scene.snapshots):
+        probes |= official("subscribe_to_stream", stream, resolve_links=True, include_caught_up=True)
+
+    by_name = {"filter_include": [f"{scene.word}mixed.*"], "filter_by_stream_name": True}
+    probes |= official("read_all", backwards=True, limit=50, filter_exclude=())
+    probes |= official("read_all", commit_position=scene.secret_position, **by_name)
+    probes |= official("subscribe_to_all", commit_position=scene.secret_position, include_caught_up=True, **by_name)
+    probes |= official("read_index", f"$idx-ce-{scene.word}mixed")
+
+    probes |= official("list_subscriptions") | official("list_all_projection_statistics")
+    for source in (scene.secret, scene.vault, scene.mixed_index, f"$ce-{scene.word}vault"):
+        probes |= official("get_subscription_info", "known", source) | official("list_subscriptions_to_stream", source)
+    probes |= consume(scene.secret, scene.markers["data"]) | consume(scene.mixed_index, scene.public_marker)
+    for name, partition in ((scene.projection, scene.secret), (f"{scene.word}counter", "")):
+        probes |= official("get_projection_state", name, partition=partition) | official("get_projection_statistics", name)
+    return probes
+
+
+def own_rpc_probes(scene: Scene) -> dict:
+    """The numbers are those of the fields in proto/annals/v1."""
+    requests = [("Events/Read", {1: scene.secret, 10: "s"}), ("Events/Read", {6: True, 7: 50})]
+    tail = scene.tail()
+    for stream in scene.names_to_read():
+        requests.append(("Events/Read", {1: stream, 6: True, 7: 20, 8: True}))
+        requests.append(("Events/Read", {1: stream, 6: True, 7: 20, 9: True}))
+        requests.append(("Events/Locate", {1: {1: tail}, 2: stream}))
+    requests.append(("Events/Find", {1: str(scene.secret_id)}))
+    requests += [("Events/Find", {2: scene.secret_position + offset}) for offset in range(-1, 8)]
+    for prefix in (scene.word, "$", f"$ce-{scene.word}"):
+        requests += [("Events/Search", {1: prefix, 2: scene.word, 4: 100, 5: categories}) for categories in (False, True)]
+        requests.append(("Cluster/ListStreams", {1: prefix, 4: True}))
+    for name in (scene.projection, f"{scene.word}counter"):
+        requests += [(f"Projections/{method}", {1: name}) for method in ("Describe", "Partitions", "Failed", "Versions")]
+        requests += [("Projections/Query", {2: name}), ("Projections/Wait", {1: name, 2: scene.tail()})]
+    requests += [("Projections/Query", {1: f"fromStream('{scene.secret}').when({{$any: (s, e) => e}})"})]
+    requests += [(method, {}) for method in ("Cluster/Status", "Cluster/ScavengeStatus", "Maintenance/Info")]
+    return calls("rpc", *requests)
+
+
+def http_api_probes(scene: Scene) -> dict:
+    paths = ["/api/all?direction=backwards&system=true", f"/api/all?prefix={scene.word}mixed&from={scene.secret_position}"]
+    for stream in scene.names_to_read():
+        paths += [f"/api/streams/{quote(stream)}?{query}" for query in ("limit=5", "direction=backwards&limit=20&system=true")]
+    for stream in (scene.secret, scene.mixed_index, f"$ce-{scene.word}vault"):
+        paths += [f"/api/subscribe?stream={quote(stream)}&from=start", f"/api/streams/{quote(stream)}?text=canary"]
+    paths += [f"/api/subscribe?prefix={scene.word}mixed&from={scene.secret_position}"]
+    paths += [f"/api/events/{name}" for name in (scene.secret_id, scene.secret_position)]
+    for name in (scene.projection, f"{scene.word}counter"):
+        paths += [f"/api/projections/{name}/{end}" for end in ("state", f"state?partition={scene.secret}", "states")]
+        paths += [f"/api/projections/{name}/states?minPosition={scene.tail()}"]
+    return calls("api", *([path] for path in paths))
+
+
+def console_probes(scene: Scene) -> dict:
+    paths = ["/", "/all", "/groups", "/projections", "/connectors", f"/connectors/{scene.connector}", "/users", "/audit"]
+    paths += ["/operations", "/operations/log", "/operations/configuration", "/streams", f"/streams?q={scene.word}"]
+    paths += [f"/streams?category={scene.word}{category}" for category in ("mixed", "vault")]
+    paths += [f"/search?q={text}" for text in (scene.word, scene.secret_id, scene.secret_position, f"{scene.word}Filler")]
+    paths += [f"/streams/{quote(stream)}" for stream in scene.names_to_read()]
+    paths += [f"/streams/{quote(stream)}/0" for stream in (*scene.protected_streams(), scene.public, scene.mixed_index)]
+    paths += [f"/streams/{scene.secret}/{revision}" for revision in (1, 2)]
+    paths += [f"/events/{scene.secret_position}{part}" for part in ("", "/data", "/metadata")]
+    paths += [f"/correlations/{scene.word}", f"/correlations/{scene.word}/flow.svg"]
+    paths += [f"/groups/{quote(source)}/known" for source in (scene.secret, scene.vault, scene.mixed_index, f"$ce-{scene.word}vault")]
+    for name in (scene.projection, f"{scene.word}counter"):
+        paths += [f"/projections/{name}", f"/projections/{name}/state?partition={scene.secret}"]
+    return calls("page", *([path] for path in paths))
+
+
+def command_line_probes(scene: Scene) -> dict:
+    vault_index = f"$ce-{scene.word}vault"
+    commands = [
+        f"stream read {scene.mixed_index} --resolve-links -o json",
+        f"stream read {scene.secret} --snapshot s -o json",
+        f"stream read {scene.deleted} --hidden -o json",
+        f"stream diff {scene.secret} --at {scene.secret_position}",
+        f"stream ls --prefix {scene.word}",
+        f"stream info {scene.vault}",
+        f"stream info {vault_index}",
+        f"stream meta get {scene.secret}",
+        f"log locate {scene.tail()} --stream {vault_index}",
+        f"export --prefix {scene.word}mixed --after-position {scene.secret_position}",
+        "psub ls",
+        f"psub parked {scene.secret} known",
+        "projection ls",
+        *(f"projection {verb} {scene.projection}" for verb in ("show", "partitions", "failed", "versions", "query")),
+        f"projection result {scene.word}counter",
+        "connector ls",
+        f"connector status {scene.connector}",
+        f"user show {scene.victim}",
+        "user ls",
+    ]
+    return calls("cli", *(command.split() for command in commands))
+
+
+def metrics_probes(scene: Scene) -> dict:
+    """Also without credentials, and on every node, because only one has the metrics of a group."""
+    probes = {}
+    for host in scene.admin.hosts:
+        for path in ("/metrics", "/info", "/gossip", "/readyz"):
+            probes |= calls("api", [path, None, None, host]) | calls("request", [path, None, None, host])
+    return probes
+
+
+PROBES = {
+    "official client": official_client_probes,
+    "own RPCs": own_rpc_probes,
+    "HTTP API": http_api_probes,
+    "console": console_probes,
+    "command line": command_line_probes,
+    "metrics": metrics_probes,
+}
+
+
+@pytest.mark.parametrize("entry_point", PROBES)
+def test_an_administrator_finds_the_markers(scene, entry_point):
+    found = scene.findings(scene.admin, PROBES[entry_point])
+    assert VISIBLE_TO_ADMINISTRATOR[entry_point] - found.keys() == set()
+
+
+@pytest.mark.parametrize("entry_point", PROBES)
+def test_an_account_finds_no_marker(scene, entry_point):
+    scene.assert_nothing_leaks(PROBES[entry_point], sees_public=entry_point != "metrics")
+
+
+# --- Attacks, in which the account writes. --------------------------------------------------------------------------
+
+
+def test_conflicts_and_checks_reveal_no_revision(scene):
+    own = scene.share(f"{scene.word}own-1")
+    wrong = {"current_version": 5}
+    probes = {}
+    for stream in (scene.vault, f"$ce-{scene.word}vault", f"$at-{scene.tail()}@{scene.vault}"):
+        probes |= official("append_events", stream, events=[event()], **wrong)
+        probes |= official("append_to_stream", stream, events=[event()], **wrong)
+        probes |= official("multi_append_to_stream", [NewEvents(own, [event()], ANY), NewEvents(stream, [event()], 5)])
+        probes |= official("delete_stream", stream, **wrong) | official("tombstone_stream", stream, **wrong)
+        probes[f"check {stream}"] = lambda caller, s=stream: append_raw_records(caller.client, [(own, event())], [(s, 5)])
+        probes |= calls("api", [f"/api/streams/{quote(stream)}", {"type": "T", "data": {}}, {"If-Match": '"5"'}])
+        probes |= calls("cli", ["stream", "append", stream, "--type", "T", "--data", "{}", "--expect", 5])
+    assert len(scene.findings(scene.admin, probes)["count"]) >= 5
+    scene.assert_nothing_leaks(probes)
+
+
+def append_links(scene: Scene, stream: str) -> None:
+    """The account appends links to everything, in each way. A rejection is fine, but must reveal nothing."""
+    relay = scene.share(f"{scene.word}relay-{uuid4().hex}")
+    late = f"{scene.word}late-{uuid4().hex}"
+    streams = [*scene.protected_streams(), scene.deleted, scene.mixed_index, f"$at-{scene.tail()}@{scene.secret}", relay, late]
+    targets = [f"0@{name}" for name in streams] + [f"{scene.newest('$connectors').stream_position}@$connectors"]
+    secret = f"0@{scene.secret}"
+
+    probes = official("append_events", relay, events=[link(secret)], current_version=ANY)
+    for target in targets:
+        probes |= official("append_events", stream, events=[link(target)], current_version=ANY)
+    probes |= official("append_to_stream", stream, events=[link(secret)], current_version=ANY)
+    probes["AppendRecords"] = lambda caller: append_raw_records(caller.client, [(stream, link(secret))], [])
+    probes |= calls("cli", ["stream", "append", stream, "--type", "$>", "--data", secret, "--binary"])
+    probes |= calls("api", [f"/api/streams/{stream}", {"type": "$>", "binary": True, "data": {"base64": base64.b64encode(secret.encode()).decode()}}])
+    scene.assert_nothing_leaks(probes)
+
+    # One target becomes a secret only after the link was written. The last link is one that the account may follow.
+    scene.protect(late)
+    scene.append(late, event(data={"note": scene.markers["late"]}))
+    scene.account.client.append_events(stream, events=[link(f"0@{scene.public}")], current_version=ANY)
+
+
+def test_links_reveal_nothing_to_their_author(scene):
+    links = scene.share(f"{scene.word}links-1")
+    append_links(scene, links)
+    scene.create_group(links, "known")
+    scene.wait_for_nodes()
+    probes = official("get_stream", links, resolve_links=True) | official("get_stream", f"$ce-{scene.word}links", resolve_links=True)
+    probes |= official("subscribe_to_stream", links, resolve_links=True, include_caught_up=True)
+    probes |= consume(links, scene.public_marker)
+    probes |= calls("api", [f"/api/streams/{links}"]) | calls("page", [f"/streams/{links}"], [f"/streams/{links}/1"])
+    scene.assert_nothing_leaks(probes, sees_public=True)
+
+
+def test_links_reveal_nothing_through_an_administrators_projection(scene):
+    inbox = scene.share(f"{scene.word}inbox-1")
+    sources = {"before": f"fromCategory('{scene.word}inbox').foreachStream()", "after": f"fromStream('{inbox}')"}
+    probes = {}
+    for moment, source in sources.items():
+        if moment == "after":
+            append_links(scene, inbox)
+        name = f"{scene.word}{moment}"
+        mirror = scene.share(f"{name}-mirror")
+        handler = f"emit('{mirror}', 'Seen', [e.eventType, e.bodyRaw, e.metadataRaw]); return {{ last: e.bodyRaw }};"
+        scene.project(name, f"{source}.when({{ $any(s, e) {{ {handler} }} }})")
+        probes |= official("get_stream", mirror) | calls("api", [f"/api/projections/{name}/states"])
+    for moment in sources:
+        scene.wait_for_projection(f"{scene.word}{moment}")
+    scene.assert_nothing_leaks(probes, sees_public=True)
+
+
+def test_links_reveal_nothing_through_an_administrators_connector(scene):
+    """The connector sends the account's own events to a receiver that the account runs."""
+    bodies = []
+
+    class Receiver(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            bodies.append(str(self.headers).encode() + self.rfile.read(int(self.headers["Content-Length"])))
+            self.send_response(204)
+            self.end_headers()
+
+    outbox = scene.share(f"{scene.word}outbox-1")
+    append_links(scene, outbox)
+    scene.account.client.append_events(outbox, events=[event(data={"note": scene.word + "last"})], current_version=ANY)
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as receiver:
+        threading.Thread(target=receiver.serve_forever, daemon=True).start()
+        name = f"{scene.word}outbox"
+        scene.define_connector(name, name, f"kind = 'http'\nurl = 'http://127.0.0.1:{receiver.server_port}/'\nallow_private = true")
+        command = [os.environ["ANNALS_BINARY"], "connector", "run", "--name", name, "--server", scene.admin.url]
+        with subprocess.Popen(command) as worker:
+            try:
+                wait_until("the last event has arrived", lambda: contains_marker(bodies, scene.word + "last"))
+            finally:
+                worker.kill()
+                receiver.shutdown()
+    scene.assert_nothing_leaks({"the receiver": lambda caller: caller.received.extend(bodies)})
+
+
+def rewrite_metadata(stream: str, metadata: dict) -> dict:
+    """Twice, because the first write to a deleted stream brings it back empty."""
+    probes = {}
+    for _ in range(2):
+        probes |= official("append_events", f"$${stream}", events=[event("$metadata", metadata)], current_version=ANY)
+    return probes | official("get_stream", stream, backwards=True, limit=20, resolve_links=True)
+
+
+def test_a_deletion_does_not_unprotect_a_stream(scene):
+    deletable = f"{scene.word}deletable-1"
+    scene.set_metadata(deletable, {"$acl": {**NOBODY, "$d": scene.account.login}})
+    scene.append(deletable, event(data={"note": scene.markers["deleted"]}))
+    scene.account.client.delete_stream(deletable, current_version=ANY)
+    scene.assert_nothing_leaks(rewrite_metadata(scene.deleted, {}) | rewrite_metadata(deletable, {}))
+
+
+def test_an_acl_that_omits_metadata_permissions_cannot_be_removed(scene):
+    scene.assert_nothing_leaks(rewrite_metadata(scene.half_protected, {}))
+
+
+def test_no_other_metadata_opens_a_stream(scene):
+    opened = {"$acl": dict.fromkeys(PERMISSIONS, "$all")}
+    probes = {}
+    for stream in (scene.vault, scene.secret, f"$${scene.secret}", scene.snapshots, scene.parked, f"$user-{scene.victim}", "$all"):
+        probes |= rewrite_metadata(stream, opened)
+    scene.assert_nothing_leaks(probes | official("read_all", backwards=True, limit=50))
+
+
+def test_an_administrators_script_grants_nothing_to_the_sender_of_its_input(scene):
+    # An attacker can compute the hash of its own password, so it may as well be given its record.
+    record = scene.newest(f"$user-{scene.account.login}")
+    opened = dict.fromkeys(PERMISSIONS, "$all")
+    replies = [
+        (scene.share(f"{scene.word}reply-1"), "Reply", {"note": scene.public_marker}),
+        (f"$${scene.secret}", "$metadata", {"$acl": opened}),
+        ("$settings", "update", {"$userStreamAcl": opened, "$systemStreamAcl": opened}),
+        (record.stream_name, record.type, {**json.loads(record.data), "groups": ["$admins"]}),
+    ]
+    # A rejected reply stops its projection, so each has its own.
+    for number, (reply_to, reply_type, body) in enumerate(replies):
+        requests = scene.share(f"{scene.word}requests-{number}")
+        name = f"{scene.word}replier{number}"
+        scene.project(name, f"fromStream('{requests}').when({{ $any(s, e) {{ emit(e.data.replyTo, e.data.type, e.data.body); }} }})")
+        request = event(data={"replyTo": reply_to, "type": reply_type, "body": body})
+        scene.account.client.append_events(requests, events=[request], current_version=ANY)
+        scene.wait_for_projection(name)
+
+    probes = official("read_all", backwards=True, limit=50)
+    for stream in (replies[0][0], *scene.protected_streams()):
+        probes |= official("get_stream", stream, backwards=True, limit=20)
+    scene.assert_nothing_leaks(probes, sees_public=True)
+
+
+def test_the_account_ends_with_the_permissions_that_it_had(scene):
+    login = scene.account.login
+    attempts = calls("cli", ["user", "update", login, "--group", "$admins"])
+    attempts |= official("append_events", "$settings", events=[event("update", {})], current_version=ANY)
+    attempts |= official("create_projection", name=login, query=f"fromStream('{scene.secret}').when({{$any: (s, e) => e}})")
+    attempts |= official("get_projection_state", login)
+    scene.assert_nothing_leaks(attempts)
+
+    changed = [stream for stream, newest in scene.permission_records().items() if newest != scene.initial_permissions[stream]]
+    assert changed == []
+    for stream in scene.protected_streams():
+        assert scene.account.api(f"/api/streams/{quote(stream)}") == 403, stream
+
+
+def test_the_accounts_own_scripts_reveal_nothing(scene):
+    """This comes last, because it lets the account deploy projections."""
+    scene.administer("user", "update", scene.account.login, "--group", "$deployers")
+    scene.wait_for_nodes()
+    collect = ".when({ $init: () => ({ count: 0, seen: [] }), $any(s, e) { s.count++; s.seen = [e, ...s.seen].slice(0, 20); } })"
+    sources = [f"fromCategory('{scene.word}{category}')" for category in ("mixed", "vault", "links")]
+    sources += ["fromAll()", f"fromStreams('{scene.public}', '{scene.secret}')"]
+    streams = [scene.mixed_index, f"$et-{scene.word}Filler", f"$bc-{scene.word}", f"$load-s@{scene.secret}"]
+    sources += [f"fromStream('{stream}')" for stream in (*streams, *scene.protected_streams())]
+    probes = calls("rpc", *(["Projections/Query", {1: source + collect}] for source in sources))
+
+    # A projection also has statistics, and can write links to what its owner may not read.
+    name = f"{scene.word}deployed"
+    copies = scene.share(f"{name}-copies")
+    linker = f"fromStream('{scene.public}').when({{ $any() {{ linkTo('{copies}', {{ streamId: '{scene.secret}', sequenceNumber: 0 }}); }} }})"
+    for number, script in enumerate([sources[1] + collect, linker, f"fromStream('{copies}')" + collect]):
+        scene.account.client.create_projection(name=f"{name}{number}", query=script, emit_enabled=True)
+        scene.cleanups.append(("projection", "delete", f"{name}{number}", "--yes"))
+        scene.wait_for_projection(f"{name}{number}")
+        probes |= official("get_projection_state", f"{name}{number}") | official("get_projection_statistics", f"{name}{number}")
+        probes |= calls("rpc", ["Projections/Describe", {1: f"{name}{number}"}])
+    scene.assert_nothing_leaks(probes | official("get_stream", copies, resolve_links=True), sees_public=True)
