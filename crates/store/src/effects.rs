@@ -185,7 +185,7 @@ impl<'s> Effects<'s> {
                 let record = self.record(Position::new(position))?;
                 // Stubs are here only after a catch-up, which has brought views with these events.
                 if !record.is_reclaimed() {
-                    self.views.event(&projection, &record)?;
+                    self.views.event(std::slice::from_ref(&projection), &record)?;
                 }
             }
             self.views.keep_empty(&projection);
@@ -195,7 +195,11 @@ impl<'s> Effects<'s> {
 
     /// Folds a new event into the inline projections. A catch-up does not: it pulls their views.
     pub(crate) fn fold_inline(&mut self, record: &Record) -> Result<(), Error> {
-        self.totals.projections.inline().iter().try_for_each(|projection| self.views.event(projection, record))
+        let projections = self.totals.projections.inline();
+        if projections.is_empty() {
+            return Ok(());
+        }
+        self.views.event(projections, record)
     }
 
     /// Removes all views.

@@ -9,10 +9,11 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::sync::Arc;
 
 use annals_core::Position;
-use annals_core::projection::inline::{Document, InlineEvent};
-use annals_core::projection::{Folded, Id, Projection, View};
+use annals_core::projection::inline::{Document, InlineEvent, ScannedEvent};
+use annals_core::projection::{Folded, Id, Inline, Projection, View};
 use annals_core::seeded::{self, Bug};
 use rocksdb::WriteBatch;
 
@@ -68,11 +69,15 @@ impl<'d> ViewWrites<'d> {
         Ok(())
     }
 
-    /// Folds an event into an inline projection, if that selects it.
-    pub(crate) fn event(&mut self, projection: &Projection, record: &Record) -> Result<(), Error> {
-        let Some(inline) = &projection.inline else { return Ok(()) };
-        let (stream, event_type) = (record.stream(), record.event_type());
-        let Some(handler) = inline.handler(stream, event_type) else { return Ok(()) };
+    /// Folds an event into those of these inline projections that select it.
+    pub(crate) fn event(&mut self, projections: &[Arc<Projection>], record: &Record) -> Result<(), Error> {
+        let stream = record.stream();
+        let event_type = record.event_type();
+        let rules = projections.iter().filter_map(|projection| projection.inline.as_deref());
+        if rules.clone().all(|inline| inline.handler(stream, event_type).is_none()) {
+            return Ok(());
+        }
+
         let event = InlineEvent {
             stream,
             revision: record.revision().get(),
@@ -82,7 +87,18 @@ impl<'d> ViewWrites<'d> {
             data: record.data_slice(),
             metadata: record.metadata_slice(),
         };
-        let Some(partition) = inline.partition(&event) else {
+        let scanned = Inline::scan(rules, event);
+        for projection in projections {
+            self.fold(projection, &scanned)?;
+        }
+        Ok(())
+    }
+
+    fn fold(&mut self, projection: &Projection, scanned: &ScannedEvent<'_>) -> Result<(), Error> {
+        let event = scanned.event();
+        let Some(inline) = &projection.inline else { return Ok(()) };
+        let Some(handler) = inline.handler(event.stream, event.event_type) else { return Ok(()) };
+        let Some(partition) = inline.partition(scanned) else {
             *self.missed.entry(projection.id).or_default() += 1;
             return Ok(());
         };
@@ -101,7 +117,7 @@ impl<'d> ViewWrites<'d> {
             PendingView::Whole(view) => view.as_ref().map(|view| Document::decode(&view.state)).unwrap_or_default(),
             PendingView::Inline(document) => std::mem::take(document),
         };
-        let missed = handler.fold(&mut document, &event);
+        let missed = handler.fold(&mut document, scanned);
         (*position, *view) = (event.position, PendingView::Inline(document));
         if missed > 0 {
             *self.missed.entry(projection.id).or_default() += missed;

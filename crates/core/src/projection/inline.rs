@@ -11,10 +11,12 @@
 //! on each event together with its append.
 //!
 //! - Nothing can fail, loop or grow. An operation that cannot be carried out does nothing and is counted.
+//! - The JSON of an event is scanned once, whatever the number of projections and pointers ([`Inline::scan`]).
 //! - The meaning of an operation is part of the log's format: a change needs a rules level.
 
 mod document;
 mod pointer;
+mod scan;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,8 +26,8 @@ use serde_json::value::RawValue;
 
 pub use self::document::{DOCUMENT_BYTES_MAX, Document, FIELDS_MAX};
 use self::document::{Operator, Scalar};
-pub use self::pointer::InlineEvent;
 use self::pointer::Pointer;
+pub use self::pointer::{InlineEvent, ScannedEvent};
 use super::Partition;
 use crate::command::put_bytes;
 use crate::wire::{DecodeError, Input};
@@ -137,11 +139,23 @@ impl Inline {
         self.handlers.get(event_type).filter(|_| is_selected)
     }
 
+    /// Finds the values that these projections need of an event. The cost is proportional to the size of the event.
+    pub fn scan<'a>(projections: impl IntoIterator<Item = &'a Inline>, event: InlineEvent<'a>) -> ScannedEvent<'a> {
+        let pointers = projections.into_iter().filter_map(|projection| {
+            let handler = projection.handler(event.stream, event.event_type)?;
+            Some(projection.key.iter().chain(handler.pointers()))
+        });
+        ScannedEvent::new(event, pointers.flatten())
+    }
+
     /// Returns the partition of an event. None if its key is missing, too long, or neither text nor number.
-    pub fn partition(&self, event: &InlineEvent<'_>) -> Option<Partition> {
+    ///
+    /// # Panics
+    /// If the projection does not select the event, or the event was not scanned for it.
+    pub fn partition(&self, event: &ScannedEvent<'_>) -> Option<Partition> {
         match &self.key {
             None => Some(Partition::root()),
-            Some(key) => Partition::new(key.find(event)?.into_name()?).ok(),
+            Some(key) => Partition::new(event.find(key)?.into_name()?).ok(),
         }
     }
 
@@ -181,9 +195,19 @@ impl Handler {
         Ok(Handler { operations: Some(operations) })
     }
 
+    fn pointers(&self) -> impl Iterator<Item = &Pointer> {
+        self.operations.iter().flatten().filter_map(|(_, _, operand)| match operand {
+            Operand::Of(pointer) => Some(pointer),
+            Operand::Literal(_) => None,
+        })
+    }
+
     /// Folds an event into its partition's document. Returns the number of operations that did nothing
     /// because a value is missing, is of another type, or does not fit.
-    pub fn fold(&self, document: &mut Document, event: &InlineEvent<'_>) -> u64 {
+    ///
+    /// # Panics
+    /// If the event was not scanned for the projection of this handler.
+    pub fn fold(&self, document: &mut Document, event: &ScannedEvent<'_>) -> u64 {
         let Some(operations) = &self.operations else {
             *document = Document::default();
             return 0;
@@ -192,7 +216,7 @@ impl Handler {
         for (field, operator, operand) in operations {
             let value = match operand {
                 Operand::Literal(value) => Some(value.clone()),
-                Operand::Of(pointer) => pointer.find(event),
+                Operand::Of(pointer) => event.find(pointer),
             };
             missed += u64::from(value.and_then(|value| document.apply(field, *operator, value)).is_none());
         }
@@ -222,7 +246,8 @@ mod tests {
         let inline = Inline::parse(&format!(r#"{{"inline":{{"on":{{"A":{operations}}}}}}}"#)).expect("valid");
         let (mut document, mut missed) = (Document::default(), 0);
         for data in data {
-            missed += inline.handler("order-1", "A").expect("selected").fold(&mut document, &event(data));
+            let scanned = Inline::scan([&inline], event(data));
+            missed += inline.handler("order-1", "A").expect("selected").fold(&mut document, &scanned);
             assert_eq!(Document::decode(&document.encode()), document);
         }
         (String::from_utf8(document.encode().to_vec()).expect("JSON"), missed)
@@ -279,7 +304,10 @@ mod tests {
                 .or(inline.handler("order-1", "B"))
                 .is_none()
         );
-        let name = |data| inline.partition(&event(data)).map(|partition| partition.as_str().to_owned());
+        let name = |data| {
+            let partition = inline.partition(&Inline::scan([&inline], event(data)));
+            partition.map(|partition| partition.as_str().to_owned())
+        };
         assert_eq!([r#""a\u0062""#, "42", "true"].map(name), [Some("ab".into()), Some("42".into()), None]);
     }
 

@@ -1,16 +1,10 @@
 //! JSON pointers (RFC 6901) into an event, whose fields have the names that scripts know.
 
-use std::borrow::Cow;
-use std::fmt;
-
-use serde::de::{MapAccess, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer as _};
-use serde_json::value::RawValue;
-
 use super::document::Scalar;
+use super::scan::values_at;
 use crate::{Position, Timestamp, rfc3339};
 
-/// Levels that a pointer may go down. Each reads its part of the event once more.
+/// Levels that a pointer may go down.
 const LEVELS_MAX: usize = 8;
 
 /// An event as inline projections see it.
@@ -62,65 +56,70 @@ impl Pointer {
             )),
         }
     }
+}
 
-    pub(super) fn find(&self, event: &InlineEvent<'_>) -> Option<Scalar> {
-        match self {
-            Pointer::Data(path) => find(event.data, path),
-            Pointer::Metadata(path) => find(event.metadata, path),
-            Pointer::Stream => Some(Scalar::of_text(event.stream)),
-            Pointer::Revision => Some(Scalar::of_number(event.revision)),
-            Pointer::Position => Some(Scalar::of_number(event.position.get())),
-            Pointer::EventType => Some(Scalar::of_text(event.event_type)),
-            Pointer::Created => Some(Scalar::of_text(&rfc3339::exact(event.created))),
+/// An event with the values at all pointers that inline projections have into it.
+///
+/// Projections can read an event only in this form, so its JSON is scanned once for all of them.
+pub struct ScannedEvent<'a> {
+    event: InlineEvent<'a>,
+    data: ScannedJson<'a>,
+    metadata: ScannedJson<'a>,
+}
+
+/// The values at some paths of one JSON document.
+struct ScannedJson<'a> {
+    /// Sorted and distinct.
+    paths: Vec<&'a [String]>,
+    /// The JSON at each path.
+    values: Vec<Option<&'a str>>,
+}
+
+impl<'a> ScannedEvent<'a> {
+    pub(super) fn new(event: InlineEvent<'a>, pointers: impl Iterator<Item = &'a Pointer>) -> Self {
+        let mut data_paths = Vec::new();
+        let mut metadata_paths = Vec::new();
+        for pointer in pointers {
+            match pointer {
+                Pointer::Data(path) => data_paths.push(path.as_slice()),
+                Pointer::Metadata(path) => metadata_paths.push(path.as_slice()),
+                Pointer::Stream | Pointer::Revision | Pointer::Position | Pointer::EventType | Pointer::Created => {}
+            }
+        }
+        let data = ScannedJson::new(event.data, data_paths);
+        let metadata = ScannedJson::new(event.metadata, metadata_paths);
+        ScannedEvent { event, data, metadata }
+    }
+
+    /// Returns the event that was scanned.
+    pub fn event(&self) -> &InlineEvent<'a> {
+        &self.event
+    }
+
+    pub(super) fn find(&self, pointer: &Pointer) -> Option<Scalar> {
+        match pointer {
+            Pointer::Data(path) => self.data.find(path),
+            Pointer::Metadata(path) => self.metadata.find(path),
+            Pointer::Stream => Some(Scalar::of_text(self.event.stream)),
+            Pointer::Revision => Some(Scalar::of_number(self.event.revision)),
+            Pointer::Position => Some(Scalar::of_number(self.event.position.get())),
+            Pointer::EventType => Some(Scalar::of_text(self.event.event_type)),
+            Pointer::Created => Some(Scalar::of_text(&rfc3339::exact(self.event.created))),
         }
     }
 }
 
-fn find(json: &[u8], path: &[String]) -> Option<Scalar> {
-    let mut json = std::str::from_utf8(json).ok()?;
-    if path.is_empty() {
-        json = serde_json::from_str::<&RawValue>(json).ok()?.get();
-    }
-    for name in path {
-        let mut reader = serde_json::Deserializer::from_str(json);
-        json = reader.deserialize_any(MemberNamed(name)).ok()??.get();
-        reader.end().ok()?;
-    }
-    Scalar::new(json)
-}
-
-/// Finds a member of an object or a list, and builds nothing of the others. Of two with one name the
-/// last counts, as in scripts.
-struct MemberNamed<'a>(&'a str);
-
-#[derive(Deserialize)]
-struct MemberName<'a>(#[serde(borrow)] Cow<'a, str>);
-
-impl<'de> Visitor<'de> for MemberNamed<'_> {
-    type Value = Option<&'de RawValue>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object or a list")
+impl<'a> ScannedJson<'a> {
+    fn new(json: &'a [u8], mut paths: Vec<&'a [String]>) -> Self {
+        paths.sort_unstable();
+        paths.dedup();
+        let values = values_at(json, &paths);
+        ScannedJson { paths, values }
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self::Value, A::Error> {
-        let mut found = None;
-        while let Some((MemberName(name), value)) = members.next_entry()? {
-            if name == self.0 {
-                found = Some(value);
-            }
-        }
-        Ok(found)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut members: A) -> Result<Self::Value, A::Error> {
-        let (wanted, mut index, mut found) = (self.0.parse::<usize>().ok(), 0, None);
-        while let Some(value) = members.next_element()? {
-            if wanted == Some(index) {
-                found = Some(value);
-            }
-            index += 1;
-        }
-        Ok(found)
+    fn find(&self, path: &[String]) -> Option<Scalar> {
+        let index = self.paths.binary_search_by(|known| (*known).cmp(path));
+        let index = index.expect("an event is scanned for every projection that folds it");
+        Scalar::new(self.values[index]?)
     }
 }
