@@ -247,6 +247,21 @@ impl Projections {
         Ok(json(reply.state))
     }
 
+    /// Waits and fails as [`Projections::state`] does, without transferring the state. Annals only.
+    ///
+    /// # Errors
+    /// There is no such projection, or the partition does not reach the position that this client waits for.
+    pub async fn wait_for_partition(&self, name: &str, partition: &str) -> Result<(), Error> {
+        let options = state_req::Options { name: name.to_owned(), partition: partition.to_owned() };
+        let message = StateReq { options: Some(options) };
+        let request = || {
+            let mut request = self.client.request(message.clone(), Deadline::Default);
+            request.metadata_mut().insert(annals_proto::OMIT_STATE, MetadataValue::from_static("true"));
+            request
+        };
+        self.client.call(|channel| async move { service(channel).state(request()).await }).await.map(|_| ())
+    }
+
     /// Returns the result of a partition: its state after `transformBy` and `filterBy`. Otherwise as
     /// [`Projections::state`].
     ///

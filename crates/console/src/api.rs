@@ -119,7 +119,7 @@ async fn subscribe(
 async fn state(console: &Console, client: &Client, name: &str, partition: &str) -> Result<Response> {
     // This call refuses if the partition has failed before the position that is waited for. The page has
     // the state as it was written, with its position.
-    client.projections().state(name, partition).await?;
+    client.projections().wait_for_partition(name, partition).await?;
     let failure = async || {
         let failures = client.projections().failed(name).await?;
         Ok::<_, HttpProblem>(failures.into_iter().find(|own| own.partition == partition))

@@ -57,3 +57,6 @@ impl MetadataEntry {
 /// The beginning of the last line of a projection's `stateReason`, if that line warns about the history from
 /// which its states were computed. Such a warning is no failure.
 pub const HISTORY_WARNING: &str = "history warning: ";
+
+/// A header of `State` and `Result`. The call waits and fails as usual, but returns an empty object.
+pub const OMIT_STATE: &str = "annals-omit-state";

@@ -5,15 +5,16 @@
 //! listed, they run, and nobody can change them. So applications that enable them at their start get what
 //! they want.
 
+mod encoded;
 pub(super) mod own;
+mod states;
 mod statistics;
-mod values;
+pub(crate) mod values;
 
 use std::pin::Pin;
 use std::sync::Arc;
 
-use annals_core::Position;
-use annals_core::projection::{Change, Mode, Name, Partition, View};
+use annals_core::projection::{Change, Mode, Name};
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::projections::projections_server::{Projections, ProjectionsServer};
 use annals_proto::event_store::client::projections::{
@@ -21,31 +22,26 @@ use annals_proto::event_store::client::projections::{
     ResultReq, ResultResp, StateReq, StateResp, StatisticsReq, StatisticsResp, UpdateReq, UpdateResp, create_req,
     update_req,
 };
-use annals_store::ViewAt;
 use futures::{Stream, stream};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
+use self::encoded::SendsEncoded;
+use self::states::{AT_LEAST, ViewPart};
 use self::statistics::{BUILT_IN, mode_name, statistics};
 use crate::access::Caller;
 use crate::access::audit::Decision;
 use crate::blocking::blocking;
-use crate::consistency::{Freshness, Stamp, refuse_v1};
+use crate::consistency::refuse_v1;
 use crate::context::Context;
 use crate::deadline::Deadline;
-use crate::grpc::streams::open::INCOMPLETE;
 use crate::projections::changes::{self, run_as};
 use crate::projections::definition::Definition;
-use crate::projections::{awaited, waiting};
 use crate::status::Failure;
 
-/// Begins a name that says which position a state has to hold, for clients that cannot send headers:
-/// `$atleast-4711@totals`.
-const AT_LEAST: &str = "$atleast-";
-
 /// The service.
-pub(crate) fn service(context: Arc<Context>) -> ProjectionsServer<Service> {
-    ProjectionsServer::new(Service(context)).max_decoding_message_size(super::MESSAGE_BYTES_MAX)
+pub(crate) fn service(context: Arc<Context>) -> SendsEncoded<ProjectionsServer<Service>> {
+    SendsEncoded(ProjectionsServer::new(Service(context)).max_decoding_message_size(super::MESSAGE_BYTES_MAX))
 }
 
 pub(crate) struct Service(Arc<Context>);
@@ -78,57 +74,6 @@ impl Service {
         };
         changed.await.map_err(|failure: Failure| refuse_v1(context, &failure))
     }
-
-    /// Returns the view of a partition, and the position for which it stands.
-    async fn view<T>(
-        &self,
-        request: Request<T>,
-        asked: impl FnOnce(T) -> (String, String),
-    ) -> Result<(StateStamp, Option<View>), Failure> {
-        let context = &self.0;
-        let wanted = Freshness::from_headers(request.metadata())?;
-        context.known(&request, "projections:read").await?;
-        let deadline = Deadline::of(request.metadata());
-        let (name, partition) = asked(request.into_inner());
-        let (name, position) = with_position(&name)?;
-        let partition = Partition::new(partition).map_err(|error| Failure::invalid("partition", error.to_string()))?;
-        let wanted = wanted.with_at_least(position);
-        // Python's client demands the leader here, whichever node it was told to use.
-        let stamp = wanted.on_any_node().reach(context).await?;
-        if BUILT_IN.contains(&name) {
-            return Ok((StateStamp { stamp, first_missing: None }, None));
-        }
-        let at_least = awaited::at_least(context, wanted.derived(&stamp).unwrap_or_default(), deadline);
-        let ViewAt { as_of, view, .. } = waiting::view(context, name, &partition, at_least).await?;
-        let registry = context.node.store().projections();
-        let first_missing = registry.named(name).and_then(|projection| projection.live.first_missing);
-        Ok((StateStamp { stamp: stamp.at(as_of), first_missing }, view))
-    }
-}
-
-/// The headers of a response with a state or a result.
-struct StateStamp {
-    stamp: Stamp,
-    /// The first event that the projection could not fold because it was gone.
-    first_missing: Option<Position>,
-}
-
-impl StateStamp {
-    fn answer<T>(self, message: T) -> Response<T> {
-        let mut response = self.stamp.answer(message);
-        if let Some(first) = self.first_missing {
-            response.metadata_mut().insert(INCOMPLETE, first.get().into());
-        }
-        response
-    }
-}
-
-/// Splits a name that may begin with [`AT_LEAST`].
-fn with_position(name: &str) -> Result<(&str, Option<Position>), Failure> {
-    let Some(rest) = name.strip_prefix(AT_LEAST) else { return Ok((name, None)) };
-    let parsed =
-        rest.split_once('@').and_then(|(position, name)| Some((name, Some(Position::new(position.parse().ok()?)))));
-    parsed.ok_or_else(|| Failure::invalid("name", format!("write {AT_LEAST}<position>@<projection>")))
 }
 
 fn name(name: String) -> Result<Name, Failure> {
@@ -250,25 +195,15 @@ impl Projections for Service {
     }
 
     async fn state(&self, request: Request<StateReq>) -> Result<Response<StateResp>, Status> {
-        let asked =
-            |request: StateReq| request.options.map(|options| (options.name, options.partition)).unwrap_or_default();
-        let found = self
-            .view(request, asked)
-            .await
-            .and_then(|(stamp, view)| Ok((stamp, values::value(view.as_ref().map(|view| &view.state[..]))?)));
-        let (stamp, state) = found.map_err(|failure| refuse_v1(&self.0, &failure))?;
-        Ok(stamp.answer(StateResp { state: Some(state) }))
+        let options = request.get_ref().options.clone().unwrap_or_default();
+        let read = states::read(&self.0, &request, &options.name, options.partition, ViewPart::State).await;
+        read.map_err(|failure| refuse_v1(&self.0, &failure))
     }
 
     async fn result(&self, request: Request<ResultReq>) -> Result<Response<ResultResp>, Status> {
-        let asked =
-            |request: ResultReq| request.options.map(|options| (options.name, options.partition)).unwrap_or_default();
-        let found = self.view(request, asked).await.and_then(|(stamp, view)| {
-            let json = view.as_ref().map(|view| &view.result.as_ref().unwrap_or(&view.state)[..]);
-            Ok((stamp, values::value(json)?))
-        });
-        let (stamp, result) = found.map_err(|failure| refuse_v1(&self.0, &failure))?;
-        Ok(stamp.answer(ResultResp { result: Some(result) }))
+        let options = request.get_ref().options.clone().unwrap_or_default();
+        let read = states::read(&self.0, &request, &options.name, options.partition, ViewPart::Result).await;
+        read.map_err(|failure| refuse_v1(&self.0, &failure))
     }
 
     /// There is nothing that could hang: a runner begins anew by itself. So this is for callers that expect it.

@@ -521,6 +521,20 @@ fn projections(config: &Config) -> Vec<Limit> {
             fails,
         ),
         limit("projections that a call waits for", count(awaited::NAMES_MAX as u64), None, "the request", invalid),
+        limit(
+            "response with a state, for official clients",
+            bytes(crate::grpc::projections::values::RESPONSE_BYTES_MAX as u64),
+            None,
+            "while it is encoded",
+            exhausted,
+        ),
+        limit(
+            "large responses with states that a node holds",
+            bytes(engines::RESPONSES_BYTES_MAX as u64),
+            None,
+            "before they are encoded",
+            "the call waits",
+        ),
         limit("queries on a node", count(engines::QUERIES_MAX as u64), None, "the request", exhausted),
         limit(
             "queries of one account on a node",

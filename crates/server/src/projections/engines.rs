@@ -30,6 +30,8 @@ pub(crate) const QUERIES_PER_ACCOUNT_MAX: usize = 2;
 const CHECKS_MAX: usize = 1;
 /// All engine processes of a node.
 pub(crate) const PROCESSES_MAX: usize = 2 * ENGINES_MAX + QUERIES_MAX + CHECKS_MAX;
+/// Bytes of large responses with a state that a node holds at once.
+pub(crate) const RESPONSES_BYTES_MAX: usize = 96 * 1024 * 1024;
 
 /// The projections that this node runs, and its engines.
 pub(crate) struct Engines {
@@ -37,6 +39,8 @@ pub(crate) struct Engines {
     shared: HostPool,
     checks: Turns,
     queries: Turns,
+    /// One permit for each byte of [`RESPONSES_BYTES_MAX`].
+    pub(crate) responses: Arc<Semaphore>,
     pub(super) running: Mutex<HashMap<Id, Arc<Stats>>>,
     /// Saves those who wait for a projection from parsing its definition each time.
     pub(super) sources: Mutex<HashMap<Id, CachedSource>>,
@@ -60,6 +64,7 @@ impl Engines {
             supervisor,
             checks: Turns::new(CHECKS_MAX, 1),
             queries: Turns::new(QUERIES_MAX, QUERIES_PER_ACCOUNT_MAX),
+            responses: Arc::new(Semaphore::new(RESPONSES_BYTES_MAX)),
             running: Mutex::default(),
             sources: Mutex::default(),
         }

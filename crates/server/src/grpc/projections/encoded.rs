@@ -1,0 +1,124 @@
+//! Responses that are already encoded ([`super::values`]).
+//!
+//! The handler returns an empty message, and puts the frame into the extensions of its response.
+//! [`SendsEncoded`] wraps the generated service and makes that frame the body.
+//!
+//! # Invariants
+//! - A large frame holds its share of the node's memory for states until the client has taken it.
+//! - A frame that the client does not take in time is dropped, and the call fails.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::HttpBody;
+use bytes::{Buf as _, Bytes};
+use futures::TryFutureExt as _;
+use futures::future::MapOk;
+use http::{HeaderMap, Request, Response};
+use hyper::body::Frame;
+use parking_lot::Mutex;
+use tokio::sync::OwnedSemaphorePermit;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::server::NamedService;
+
+/// Bytes that the connection gets at once. Frames up to this size are not counted.
+pub(super) const PIECE_BYTES: usize = 64 * 1024;
+
+/// The part of a frame that has not been sent. None once its time is over.
+#[derive(Clone)]
+pub(super) struct EncodedResponse(Arc<Mutex<Option<Unsent>>>);
+
+struct Unsent {
+    bytes: Bytes,
+    _memory: Option<OwnedSemaphorePermit>,
+}
+
+impl EncodedResponse {
+    /// Holds a frame, and the `memory` that was taken for it, for at most `patience`.
+    pub(super) fn new(frame: Vec<u8>, mut memory: Option<OwnedSemaphorePermit>, patience: Duration) -> Self {
+        if let Some(memory) = &mut memory {
+            drop(memory.split(memory.num_permits().saturating_sub(frame.len())));
+        }
+        let is_large = frame.len() > PIECE_BYTES;
+        let unsent = Arc::new(Mutex::new(Some(Unsent { bytes: frame.into(), _memory: memory })));
+        if is_large {
+            let expiring = Arc::downgrade(&unsent);
+            tokio::spawn(async move {
+                tokio::time::sleep(patience).await;
+                if let Some(unsent) = expiring.upgrade() {
+                    *unsent.lock() = None;
+                }
+            });
+        }
+        EncodedResponse(unsent)
+    }
+}
+
+/// Wraps a service whose responses may carry an [`EncodedResponse`].
+#[derive(Clone)]
+pub(crate) struct SendsEncoded<S>(pub(super) S);
+
+impl<S: NamedService> NamedService for SendsEncoded<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S, B> Service<Request<B>> for SendsEncoded<S>
+where
+    S: Service<Request<B>, Response = Response<Body>>,
+{
+    type Response = Response<Body>;
+    type Error = S::Error;
+    type Future = MapOk<S::Future, fn(Response<Body>) -> Response<Body>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.0.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: Request<B>) -> Self::Future {
+        self.0.call(request).map_ok(replace_body as fn(_) -> _)
+    }
+}
+
+fn replace_body(mut response: Response<Body>) -> Response<Body> {
+    match response.extensions_mut().remove::<EncodedResponse>() {
+        Some(encoded) => response.map(|_| Body::new(EncodedBody(Some(encoded)))),
+        None => response,
+    }
+}
+
+/// The pieces of a frame, then the status. None after the status.
+struct EncodedBody(Option<EncodedResponse>);
+
+impl HttpBody for EncodedBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let this = self.get_mut();
+        let Some(encoded) = this.0.clone() else { return Poll::Ready(None) };
+        let mut unsent = encoded.0.lock();
+        let Some(Unsent { bytes, .. }) = unsent.as_mut() else {
+            this.0 = None;
+            return Poll::Ready(Some(Err(Status::deadline_exceeded("the state was not read in time"))));
+        };
+
+        if bytes.is_empty() {
+            this.0 = None;
+            let mut trailers = HeaderMap::new();
+            return Poll::Ready(Some(Status::ok("").add_header(&mut trailers).map(|()| Frame::trailers(trailers))));
+        }
+
+        // A copy, because a slice that waits in the connection would keep the whole frame in memory.
+        let piece = Bytes::copy_from_slice(&bytes[..bytes.len().min(PIECE_BYTES)]);
+        bytes.advance(piece.len());
+        Poll::Ready(Some(Ok(Frame::data(piece))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_none()
+    }
+}

@@ -1,0 +1,132 @@
+//! `State` and `Result`: the view of one partition, once it holds a position.
+//!
+//! The memory for a large response is taken from the node's budget before the response is encoded.
+
+use annals_core::Position;
+use annals_core::projection::Partition;
+use annals_proto::OMIT_STATE;
+use bytes::Bytes;
+use tokio::sync::OwnedSemaphorePermit;
+use tonic::{Request, Response};
+
+use super::encoded::{EncodedResponse, PIECE_BYTES};
+use super::statistics::BUILT_IN;
+use super::values::{encoded_len_max, response_frame};
+use crate::blocking::blocking;
+use crate::consistency::Freshness;
+use crate::context::Shared;
+use crate::deadline::Deadline;
+use crate::grpc::streams::open::INCOMPLETE;
+use crate::projections::awaited;
+use crate::projections::waiting::{self, AtLeast};
+use crate::status::Failure;
+
+/// Begins a name that says which position a state has to hold, for clients that cannot send headers:
+/// `$atleast-4711@totals`.
+pub(super) const AT_LEAST: &str = "$atleast-";
+
+/// The part of a view that a caller wants.
+#[derive(Clone, Copy)]
+pub(super) enum ViewPart {
+    State,
+    Result,
+    /// Only the position that it reflects.
+    Position,
+}
+
+/// A part of a view, with the memory for its response.
+struct LoadedView {
+    json: Option<Bytes>,
+    as_of: Position,
+    /// None for a response that is too small to count.
+    memory: Option<OwnedSemaphorePermit>,
+}
+
+/// Returns the response to `State` or `Result`. Its message is empty: [`super::encoded`] sends the real one.
+///
+/// # Errors
+/// As [`waiting::view`]. [`Failure::Overloaded`] if other large responses hold the memory for too long.
+pub(super) async fn read<T, R: Default>(
+    context: &Shared,
+    request: &Request<T>,
+    name: &str,
+    partition: String,
+    part: ViewPart,
+) -> Result<Response<R>, Failure> {
+    let wanted = Freshness::from_headers(request.metadata())?;
+    context.known(request, "projections:read").await?;
+    let deadline = Deadline::of(request.metadata());
+    let part = if request.metadata().contains_key(OMIT_STATE) { ViewPart::Position } else { part };
+    let (name, position) = with_position(name)?;
+    let partition = Partition::new(partition).map_err(|error| Failure::invalid("partition", error.to_string()))?;
+
+    // Python's client demands the leader here, whichever node it was told to use.
+    let wanted = wanted.with_at_least(position);
+    let stamp = wanted.on_any_node().reach(context).await?;
+    let view = if BUILT_IN.contains(&name) {
+        LoadedView { json: None, as_of: stamp.as_of, memory: None }
+    } else {
+        let at_least = awaited::at_least(context, wanted.derived(&stamp).unwrap_or_default(), deadline);
+        load(context, name, &partition, part, at_least).await?
+    };
+
+    let LoadedView { json, as_of, memory } = view;
+    let frame = match memory {
+        Some(_) => blocking(move || response_frame(json.as_deref())).await?,
+        None => response_frame(json.as_deref())?,
+    };
+    let mut response = stamp.at(as_of).answer(R::default());
+    let patience = std::time::Duration::from_millis(context.config.stall_timeout_ms);
+    response.extensions_mut().insert(EncodedResponse::new(frame, memory, patience));
+    let registry = context.node.store().projections();
+    if let Some(first) = registry.named(name).and_then(|projection| projection.live.first_missing) {
+        response.metadata_mut().insert(INCOMPLETE, first.get().into());
+    }
+    Ok(response)
+}
+
+/// Reads a part of a view, and takes the memory for its response.
+async fn load(
+    context: &Shared,
+    name: &str,
+    partition: &Partition,
+    part: ViewPart,
+    wanted: AtLeast,
+) -> Result<LoadedView, Failure> {
+    let budget = &context.projections.responses;
+    let mut memory: Option<OwnedSemaphorePermit> = None;
+    loop {
+        let found = waiting::view(context, name, partition, wanted).await?;
+        let json = found.view.and_then(|view| match part {
+            ViewPart::State => Some(view.state),
+            ViewPart::Result => Some(view.result.unwrap_or(view.state)),
+            ViewPart::Position => None,
+        });
+        let needed = encoded_len_max(json.as_ref().map_or(0, Bytes::len));
+        if needed <= PIECE_BYTES {
+            return Ok(LoadedView { json, as_of: found.as_of, memory: None });
+        }
+
+        let permits = u32::try_from(needed).expect("responses are limited to some MiB");
+        if memory.as_ref().is_none_or(|memory| memory.num_permits() < needed) {
+            memory = budget.clone().try_acquire_many_owned(permits).ok();
+        }
+        if memory.is_some() {
+            return Ok(LoadedView { json, as_of: found.as_of, memory });
+        }
+
+        // Wait without the state, which is not counted, and read it again afterwards. It may grow meanwhile.
+        drop(json);
+        let waiting = budget.clone().acquire_many_owned(permits + permits / 8);
+        let acquired = tokio::time::timeout_at(wanted.deadline.into(), waiting).await;
+        memory = Some(acquired.map_err(|_elapsed| Failure::Overloaded)?.expect("it is never closed"));
+    }
+}
+
+/// Splits a name that may begin with [`AT_LEAST`].
+fn with_position(name: &str) -> Result<(&str, Option<Position>), Failure> {
+    let Some(rest) = name.strip_prefix(AT_LEAST) else { return Ok((name, None)) };
+    let parsed =
+        rest.split_once('@').and_then(|(position, name)| Some((name, Some(Position::new(position.parse().ok()?)))));
+    parsed.ok_or_else(|| Failure::invalid("name", format!("write {AT_LEAST}<position>@<projection>")))
+}
