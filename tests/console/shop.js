@@ -38,6 +38,7 @@ async function parkingConnector(name, stream) {
 async function fill() {
   await annals(["user", "create", "ann", "--full-name", "Ann Example", "--password-stdin"], "a-long-password");
   await annals(["projection", "create", "totals", "--file", "-"], TOTALS);
+  await annals(["projection", "grant", "totals", "ann"]);
   await append("$$salary-1", { type: "$metadata", data: { $acl: { $r: "payroll", $w: "payroll" } } });
   const metadata = { $correlationId: "pay" };
   const secret = (await append("salary-1", { type: "Raised", data: { to: "much" }, metadata })).json.position;

@@ -83,6 +83,8 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<projection::RetriedEvents>("projection retry", How::Once, "projection-retried"),
     of::<projection::RetriedEvents>("projection skip", How::Once, "projection-retried"),
     of::<projection::ScriptVersion>("projection versions", How::Lines, "projection-version"),
+    of::<projection::ProjectionReaders>("projection grant", How::Once, "projection-readers"),
+    of::<projection::ProjectionReaders>("projection revoke", How::Once, "projection-readers"),
     of::<projection::ChangedProjection>("projection edit", How::Once, "projection-changed"),
     of::<projection::ChangedProjection>("projection enable", How::Once, "projection-changed"),
     of::<projection::ChangedProjection>("projection disable", How::Once, "projection-changed"),

@@ -68,6 +68,8 @@ const KEEP: &[&str] = &[
     "projection failed",
     "projection retry",
     "projection versions",
+    "projection grant",
+    "projection revoke",
     // The old script is in the stream of definitions.
     "projection edit",
     "projection rebuild",

@@ -266,6 +266,8 @@ fn projections(commands: &mut Commands, server: &str, directory: &Path) {
     commands.at(server, "projection query", &["links"]);
     commands.at(server, "projection rebuild", &["links", "--accept-incomplete"]);
     commands.at(server, "projection versions", &["links"]);
+    commands.at(server, "projection grant", &["links", "ann"]);
+    commands.at(server, "projection revoke", &["links", "ann"]);
     commands.at(server, "projection retry", &["links"]);
     commands.at(server, "projection skip", &["links", "--yes"]);
     let failing = "fromCategory('order').foreachStream().when({ $any: () => { throw new Error('no') } })";

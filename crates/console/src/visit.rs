@@ -91,6 +91,11 @@ impl Visit {
         self.is_admin() || self.is_in("$ops")
     }
 
+    /// True if the account may create projections, and change its own.
+    pub(crate) fn is_deployer(&self) -> bool {
+        self.is_operator() || self.is_in("$deployers")
+    }
+
     fn is_in(&self, group: &str) -> bool {
         !self.console.options.has_accounts || self.user.iter().flat_map(|user| &user.groups).any(|own| own == group)
     }

@@ -30,6 +30,8 @@ use crate::{Position, Revision, StreamName};
 pub const ADMINS: &str = "$admins";
 /// Those who operate the node: no special rights on streams.
 pub const OPS: &str = "$ops";
+/// Those who may create projections and run queries. These have only the permissions of their owners.
+pub const DEPLOYERS: &str = "$deployers";
 /// Everybody who has an account.
 pub const EVERYBODY: &str = "$all";
 /// The accounts that may save snapshots of every stream that they can read and write. See [`needed`].

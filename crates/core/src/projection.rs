@@ -54,6 +54,16 @@ pub use self::step::{OwnStream, ResultEvent, Step, View};
 use crate::wire::{DecodeError, Input};
 use crate::{Position, command::put_bytes};
 
+/// Returns the login name of the owner in the JSON of a definition. None if it was made without authentication.
+pub fn owner_in(definition: &[u8]) -> Option<String> {
+    #[derive(serde::Deserialize)]
+    struct Owned {
+        #[serde(rename = "runAs")]
+        run_as: Option<String>,
+    }
+    serde_json::from_slice::<Owned>(definition).ok()?.run_as
+}
+
 /// The answer to a command about a projection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {

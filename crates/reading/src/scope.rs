@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use annals_core::access::{self, Defaults, Grant, SETTINGS};
+use annals_core::access::{self, Acl, Defaults, Grant, SETTINGS};
+use annals_core::projection::{self, Name, Projection, owner_in};
 use annals_core::{Principal, Right, State, StreamName};
 use annals_store::Store;
 
@@ -50,6 +51,12 @@ pub fn permits(store: &Store, principal: &Principal, right: Right, stream: &Stre
     let (stream, rights) = access::needed(principal, stream, right);
     let head = store.head(&stream)?;
     let own = head.metadata.acl.as_deref();
+    if rights == [Right::Read]
+        && stream.as_str().starts_with(projection::STREAMS)
+        && let Some(permitted) = permits_through_projections(store, principal, &stream, own)?
+    {
+        return Ok(permitted);
+    }
     for &right in rights {
         let is_mentioned = own.is_some_and(|acl| acl.names(right).is_some());
         let is_permitted = match access::grant(principal, &stream, right) {
@@ -66,6 +73,69 @@ pub fn permits(store: &Store, principal: &Principal, right: Right, stream: &Stre
         }
     }
     Ok(true)
+}
+
+/// Decides a read of a stream by the projections to which it may belong: the reader needs the permission on
+/// all of them. None if there is no such projection, or if the stream has results and its own list of readers.
+fn permits_through_projections(
+    store: &Store,
+    principal: &Principal,
+    stream: &StreamName,
+    own: Option<&Acl>,
+) -> Result<Option<bool>, Error> {
+    let has_own_readers = own.is_some_and(|acl| acl.names(Right::Read).is_some());
+    let mut permitted = None;
+    for projection in store.projections().iter().filter(|projection| projection.name.has_stream(stream)) {
+        if has_own_readers && *stream != projection.name.definitions() {
+            continue;
+        }
+        if !may_read_projection(store, principal, projection)? {
+            return Ok(Some(false));
+        }
+        permitted = Some(true);
+    }
+    Ok(permitted)
+}
+
+/// True if a principal may read the states, results, failure reasons and scripts of a projection. Blocking.
+///
+/// # Errors
+/// [`Error::Store`].
+pub fn may_read_projection(store: &Store, principal: &Principal, projection: &Projection) -> Result<bool, Error> {
+    Ok(is_projection_reader(store, principal, &projection.name)? || owns_projection(store, principal, projection)?)
+}
+
+/// True if a principal is an administrator, or is named in the first of these lists that has `$r`: the ACL of the
+/// projection's stream of definitions, `$projectionAcl`, `$systemStreamAcl`. Blocking.
+///
+/// # Errors
+/// [`Error::Store`].
+pub fn is_projection_reader(store: &Store, principal: &Principal, name: &Name) -> Result<bool, Error> {
+    let stream = name.definitions();
+    let head = store.head(&stream)?;
+    access::permits(principal, &stream, Right::Read, head.metadata.acl.as_deref(), || {
+        let mut defaults = defaults(store)?;
+        if defaults.projections.names(Right::Read).is_some() {
+            defaults.system = std::mem::take(&mut defaults.projections);
+        }
+        Ok(defaults)
+    })
+}
+
+/// True if a principal supplied the script of a projection, and that of its rebuild if it has one. Blocking.
+///
+/// # Errors
+/// [`Error::Store`].
+pub fn owns_projection(store: &Store, principal: &Principal, projection: &Projection) -> Result<bool, Error> {
+    let stream = projection.name.definitions();
+    let rebuilt = projection.rebuild.as_ref().map(|rebuild| rebuild.definition);
+    for revision in std::iter::once(projection.definition).chain(rebuilt) {
+        let owner = store.record_at(&stream, revision)?.and_then(|record| owner_in(record.data_slice()));
+        if owner.as_ref() != Some(&principal.name) {
+            return Ok(false);
+        }
+    }
+    Ok(principal.is_known())
 }
 
 /// Returns the defaults in `$settings`.

@@ -17,6 +17,7 @@ mod host;
 mod inline;
 pub(crate) mod lineage;
 mod owner;
+pub(crate) mod permissions;
 pub(crate) mod placement;
 pub(crate) mod progress;
 pub(crate) mod query;

@@ -6,6 +6,7 @@ mod flags;
 mod folding;
 mod gaps;
 mod problem;
+mod readers;
 mod rebuild;
 mod selection;
 mod states;
@@ -26,6 +27,8 @@ use tokio::io::AsyncReadExt as _;
 pub(crate) use self::dry_run::DryRunLine;
 pub(crate) use self::failed::{ListedFailure, RetriedEvents};
 use self::flags::Command;
+pub(crate) use self::readers::ProjectionReaders;
+use self::readers::ReaderChange;
 pub(crate) use self::states::ListedState;
 use crate::commands::At;
 use crate::failure::{Code, Failure};
@@ -162,6 +165,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Retry(part) => failed::retry(&projections, part, format).await?,
         Command::Skip { part, consent } => failed::skip(&projections, part, consent, format).await?,
         Command::Versions { name } => versions(&projections, &name, format).await?,
+        Command::Grant(flags) => readers::run(&client, flags, ReaderChange::Grant, format).await?,
+        Command::Revoke(flags) => readers::run(&client, flags, ReaderChange::Revoke, format).await?,
         Command::Edit { name, file, emit, no_emit } => {
             let script = read(&file).await?;
             let emit = (emit || no_emit).then_some(emit);

@@ -53,7 +53,17 @@ pub(super) async fn edit<'a>(visit: &'a Visit, form: &mut ActForm) -> Planned<'a
     if !form.ask(html! { (editor(visit, &script)) (choice("States", "states", visit.given.text("states"), &states)) }) {
         return Ok(None);
     }
-    let tried = dry_run(visit, &script, Some(name)).await?;
+    let owner = versions.iter().find(|own| own.current).map_or("", |own| own.user.as_str());
+    let is_foreign = !owner.is_empty() && visit.user.iter().all(|user| user.login != owner);
+    let tried = html! {
+        (dry_run(visit, &script, Some(name)).await?)
+        @if is_foreign {
+            p.notice.warning {
+                "This projection belongs to " b { (owner) } ". If you save a changed script, you become its owner, \
+                 and all of the script runs with your permissions."
+            }
+        }
+    };
     let plan = if visit.given.text("states") == "rebuild" {
         let effect = html! {
             (tried) p { "All events are folded again. The old states are shown until the new ones have caught up." }

@@ -44,7 +44,8 @@ pub(super) async fn users(visit: &Visit) -> Result<WebPage> {
         .card {
             p {
                 code { "$admins" } " may do everything. " code { "$ops" }
-                " operate the cluster, groups and projections."
+                " operate the cluster and groups, and start and stop projections. " code { "$ops" } " and "
+                code { "$deployers" } " create projections of their own."
             }
             p {
                 b { "Streams. " }

@@ -1,7 +1,7 @@
 //! `/projections`: progress, failures, states and scripts.
 
-use annals_client::{Lifetimes, ProjectionInfo};
-use annals_proto::annals::v1::DescribeReply;
+use annals_client::{Error, Lifetimes, ProjectionInfo};
+use annals_proto::annals::v1::{DescribeReply, failed_reply};
 use maud::{Markup, html};
 
 use crate::parameters::url;
@@ -32,7 +32,7 @@ pub(super) async fn list(visit: &Visit) -> Result<WebPage> {
         #projections data-live {
             @if all.is_empty() {
                 (empty(
-                    "There are no projections yet. A projection folds events into states:",
+                    "There are no projections that you may see. A projection folds events into states:",
                     "annals projection create totals --file totals.js",
                 ))
             } @else {
@@ -42,7 +42,7 @@ pub(super) async fn list(visit: &Visit) -> Result<WebPage> {
     };
     Ok(WebPage::new(
         "Projections",
-        html! { @if visit.is_operator() { (act(visit, "New projection", "create-projection", &[])) } },
+        html! { @if visit.is_deployer() { (act(visit, "New projection", "create-projection", &[])) } },
         body,
     ))
 }
@@ -50,11 +50,17 @@ pub(super) async fn list(visit: &Visit) -> Result<WebPage> {
 pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
     let projections = visit.client.projections();
     let (info, described) = (projections.info(name).await?, projections.describe(name).await?);
-    let (failures, states) = (failures(visit, &info, &described).await?, states(visit, name).await?);
-    let scripts = if visit.is_operator() {
-        scripts(visit, name).await?
-    } else {
-        html! {}
+
+    // Operators see the status of every projection, and its contents only with the permission to read it.
+    let (failures, states, scripts) = match projections.failed(name).await {
+        Ok(failed) => {
+            (failures(visit, &info, &described, &failed), states(visit, name).await?, scripts(visit, name).await?)
+        }
+        Err(Error::AccessDenied(_)) => {
+            let notice = html! { p.empty { "Your account may not read the states of this projection." } };
+            (html! {}, notice, html! {})
+        }
+        Err(error) => return Err(error.into()),
     };
     let metrics = visit.metrics_of(described.node).await;
     let [events, seconds] = ["annals_projection_events_total", "annals_projection_engine_seconds_total"]
@@ -82,11 +88,11 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
                     "Generation " (rebuild.generation) " is being built: " (counted(rebuild.events, "event")) " "
                     progress value=(rebuild.position) max=(described.tail) aria-label="Rebuild" {}
                     " " (rebuild.fault) " "
-                    @if visit.is_operator() && rebuild.needs_confirmation {
+                    @if visit.is_deployer() && rebuild.needs_confirmation {
                         @let generation = rebuild.generation.to_string();
                         (act(visit, "Switch anyway", "confirm-rebuild", &[named[0], ("generation", generation.as_str())])) " "
                     }
-                    @if visit.is_operator() { (act(visit, "Cancel", "cancel-rebuild", &named)) }
+                    @if visit.is_deployer() { (act(visit, "Cancel", "cancel-rebuild", &named)) }
                 }
             }
             @if !info.warning.is_empty() { p.notice.warning { "Warning: " (info.warning) "." } }
@@ -98,7 +104,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
         #scripts data-live { (scripts) }
     };
     let acts = html! {
-        @if visit.is_operator() {
+        @if visit.is_deployer() {
             (act(visit, "Edit", "edit-projection", &named))
             @if info.is_running() { (act(visit, "Disable", "disable-projection", &named)) }
             @else { (act(visit, "Enable", "enable-projection", &named)) }
@@ -141,13 +147,17 @@ fn badge(info: &ProjectionInfo) -> Markup {
     }
 }
 
-async fn failures(visit: &Visit, info: &ProjectionInfo, described: &DescribeReply) -> Result<Markup> {
-    let failed = visit.client.projections().failed(&info.name).await?;
-    let (shown, pager) = paged(visit, &failed);
+fn failures(
+    visit: &Visit,
+    info: &ProjectionInfo,
+    described: &DescribeReply,
+    failed: &[failed_reply::Failure],
+) -> Markup {
+    let (shown, pager) = paged(visit, failed);
     let acts = |partition: &str| {
         let named = [("name", &*info.name), ("partition", partition)];
         html! {
-            @if visit.is_operator() {
+            @if visit.is_deployer() {
                 .buttons { (act(visit, "Retry", "retry", &named)) (act(visit, "Skip", "skip", &named)) }
             }
         }
@@ -164,12 +174,12 @@ async fn failures(visit: &Visit, info: &ProjectionInfo, described: &DescribeRepl
         @if info.is_faulted() { (row("", described.position + 1, &info.reason)) }
         @for failure in shown { (row(&failure.partition, failure.position, &failure.reason)) }
     };
-    Ok(html! {
+    html! {
         @if !rows.0.is_empty() {
             h2 { "Failures" small { "a repaired script goes on with the event that failed" } }
             (table("Failures", &["Partition", "#Event", "Reason", "Acts"], &rows)) (pager)
         }
-    })
+    }
 }
 
 async fn states(visit: &Visit, name: &str) -> Result<Markup> {
@@ -202,7 +212,7 @@ async fn scripts(visit: &Visit, name: &str) -> Result<Markup> {
                 td.number { (version.revision) } td { (time(from_ticks(version.created))) } td.name { (version.user) }
                 td {
                     @if version.current { span.badge.good { "in use" } }
-                    @else {
+                    @else if visit.is_deployer() {
                         (act(
                             visit,
                             "Compare",

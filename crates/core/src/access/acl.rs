@@ -20,6 +20,8 @@ pub struct Defaults {
     pub user: Acl,
     /// For streams whose name begins with `$`.
     pub system: Acl,
+    /// For projections. Only `$r` has a meaning, and `apply` never consults it.
+    pub projections: Acl,
 }
 
 /// One name or several.
@@ -157,6 +159,7 @@ fn length(len: usize) -> u16 {
 
 const USER: &str = "$userStreamAcl";
 const SYSTEM: &str = "$systemStreamAcl";
+const PROJECTIONS: &str = "$projectionAcl";
 
 impl Defaults {
     /// The defaults in the newest event of `$settings`. JSON that cannot be read
@@ -166,7 +169,7 @@ impl Defaults {
             return Defaults::default();
         };
         let of = |key: &str| fields.get(key).map(|value| Acl::parse(value.get())).unwrap_or_default();
-        Defaults { user: of(USER), system: of(SYSTEM) }
+        Defaults { user: of(USER), system: of(SYSTEM), projections: of(PROJECTIONS) }
     }
 
     /// Refuses JSON that [`Defaults::parse`] would not read completely: the unread part would leave
@@ -179,7 +182,15 @@ impl Defaults {
             serde_json::from_slice(json).map_err(|_| "this is no JSON object".to_owned())?;
         fields.iter().try_for_each(|(key, value)| match key.as_str() {
             USER | SYSTEM => Acl::check(value.get()),
-            other => Err(format!("there is no `{other}`: the defaults are {USER} and {SYSTEM}")),
+            PROJECTIONS => {
+                Acl::check(value.get())?;
+                let acl = Acl::parse(value.get());
+                match Right::ALL.into_iter().find(|right| *right != Right::Read && acl.names(*right).is_some()) {
+                    Some(right) => Err(format!("{PROJECTIONS} has only $r, and no {}", right.key())),
+                    None => Ok(()),
+                }
+            }
+            other => Err(format!("there is no `{other}`: the defaults are {USER}, {SYSTEM} and {PROJECTIONS}")),
         })
     }
 }

@@ -111,6 +111,16 @@ pub enum Change {
         /// The version at which it is faulted. Nothing is done if it has another one.
         version: u32,
     },
+    /// Make a change only if the projection still has the definition by which the caller's permission was
+    /// decided. Otherwise the answer is [`Answer::NotFound`].
+    IfDefined {
+        /// The projection.
+        projection: Id,
+        /// Its [newest definition](Projection::newest_definition).
+        definition: Revision,
+        /// A change that names the projection, and is not itself conditional.
+        change: Box<Change>,
+    },
     /// Say which node runs each of these projections; none for the leader.
     Assign(Vec<(Id, Option<u64>)>),
     /// Stop a generation where it stands, on behalf of its runner.
@@ -155,6 +165,7 @@ impl Change {
             | Change::Switch { name, .. }
             | Change::Retry { name, .. }
             | Change::Skip { name, .. } => Some(name),
+            Change::IfDefined { change, .. } => change.name(),
             Change::Assign(_) | Change::End { .. } => None,
         }
     }
@@ -179,6 +190,11 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
         return Ok(assign(heads, nodes));
     }
     let registry = heads.projections();
+    if let Change::IfDefined { projection, definition, change } = change {
+        let found = change.name().and_then(|name| registry.named(name.as_str()));
+        let is_same = found.is_some_and(|found| found.id == *projection && found.newest_definition() == *definition);
+        return if is_same { decide_change(heads, change) } else { unchanged(Answer::NotFound) };
+    }
     let mut place = Placing::new(heads);
     let mut defined = Revision::FIRST;
     if let Some((name, definition)) = change.name().zip(change.definition()) {
@@ -253,7 +269,7 @@ fn changed(before: &Arc<Projection>, change: &Change, defined: Revision, tail: P
     }
     match change {
         Change::Create { .. } => return Err(Answer::NameTaken),
-        Change::Assign(_) => return same(),
+        Change::Assign(_) | Change::IfDefined { .. } => return same(),
         Change::Update { emits, .. } => {
             (next.definition, next.emits, next.rebuild) = (defined, emits.unwrap_or(before.emits), None);
             match before.status {

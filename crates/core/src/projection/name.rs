@@ -17,6 +17,8 @@ pub const REGISTRY: &str = annals_system_streams::names::PROJECTION_REGISTRY;
 /// The longest suffix of a stream that has no partition in its name.
 const PARTITIONS: &str = "-partitions";
 const RESULT: &str = "-result";
+const FAILED: &str = "-failed";
+const EMITTED: &str = "-emitted";
 
 /// Bytes of a partition's name: it is a part of a key, and of a stream's name.
 pub const PARTITION_BYTES_MAX: usize = 400;
@@ -97,12 +99,31 @@ impl Name {
 
     /// The stream with a link to each event that the projection has left out or holds back.
     pub fn failures(&self) -> StreamName {
-        self.stream("-failed")
+        self.stream(FAILED)
     }
 
     /// The stream that names the streams to which the projection emits, if it tracks them.
     pub fn emitted_streams(&self) -> StreamName {
-        self.stream("-emitted")
+        self.stream(EMITTED)
+    }
+
+    /// True if the stream can be one of this projection's. It can be one of another projection too, if their
+    /// names [overlap](Name::overlaps).
+    pub fn has_stream(&self, stream: &StreamName) -> bool {
+        let suffix = stream.as_str().strip_prefix(STREAMS).and_then(|rest| rest.strip_prefix(self.as_str()));
+        suffix.is_some_and(|suffix| {
+            matches!(suffix, "" | PARTITIONS | FAILED | EMITTED)
+                || (suffix.starts_with('-') && suffix.ends_with(RESULT))
+        })
+    }
+
+    /// True if two projections can have a stream in common: the names are equal, or one continues the other
+    /// after a `-`.
+    pub fn overlaps(&self, other: &Name) -> bool {
+        let continues = |long: &Name, short: &Name| {
+            long.as_str().strip_prefix(short.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+        };
+        continues(self, other) || continues(other, self)
     }
 
     fn stream(&self, suffix: &str) -> StreamName {
@@ -176,6 +197,21 @@ mod tests {
         assert_eq!(Name::new("a\nb"), Err(InvalidName::Unfit));
         assert_eq!(Name::new(" \t"), Err(InvalidName::Blank));
         assert_eq!(Name::new("$all"), Err(InvalidName::Reserved));
+    }
+
+    #[test]
+    fn projections_share_a_stream_only_if_their_names_overlap() {
+        let names = ["a", "a-b", "a-result", "ab", "b"].map(|name| Name::new(name).expect("a name"));
+        let partition = Partition::new("b").expect("short enough");
+        for name in &names {
+            let of_partition = name.results_of(&partition).expect("short enough");
+            let streams = [name.definitions(), name.results(), name.partitions(), name.failures(), of_partition];
+            for stream in streams {
+                assert!(name.has_stream(&stream), "{stream}");
+                assert!(names.iter().all(|other| !other.has_stream(&stream) || other.overlaps(name)), "{stream}");
+            }
+        }
+        assert!(!names[0].overlaps(&names[3]));
     }
 
     #[test]

@@ -356,6 +356,11 @@ impl Projection {
         matches!(self.status, RunStatus::Faulted(_))
     }
 
+    /// The revision of the definition of its rebuild if it has one, and otherwise of the live definition.
+    pub fn newest_definition(&self) -> Revision {
+        self.rebuild.as_ref().map_or(self.definition, |rebuild| rebuild.definition)
+    }
+
     /// The generation with this number, if it has it still.
     pub fn generation(&self, number: u32) -> Option<&Generation> {
         self.generations().find(|generation| generation.number == number)

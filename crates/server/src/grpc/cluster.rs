@@ -126,12 +126,18 @@ impl Cluster for Service {
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashReply>, Status> {
-        self.known(&request, "node:hash").await?;
+        let caller = self.known(&request, "node:hash").await?;
+        let is_operator = self.context.is_operator(&caller).unwrap_or(false);
         let (store, views) = (self.context.node.store().clone(), request.get_ref().views);
         if views {
             self.operator(&request, "node:hashViews").await?;
         }
-        let projections = blocking(move || digests(&store, views)).await?.map_err(|error| broken(&error))?;
+        // Only operators may see the names and the progress of all projections.
+        let projections = if is_operator {
+            blocking(move || digests(&store, views)).await?.map_err(|error| broken(&error))?
+        } else {
+            Vec::new()
+        };
         let store = self.context.node.store().clone();
         let at = match request.into_inner().position {
             0 => store.tail(),

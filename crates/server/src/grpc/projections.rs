@@ -31,12 +31,12 @@ use self::states::{AT_LEAST, ViewPart};
 use self::statistics::{BUILT_IN, mode_name, statistics};
 use crate::access::Caller;
 use crate::access::audit::Decision;
-use crate::blocking::blocking;
 use crate::consistency::refuse_v1;
-use crate::context::Context;
+use crate::context::{Context, Shared};
 use crate::deadline::Deadline;
 use crate::projections::changes::{self, run_as};
 use crate::projections::definition::Definition;
+use crate::projections::permissions::{self, ChangeKind};
 use crate::status::Failure;
 
 /// The service.
@@ -49,23 +49,30 @@ pub(crate) struct Service(Arc<Context>);
 type Statistics = Pin<Box<dyn Stream<Item = Result<StatisticsResp, Status>> + Send>>;
 
 impl Service {
-    /// Carries out a change that only operators may make.
+    /// Applies a change, if the caller may make it to the projection with this name.
     async fn change<T>(
         &self,
         request: Request<T>,
         act: &'static str,
-        change: impl AsyncFnOnce(&Context, &Caller, T) -> Result<Change, Failure>,
+        kind: ChangeKind,
+        target: Option<String>,
+        change: impl AsyncFnOnce(&Shared, &Caller, T) -> Result<Change, Failure>,
     ) -> Result<(), Status> {
         let context = &self.0;
         let patience = Deadline::of(request.metadata()).patience(&context.config);
         let changed = async {
-            let caller = context.operator(&request, act).await?;
+            let caller = permissions::deployer(context, &request, act).await?;
+            let target = match kind {
+                ChangeKind::Create => String::new(),
+                ChangeKind::StartOrStop | ChangeKind::Modify => name(target.unwrap_or_default())?.to_string(),
+            };
+            let permit = permissions::permit_change(context, &caller, act, &target, kind).await?;
             let change = change(context, &caller, request.into_inner()).await?;
             let name = change.name().map(Name::to_string).unwrap_or_default();
             if matches!(change, Change::Update { .. } | Change::Disable { .. }) {
                 changes::checkpoint(context, &name, patience).await?;
             }
-            let changed = changes::apply(context, change, patience).await?;
+            let changed = changes::apply(context, permit.guard(change), patience).await?;
             context.access.audit.administered(&caller, act, &name, Decision::Allowed);
             if let Some(projection) = changed {
                 changes::fault_if_empty(context, projection, patience).await?;
@@ -91,7 +98,7 @@ fn name(name: String) -> Result<Name, Failure> {
     Name::new(name).map_err(|error| Failure::invalid("name", error.to_string()))
 }
 
-async fn create(context: &Context, caller: &Caller, request: CreateReq) -> Result<Change, Failure> {
+async fn create(context: &Shared, caller: &Caller, request: CreateReq) -> Result<Change, Failure> {
     use create_req::options::{Continuous, Mode as Asked, Transient};
     let options = request.options.ok_or_else(|| Failure::invalid("options", "options is missing"))?;
     let query = options.query;
@@ -112,10 +119,11 @@ async fn create(context: &Context, caller: &Caller, request: CreateReq) -> Resul
         ..Definition::default()
     };
     let definition = changes::check(context, name.as_str(), definition, emits).await?;
+    permissions::permit_name(context, caller, &name).await?;
     Ok(Change::Create { name, mode, emits, definition })
 }
 
-async fn update(context: &Context, caller: &Caller, request: UpdateReq) -> Result<Change, Failure> {
+async fn update(context: &Shared, caller: &Caller, request: UpdateReq) -> Result<Change, Failure> {
     use update_req::options::EmitOption;
     let options = request.options.ok_or_else(|| Failure::invalid("options", "options is missing"))?;
     let (name, query) = (name(options.name)?, options.query);
@@ -125,7 +133,7 @@ async fn update(context: &Context, caller: &Caller, request: UpdateReq) -> Resul
         None => return Err(Failure::invalid("emit_option", "emit_option is missing")),
     };
     let (before, definition) = changes::current(context, name.as_str()).await?;
-    let definition = Definition { query, run_as: run_as(caller), ..definition };
+    let definition = changes::with_script(definition, caller, query);
     let definition = changes::check(context, name.as_str(), definition, emits.unwrap_or(before.emits)).await?;
     Ok(Change::Update { name, definition, emits })
 }
@@ -135,17 +143,18 @@ impl Projections for Service {
     type StatisticsStream = Statistics;
 
     async fn create(&self, request: Request<CreateReq>) -> Result<Response<CreateResp>, Status> {
-        self.change(request, "projections:create", create).await?;
+        self.change(request, "projections:create", ChangeKind::Create, None, create).await?;
         Ok(Response::new(CreateResp {}))
     }
 
     async fn update(&self, request: Request<UpdateReq>) -> Result<Response<UpdateResp>, Status> {
-        self.change(request, "projections:update", update).await?;
+        let target = request.get_ref().options.as_ref().map(|options| options.name.clone());
+        self.change(request, "projections:update", ChangeKind::Modify, target, update).await?;
         Ok(Response::new(UpdateResp {}))
     }
 
     async fn delete(&self, request: Request<DeleteReq>) -> Result<Response<DeleteResp>, Status> {
-        let change = async |context: &Context, caller: &Caller, request: DeleteReq| {
+        let change = async |context: &Shared, caller: &Caller, request: DeleteReq| {
             let options = request.options.unwrap_or_default();
             let name = name(options.name)?;
             if options.delete_emitted_streams {
@@ -153,43 +162,45 @@ impl Projections for Service {
             }
             Ok(Change::Delete { name })
         };
-        self.change(request, "projections:delete", change).await?;
+        let target = request.get_ref().options.as_ref().map(|options| options.name.clone());
+        self.change(request, "projections:delete", ChangeKind::Modify, target, change).await?;
         Ok(Response::new(DeleteResp {}))
     }
 
     async fn enable(&self, request: Request<EnableReq>) -> Result<Response<EnableResp>, Status> {
         let options = request.get_ref().options.clone().unwrap_or_default();
         if BUILT_IN.contains(&&*options.name) {
-            let caller = self.0.operator(&request, "projections:enable").await;
+            let caller = permissions::deployer(&self.0, &request, "projections:enable").await;
             caller.map_err(|failure| refuse_v1(&self.0, &failure))?;
             return Ok(Response::new(EnableResp {}));
         }
-        let change = async |_: &Context, _: &Caller, _: EnableReq| Ok(Change::Enable { name: name(options.name)? });
-        self.change(request, "projections:enable", change).await?;
+        let target = Some(options.name.clone());
+        let change = async |_: &Shared, _: &Caller, _: EnableReq| Ok(Change::Enable { name: name(options.name)? });
+        self.change(request, "projections:enable", ChangeKind::StartOrStop, target, change).await?;
         Ok(Response::new(EnableResp {}))
     }
 
     async fn disable(&self, request: Request<DisableReq>) -> Result<Response<DisableResp>, Status> {
-        let change = async |_: &Context, _: &Caller, request: DisableReq| {
+        let change = async |_: &Shared, _: &Caller, request: DisableReq| {
             let options = request.options.unwrap_or_default();
             Ok(Change::Disable { name: name(options.name)?, abort: !options.write_checkpoint })
         };
-        self.change(request, "projections:disable", change).await?;
+        let target = request.get_ref().options.as_ref().map(|options| options.name.clone());
+        self.change(request, "projections:disable", ChangeKind::StartOrStop, target, change).await?;
         Ok(Response::new(DisableResp {}))
     }
 
     async fn reset(&self, request: Request<ResetReq>) -> Result<Response<ResetResp>, Status> {
-        let change = async |_: &Context, _: &Caller, request: ResetReq| {
+        let change = async |_: &Shared, _: &Caller, request: ResetReq| {
             Ok(Change::Reset { name: name(request.options.unwrap_or_default().name)? })
         };
-        self.change(request, "projections:reset", change).await?;
+        let target = request.get_ref().options.as_ref().map(|options| options.name.clone());
+        self.change(request, "projections:reset", ChangeKind::Modify, target, change).await?;
         Ok(Response::new(ResetResp {}))
     }
 
     async fn statistics(&self, request: Request<StatisticsReq>) -> Result<Response<Statistics>, Status> {
-        let known = self.0.known(&request, "projections:statistics").await;
-        let (context, request) = (self.0.clone(), request.into_inner());
-        let told = blocking(move || known.and_then(|_| statistics(&context, request))).await;
+        let told = statistics(&self.0, request).await;
         let told = told.map_err(|failure| refuse_v1(&self.0, &failure))?;
         Ok(Response::new(Box::pin(stream::iter(told.into_iter().map(Ok)))))
     }

@@ -110,7 +110,7 @@ impl Service {
             position: None,
         });
         let answer = AppendSessionResponse { output: output.collect(), position: Some(position_number(&appended)) };
-        Ok(awaited::answer(&self.context, awaited, appended.position, deadline, answer).await)
+        Ok(awaited::answer(&self.context, &caller, awaited, appended.position, deadline, answer).await)
     }
 
     async fn receive(&self, mut requests: Streaming<AppendRequest>) -> Result<(Draft, EventBuffer), Failure> {
@@ -184,7 +184,7 @@ impl Service {
         });
         let answer =
             AppendRecordsResponse { revisions: revisions.collect(), position: Some(position_number(&appended)) };
-        Ok(awaited::answer(&self.context, awaited, appended.position, deadline, answer).await)
+        Ok(awaited::answer(&self.context, &caller, awaited, appended.position, deadline, answer).await)
     }
 
     /// Gives an append to the node. The inner error is a refusal.

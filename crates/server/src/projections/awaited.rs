@@ -10,7 +10,9 @@ use annals_core::Position;
 use tonic::Response;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
+use super::permissions::{self, Visibility};
 use super::waiting::{self, AtLeast};
+use crate::access::Caller;
 use crate::context::Shared;
 use crate::deadline::Deadline;
 use crate::status::Failure;
@@ -43,8 +45,14 @@ impl Awaited {
     }
 
     /// Waits until the projections on this node hold a position. Returns false if one is not there, stands
-    /// still, or takes too long.
-    pub(crate) async fn reach(&self, context: &Shared, position: Position, deadline: Deadline) -> bool {
+    /// still, takes too long, or is not visible to the caller.
+    pub(crate) async fn reach(
+        &self,
+        context: &Shared,
+        caller: &Caller,
+        position: Position,
+        deadline: Deadline,
+    ) -> bool {
         let wanted = at_least(context, position, deadline);
         let waiting = async move {
             if context.node.wait_for(position, wanted.deadline).await.is_err() {
@@ -52,7 +60,10 @@ impl Awaited {
             }
             let mut are_there = true;
             for name in self.0.split(',') {
-                are_there &= waiting::all(context, name.trim(), wanted).await.is_ok();
+                let name = name.trim();
+                let visibility = permissions::visibility_of(context, caller, name).await;
+                let is_visible = visibility.is_ok_and(|visibility| visibility >= Visibility::Status);
+                are_there &= is_visible && waiting::all(context, name, wanted).await.is_ok();
             }
             are_there
         };
@@ -63,6 +74,7 @@ impl Awaited {
 /// Returns the answer to an append at a position, after waiting for what it asks for.
 pub(crate) async fn answer<T>(
     context: &Shared,
+    caller: &Caller,
     awaited: Option<Awaited>,
     position: Position,
     deadline: Deadline,
@@ -71,7 +83,8 @@ pub(crate) async fn answer<T>(
     let mut response = Response::new(message);
     if let Some(awaited) = awaited {
         // On the heap, so that appends that wait for nothing do not carry its size.
-        let word = if Box::pin(awaited.reach(context, position, deadline)).await { "reached" } else { "behind" };
+        let word =
+            if Box::pin(awaited.reach(context, caller, position, deadline)).await { "reached" } else { "behind" };
         response.metadata_mut().insert(AWAITED, MetadataValue::from_static(word));
     }
     response

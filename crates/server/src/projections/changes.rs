@@ -17,6 +17,7 @@ use futures::future::try_join_all;
 use super::definition::{Definition, SCRIPT_BYTES_MAX};
 use super::folder::{Folder, NotFolded};
 use super::owner::owner;
+use super::permissions::ChangePermit;
 use super::waiting::named;
 use super::{emitted, failures, progress, step};
 use crate::access::Caller;
@@ -60,7 +61,7 @@ pub(crate) async fn check(
     let definition = Definition { saved_at, ..definition.with_source(folder.source()) };
     let (store, filter) = (context.node.store().clone(), definition.filter()?);
     let owner = owner(context, definition.run_as.as_deref())?;
-    blocking(move || filter.check(&store, owner.as_deref())).await?;
+    blocking(move || filter.check(&store, owner.as_ref())).await?;
     Ok(definition.encode())
 }
 
@@ -85,6 +86,17 @@ pub(crate) fn run_as(caller: &Caller) -> Option<String> {
     Some(caller.name().to_owned()).filter(|name| !name.is_empty())
 }
 
+/// Returns a definition with the script that a caller has sent. The caller becomes the owner only if the script is
+/// another one: clients and the console send the present script back when they change an option or start a rebuild,
+/// and that must not give the script the sender's permissions.
+pub(crate) fn with_script(definition: Definition, caller: &Caller, script: String) -> Definition {
+    // Browsers and editors change the ends of lines.
+    let old_lines = definition.query.trim().lines().map(str::trim_end);
+    let is_same = old_lines.eq(script.trim().lines().map(str::trim_end));
+    let run_as = if is_same { definition.run_as.clone() } else { run_as(caller) };
+    Definition { query: script, run_as, ..definition }
+}
+
 /// Returns a projection with every change that was acknowledged, and its definition.
 pub(crate) async fn current(context: &Context, name: &str) -> Result<(Arc<Projection>, Definition), Failure> {
     context.node.read_barrier(Instant::now() + context.config.request_timeout()).await?;
@@ -101,6 +113,7 @@ pub(crate) async fn apply(
     patience: Patience,
 ) -> Result<Option<Arc<Projection>>, Failure> {
     let name = change.name().map(ToString::to_string).unwrap_or_default();
+    let is_conditional = matches!(change, Change::IfDefined { .. });
     let author = Author::Component(Component::Projections);
     let outcome =
         context.propose(author, Housekeeping::ChangeProjection(change).into(), Route::Forward, patience).await?;
@@ -111,6 +124,9 @@ pub(crate) async fn apply(
             Ok(Some(projection))
         }
         Answer::Superseded(_) => Ok(None),
+        Answer::NotFound if is_conditional => {
+            Err(Failure::ProjectionRefused(format!("Projection '{name}' has just been edited or deleted. Try again.")))
+        }
         Answer::NotFound => Err(Failure::ProjectionNotFound(name)),
         Answer::NameTaken => Err(Failure::ProjectionExists(name)),
         Answer::Runs => Err(still_runs()),
@@ -188,6 +204,7 @@ fn still_runs() -> Failure {
 /// `skips`, each leaves out the event that failed. Returns the positions of these events.
 pub(crate) async fn retry(
     context: &Context,
+    permit: ChangePermit,
     name: &str,
     partition: Option<&str>,
     skips: bool,
@@ -224,7 +241,7 @@ pub(crate) async fn retry(
             let failures = failed.into_iter().map(|(partition, failure)| (partition, retried(failure))).collect();
             (Change::Retry { name, version, failures }, positions)
         };
-        if apply(context, change, patience).await?.is_some() {
+        if apply(context, permit.guard(change), patience).await?.is_some() {
             return Ok(positions);
         }
     }

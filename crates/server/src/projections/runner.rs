@@ -31,7 +31,9 @@ use self::lane::Lane;
 use self::proposals::{Interruption, Proposals};
 use self::rebuild::Rebuilding;
 use self::retry::Retrying;
+use super::definition::Definition;
 use super::feed::NO_END;
+use super::owner;
 use super::results::{self, ResultCursor};
 use super::stats::Stats;
 use crate::blocking::blocking;
@@ -40,6 +42,8 @@ use crate::status::Failure;
 
 /// The time for which a transient projection is kept once it has its answer.
 const TRANSIENT_FOR: Duration = Duration::from_secs(5 * 60);
+/// The time between checks of the permissions of an inline projection's owner.
+const OWNER_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Pauses after failures of the surroundings: the first, and the longest.
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
 const AGAIN_AFTER_MAX: Duration = Duration::from_secs(1);
@@ -72,6 +76,9 @@ async fn serve(log: &mut Proposals) -> Result<Infallible, Interruption> {
             Err(_) => log.change(Change::Delete { name: projection.name.clone() }).await,
         });
     }
+    if projection.inline.is_some() && log.context().access.is_required() {
+        return Err(watch_inline_owner(log).await?);
+    }
     let mut live =
         if projection.takes_steps(projection.live.number) { Some(LiveGeneration::begin(log).await?) } else { None };
     let mut rebuild = Rebuilding::begin(log).await?;
@@ -91,6 +98,35 @@ async fn serve(log: &mut Proposals) -> Result<Infallible, Interruption> {
             () = tokio::task::yield_now(), if is_busy || due.is_some_and(|due| due <= Instant::now()) => {}
             Some(()) = OptionFuture::from(live.as_mut().map(|live| live.lane.feed.changed())) => {}
             Some(()) = OptionFuture::from(due.map(tokio::time::sleep_until)) => {}
+        }
+    }
+}
+
+/// Waits until an inline projection changes, or its owner may no longer read its source. `apply` does not check
+/// that, so the projection is then taken back from it. The runner that continues faults it, with the reason.
+async fn watch_inline_owner(log: &mut Proposals) -> Result<Interruption, Failure> {
+    let projection = log.projection().clone();
+    let store = log.context().node.store().clone();
+    let defined = projection.clone();
+    let definition = blocking(move || Definition::load(&store, &defined.name, defined.definition)).await?;
+    let filter = Arc::new(definition.filter()?);
+    loop {
+        if let Ok(changed) = tokio::time::timeout(OWNER_CHECK_EVERY, log.changed()).await {
+            return Ok(changed);
+        }
+        let context = log.context().clone();
+        let filter = filter.clone();
+        let run_as = definition.run_as.clone();
+        let check = move || filter.check(context.node.store(), owner::owner(&context, run_as.as_deref())?.as_ref());
+        match blocking(check).await {
+            Ok(_) => {}
+            Err(failure) if owner::fault(&failure).is_none() => return Err(failure),
+            // Any change detaches it, and a retry of no partitions does nothing else.
+            Err(_) => {
+                let name = projection.name.clone();
+                let detach = Change::Retry { name, version: projection.version, failures: Vec::new() };
+                return Ok(log.change(detach).await);
+            }
         }
     }
 }

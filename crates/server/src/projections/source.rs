@@ -91,21 +91,33 @@ impl SourceFilter {
         Ok(SourceFilter { source, is_inline, lists })
     }
 
-    /// Checks that a principal may read it. Whoever reads an index has to be allowed to read the whole
-    /// log. Blocking.
+    /// Checks that the owner may read the source. Returns the streams whose events the script gets from indexes
+    /// and from the log. Blocking.
     ///
     /// # Errors
     /// [`Failure::AccessDenied`] names the stream.
-    pub(super) fn check(&self, store: &Store, owner: Option<&Principal>) -> Result<(), Failure> {
-        let Some(owner) = owner else { return Ok(()) };
-        for name in self.lists.clone().unwrap_or_else(|| vec![log()]) {
-            let asked = if IndexName::parse(&name).is_some() { log() } else { name };
-            if !permits(store, owner, Right::Read, &asked)? {
-                let (operation, stream) = (Right::Read.operation(), asked.to_string());
-                return Err(Failure::AccessDenied { operation, stream, who: Some(owner.name.clone()) });
+    pub(super) fn check(&self, store: &Store, owner: Option<&Arc<Principal>>) -> Result<ReadScope, Failure> {
+        let Some(owner) = owner else { return Ok(ReadScope::ALL) };
+        let denied = |stream: &StreamName| Failure::AccessDenied {
+            operation: Right::Read.operation(),
+            stream: stream.to_string(),
+            who: Some(owner.name.clone()),
+        };
+
+        // `apply` folds an inline projection without looking at ACLs.
+        let reads_log = permits(store, owner, Right::Read, &log())?;
+        if !reads_log && (self.source.all || self.is_inline) {
+            return Err(denied(&log()));
+        }
+        for list in self.lists.iter().flatten() {
+            let is_part_of_log = reads_log && IndexName::parse(list).is_some();
+            if !is_part_of_log && !permits(store, owner, Right::Read, list)? {
+                return Err(denied(list));
             }
         }
-        Ok(())
+
+        // The log shows every event, whatever the ACL of its stream says.
+        Ok(if reads_log { ReadScope::ALL } else { ReadScope::of(Some(owner.clone())) })
     }
 
     fn has_category_of(&self, stream: &StreamName) -> bool {
@@ -237,6 +249,10 @@ struct Chosen<'s> {
     bytes: usize,
     /// The permissions of the reader.
     scope: &'s ReadScope,
+    /// The streams whose events are part of the source ([`SourceFilter::check`]).
+    source_scope: ReadScope,
+    /// The result of `source_scope` for the streams on this page.
+    in_scope: HashMap<StreamName, bool>,
     /// See [`Selected::first_missing`].
     first_missing: Option<Position>,
 }
@@ -244,6 +260,23 @@ struct Chosen<'s> {
 impl Chosen<'_> {
     fn note_missing(&mut self, at: Position) {
         self.first_missing = Some(self.first_missing.map_or(at, |first| first.min(at)));
+    }
+
+    /// True if the owner may read a record of the source. Otherwise it does not exist for the projection.
+    fn is_in_scope(&mut self, record: &Record) -> Result<bool, Failure> {
+        if !self.source_scope.is_limited() {
+            return Ok(true);
+        }
+
+        // Readers of a stream learn of its deletion, even if they may not read its metadata.
+        let deleted = if self.filter.source.handles_deletions { record.deleted_stream() } else { None };
+        Ok(match self.in_scope.entry(deleted.unwrap_or_else(|| record.stream_name())) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(new) => {
+                let is_included = self.source_scope.includes(self.store, new.key())?;
+                *new.insert(is_included)
+            }
+        })
     }
 
     /// True for a link that leads to nothing because its target is gone. False if the target came after the
@@ -278,6 +311,10 @@ impl Sink for Chosen<'_> {
     type Error = Failure;
 
     fn event(&mut self, event: &ResolvedEvent<&Record>) -> Result<(), Failure> {
+        let RecordedEvent::Written(original) = event.original() else { return Ok(()) };
+        if !self.is_in_scope(original)? {
+            return Ok(());
+        }
         let Some(chosen) = self.filter.choose(event) else {
             if self.has_lost_target(event)? {
                 self.note_missing(event.original().position());
@@ -294,7 +331,8 @@ impl Sink for Chosen<'_> {
     }
 
     fn reclaimed(&mut self, stub: &Record) {
-        if self.filter.would_select(stub) {
+        // If the permission cannot be read, a warning too many is the safe side.
+        if self.filter.would_select(stub) && self.is_in_scope(stub).unwrap_or(true) {
             self.note_missing(stub.position());
         }
     }
@@ -339,7 +377,7 @@ impl SourceReader {
         until: Position,
         limit: PageLimit,
     ) -> Result<Selected, Failure> {
-        self.filter.check(store, owner.as_deref())?;
+        let source_scope = self.filter.check(store, owner.as_ref())?;
         let resolve_links = !self.filter.source.all && !self.filter.is_inline;
         let options = ReadOptions { resolve_links, scope: ReadScope::of(owner) };
         // Looked at first: what comes later is above it.
@@ -351,6 +389,8 @@ impl SourceReader {
             events: Vec::new(),
             bytes: 0,
             scope: &options.scope,
+            source_scope,
+            in_scope: HashMap::new(),
             first_missing: None,
         };
         let mut page = Page::new(store, &options, Some(tail), limit, chosen);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap_complete::engine::ArgValueCandidates;
 
 use super::dry_run::DryRun;
-use super::{failed, rebuild, states};
+use super::{failed, readers, rebuild, states};
 use crate::complete;
 use crate::consent::Consent;
 
@@ -174,10 +174,26 @@ Examples:
         #[arg(add = ArgValueCandidates::new(complete::projections))]
         name: String,
     },
+    /// Let accounts or groups read a projection: its states, results, failures and scripts.
+    #[command(after_help = "\
+Only administrators grant this. Once a projection has a list of readers, the default in $settings
+no longer applies to it.
+
+Examples:
+  annals projection grant totals sales ann
+  annals projection grant totals '$all'")]
+    Grant(readers::ReaderFlags),
+    /// Remove accounts or groups from the readers of a projection.
+    #[command(after_help = "\
+Examples:
+  annals projection revoke totals ann
+  annals projection revoke totals '$all' -o json")]
+    Revoke(readers::ReaderFlags),
     /// Replace the script of a projection. Its states stay.
     #[command(after_help = "\
 The new script folds the events that come next into the old states. To fold all events again,
 use `rebuild` instead. What has failed is tried again. If the script has an error, the old one stays.
+If the script differs from the present one, you become the owner: it runs with your permissions.
 
 Examples:
   annals projection edit totals --file totals.js

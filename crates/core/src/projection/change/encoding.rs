@@ -5,7 +5,7 @@ use bytes::{BufMut, BytesMut};
 use super::{Change, Ending};
 use crate::Position;
 use crate::command::{put_bytes, put_len};
-use crate::projection::registry::{put_optional, read_name, read_optional, read_partition};
+use crate::projection::registry::{put_optional, read_name, read_optional, read_partition, read_revision};
 use crate::projection::{FailedPartition, Id, Mode, Name, REASON_BYTES_MAX, Reason, failed};
 use crate::wire::{DecodeError, Input};
 
@@ -24,6 +24,7 @@ const RETRY: u8 = 11;
 const SKIP: u8 = 12;
 const ASSIGN: u8 = 13;
 const CONFIRM_REBUILD: u8 = 14;
+const IF_DEFINED: u8 = 15;
 
 impl Change {
     pub(crate) fn put(&self, out: &mut BytesMut) {
@@ -72,6 +73,12 @@ impl Change {
                 begin(out, SKIP, name);
                 out.put_u32_le(*version);
             }
+            Change::IfDefined { projection, definition, change } => {
+                out.put_u8(IF_DEFINED);
+                out.put_u32_le(projection.get());
+                out.put_u64_le(definition.get());
+                change.put(out);
+            }
             Change::Assign(nodes) => {
                 out.put_u8(ASSIGN);
                 put_len(out, nodes.len());
@@ -112,6 +119,7 @@ impl Change {
             | Change::Switch { .. }
             | Change::Skip { .. } => 0,
             Change::Retry { failures, .. } => failures.len() * failed::ENCODED_BYTES_MAX,
+            Change::IfDefined { change, .. } => change.encoded_len(),
             Change::Assign(nodes) => nodes.len() * 13,
             Change::End { .. } => REASON_BYTES_MAX,
         };
@@ -120,6 +128,16 @@ impl Change {
 
     pub(crate) fn read(input: &mut Input) -> Result<Change, DecodeError> {
         let tag = input.u8()?;
+        if tag != IF_DEFINED {
+            return Change::read_unconditional(tag, input);
+        }
+        let projection = Id::new(input.u32()?);
+        let definition = read_revision(input)?;
+        let change = Box::new(Change::read_unconditional(input.u8()?, input)?);
+        Ok(Change::IfDefined { projection, definition, change })
+    }
+
+    fn read_unconditional(tag: u8, input: &mut Input) -> Result<Change, DecodeError> {
         if tag == END {
             return Ok(Change::End {
                 projection: Id::new(input.u32()?),

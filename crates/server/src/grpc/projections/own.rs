@@ -3,7 +3,7 @@
 use std::num::NonZero;
 use std::time::{Duration, Instant, SystemTime};
 
-use annals_core::projection::{Change, Mode, Partition, View};
+use annals_core::projection::{Change, Mode, Partition, Reason, View};
 use annals_core::{Moment, Position};
 use annals_proto::annals::v1::projections_server::{Projections, ProjectionsServer};
 use annals_proto::annals::v1::{
@@ -17,6 +17,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use super::statistics::REASON_WITHHELD;
+use crate::access::Caller;
 use crate::access::audit::Decision;
 use crate::blocking::blocking;
 use crate::consistency::{Freshness, refuse_v1};
@@ -27,6 +29,7 @@ use crate::grpc::streams::span;
 use crate::projections::awaited::{NAMES_MAX, at_least};
 use crate::projections::changes::{self, run_as};
 use crate::projections::definition::Definition;
+use crate::projections::permissions::{self, ChangeKind, Visibility};
 use crate::projections::placement;
 use crate::projections::progress::progress;
 use crate::projections::query::{LiveQuery, TIME_MAX};
@@ -107,18 +110,33 @@ impl Projections for Service {
     }
 }
 
-/// Admits a read, and waits for the consistency that it demands of the log. Returns what it demands of views.
-async fn reading<T>(context: &Shared, request: &Request<T>, position: Option<Position>) -> Result<AtLeast, Failure> {
+/// Admits a read, and waits for the consistency that it demands of the log. Returns the caller, whose permission on
+/// the projection is still to be checked, and what it demands of views.
+async fn reading<T>(
+    context: &Shared,
+    request: &Request<T>,
+    position: Option<Position>,
+) -> Result<(Caller, AtLeast), Failure> {
     let (wanted, deadline) =
         (Freshness::from_headers(request.metadata())?.with_at_least(position), Deadline::of(request.metadata()));
-    context.known(request, "projections:read").await?;
+    let caller = context.known(request, permissions::READ).await?;
     let stamp = wanted.reach(context).await?;
-    Ok(at_least(context, wanted.derived(&stamp).unwrap_or_default(), deadline))
+    Ok((caller, at_least(context, wanted.derived(&stamp).unwrap_or_default(), deadline)))
 }
 
 async fn describe(context: &Shared, request: Request<ProjectionRequest>) -> Result<DescribeReply, Failure> {
-    reading(context, &request, None).await?;
-    let (projection, tail) = (named(context, &request.get_ref().name)?, context.node.store().tail());
+    let (caller, _) = reading(context, &request, None).await?;
+    let name = &request.get_ref().name;
+
+    // The entry is taken first, so that it is not newer than the permission.
+    let projection = named(context, name);
+    let visibility = permissions::permit_read(context, &caller, name, Visibility::Status).await?;
+    let projection = projection?;
+    let shown = |reason: &Reason| {
+        if visibility == Visibility::Contents { reason.as_str().to_owned() } else { REASON_WITHHELD.to_owned() }
+    };
+
+    let tail = context.node.store().tail();
     let (here, known) = (context.clone(), projection.clone());
     let progress = blocking(move || progress(&here, &known, tail)).await?;
     let runs = projection.generations().any(|generation| projection.takes_steps(generation.number));
@@ -135,7 +153,7 @@ async fn describe(context: &Shared, request: Request<ProjectionRequest>) -> Resu
             generation: rebuild.generation.number,
             position: rebuild.generation.checkpoint.position.get(),
             events: rebuild.generation.events,
-            fault: rebuild.fault.as_ref().map(|reason| reason.as_str().to_owned()).unwrap_or_default(),
+            fault: rebuild.fault.as_ref().map(shown).unwrap_or_default(),
             first_missing: rebuild.generation.first_missing.map_or(0, Position::get),
             needs_confirmation: rebuild.needs_confirmation(),
         }),
@@ -143,12 +161,12 @@ async fn describe(context: &Shared, request: Request<ProjectionRequest>) -> Resu
 }
 
 async fn partitions(context: &Shared, request: Request<PartitionsRequest>) -> Result<PartitionsReply, Failure> {
-    let wanted = reading(context, &request, None).await?;
+    let (caller, wanted) = reading(context, &request, None).await?;
     let PartitionsRequest { name, prefix, after, limit } = request.into_inner();
     let after = after.map(Partition::new).transpose().map_err(|error| Failure::invalid("after", error.to_string()))?;
     let records = if limit == 0 { PAGE_DEFAULT } else { limit.min(PAGE_MAX) } as usize;
-    let mut page =
-        waiting::page(context, &name, (prefix, after, PageLimit { records, bytes: PAGE_BYTES }), wanted).await?;
+    let page = waiting::page(context, &name, (prefix, after, PageLimit { records, bytes: PAGE_BYTES }), wanted);
+    let mut page = permissions::read_contents(context, &caller, &name, page).await?;
     let next = page.views.last().map(|(last, _)| last.as_str().to_owned());
     let projection = named(context, &name)?;
     let first_missing = projection.live.first_missing.map_or(0, Position::get);
@@ -172,14 +190,23 @@ async fn wait(context: &Shared, request: Request<WaitRequest>) -> Result<WaitRep
     if !(1..=NAMES_MAX).contains(&names.len()) {
         return Err(Failure::invalid("names", format!("name 1 to {NAMES_MAX} projections")));
     }
-    let wanted = reading(context, &request, Some(Position::new(*position))).await?;
-    futures::future::try_join_all(names.iter().map(|name| waiting::all(context, name, wanted))).await?;
+    let (caller, wanted) = reading(context, &request, Some(Position::new(*position))).await?;
+    let waits = names
+        .iter()
+        .map(|name| permissions::read_contents(context, &caller, name, waiting::all(context, name, wanted)));
+    futures::future::try_join_all(waits).await?;
     Ok(WaitReply {})
 }
 
 async fn failed(context: &Shared, request: Request<ProjectionRequest>) -> Result<FailedReply, Failure> {
-    reading(context, &request, None).await?;
-    let (store, projection) = (context.node.store().clone(), named(context, &request.get_ref().name)?);
+    let (caller, _) = reading(context, &request, None).await?;
+    let name = &request.get_ref().name;
+    permissions::read_contents(context, &caller, name, read_failed(context, name)).await
+}
+
+async fn read_failed(context: &Shared, name: &str) -> Result<FailedReply, Failure> {
+    let store = context.node.store().clone();
+    let projection = named(context, name)?;
     let definition = projection.definition;
     let failures = blocking(move || store.failed_partitions(projection.id, projection.live.number)).await?;
     let failures = failures.into_iter().map(|(partition, failure)| failed_reply::Failure {
@@ -192,12 +219,16 @@ async fn failed(context: &Shared, request: Request<ProjectionRequest>) -> Result
 }
 
 async fn query(context: &Shared, request: Request<QueryRequest>) -> Result<QueryReplies, Failure> {
-    let caller = context.operator(&request, "projections:query").await?;
+    let caller = permissions::deployer(context, &request, "projections:query").await?;
     let wanted = Freshness::from_headers(request.metadata())?;
     let QueryRequest { of, partition, as_of, last } = request.into_inner();
     let query = match of {
         Some(query_request::Of::Script(script)) => script,
-        Some(query_request::Of::Name(name)) => changes::current(context, &name).await?.1.query,
+        Some(query_request::Of::Name(name)) => {
+            let (_, definition) = changes::current(context, &name).await?;
+            permissions::permit_read(context, &caller, &name, Visibility::Contents).await?;
+            definition.query
+        }
         None => return Err(Failure::invalid("script", "a query needs a script, or the name of a projection")),
     };
     let as_of = match as_of.map(|place| moment(place, "as_of")).transpose()? {
@@ -274,18 +305,23 @@ async fn send(
 
 async fn rebuild(context: &Shared, request: Request<RebuildRequest>) -> Result<RebuildReply, Failure> {
     const ACT: &str = "projections:rebuild";
-    let (caller, deadline) = (context.operator(&request, ACT).await?, Deadline::of(request.metadata()));
+    let caller = permissions::deployer(context, &request, ACT).await?;
+    let deadline = Deadline::of(request.metadata());
     let RebuildRequest { name, script, events_per_second } = request.into_inner();
+    let permit = permissions::permit_change(context, &caller, ACT, &name, ChangeKind::Modify).await?;
     let (before, old) = changes::current(context, &name).await?;
     if before.mode != Mode::Continuous || !(before.is_running() || before.is_faulted()) {
         return Err(Failure::ProjectionRefused(format!(
             "Projection '{name}' cannot be rebuilt: it has to be continuous, and enabled."
         )));
     }
-    let (query, rebuild_rate) = (script.unwrap_or(old.query), NonZero::new(events_per_second));
-    let definition = Definition { query, run_as: run_as(&caller), rebuild_rate, ..old };
+    let definition = match script {
+        Some(script) => changes::with_script(old, &caller, script),
+        None => old,
+    };
+    let definition = Definition { rebuild_rate: NonZero::new(events_per_second), ..definition };
     let definition = changes::check(context, &name, definition, before.emits).await?;
-    let change = Change::Rebuild { name: before.name.clone(), definition };
+    let change = permit.guard(Change::Rebuild { name: before.name.clone(), definition });
     let changed = changes::apply(context, change, deadline.patience(&context.config)).await?;
     context.access.audit.administered(&caller, ACT, &name, Decision::Allowed);
     Ok(RebuildReply { generation: changed.map_or(0, |projection| projection.last_generation) })
@@ -293,11 +329,12 @@ async fn rebuild(context: &Shared, request: Request<RebuildRequest>) -> Result<R
 
 async fn confirm_rebuild(context: &Shared, request: Request<ConfirmRebuildRequest>) -> Result<RebuildReply, Failure> {
     const ACT: &str = "projections:confirmRebuild";
-    let caller = context.operator(&request, ACT).await?;
+    let caller = permissions::deployer(context, &request, ACT).await?;
     let deadline = Deadline::of(request.metadata());
     let ConfirmRebuildRequest { name, generation } = request.into_inner();
+    let permit = permissions::permit_change(context, &caller, ACT, &name, ChangeKind::Modify).await?;
     let (projection, _) = changes::current(context, &name).await?;
-    let change = Change::ConfirmRebuild { name: projection.name.clone(), generation };
+    let change = permit.guard(Change::ConfirmRebuild { name: projection.name.clone(), generation });
     let confirmed = changes::apply(context, change, deadline.patience(&context.config)).await?;
 
     // A rebuild that needed no confirmation, or had one already, may have switched meanwhile.
@@ -312,27 +349,36 @@ async fn confirm_rebuild(context: &Shared, request: Request<ConfirmRebuildReques
 
 async fn cancel_rebuild(context: &Shared, request: Request<ProjectionRequest>) -> Result<RebuildReply, Failure> {
     const ACT: &str = "projections:cancelRebuild";
-    let (caller, deadline) = (context.operator(&request, ACT).await?, Deadline::of(request.metadata()));
+    let caller = permissions::deployer(context, &request, ACT).await?;
+    let deadline = Deadline::of(request.metadata());
+    let permit = permissions::permit_change(context, &caller, ACT, &request.get_ref().name, ChangeKind::Modify).await?;
     let name = changes::current(context, &request.get_ref().name).await?.0.name.clone();
-    changes::apply(context, Change::CancelRebuild { name }, deadline.patience(&context.config)).await?;
+    changes::apply(context, permit.guard(Change::CancelRebuild { name }), deadline.patience(&context.config)).await?;
     context.access.audit.administered(&caller, ACT, &request.get_ref().name, Decision::Allowed);
     Ok(RebuildReply::default())
 }
 
 async fn retry(context: &Shared, request: Request<RetryRequest>, skips: bool) -> Result<RetryReply, Failure> {
     let act = if skips { "projections:skip" } else { "projections:retry" };
-    let (caller, deadline) = (context.operator(&request, act).await?, Deadline::of(request.metadata()));
+    let caller = permissions::deployer(context, &request, act).await?;
+    let deadline = Deadline::of(request.metadata());
     let RetryRequest { name, partition } = request.into_inner();
+    let permit = permissions::permit_change(context, &caller, act, &name, ChangeKind::Modify).await?;
     let positions =
-        changes::retry(context, &name, partition.as_deref(), skips, deadline.patience(&context.config)).await?;
+        changes::retry(context, permit, &name, partition.as_deref(), skips, deadline.patience(&context.config)).await?;
     context.access.audit.administered(&caller, act, &name, Decision::Allowed);
     Ok(RetryReply { positions: positions.into_iter().map(Position::get).collect() })
 }
 
 async fn versions(context: &Shared, request: Request<ProjectionRequest>) -> Result<VersionsReply, Failure> {
-    context.operator(&request, "projections:versions").await?;
-    reading(context, &request, None).await?;
-    let (store, projection) = (context.node.store().clone(), named(context, &request.get_ref().name)?);
+    let (caller, _) = reading(context, &request, None).await?;
+    let name = &request.get_ref().name;
+    permissions::read_contents(context, &caller, name, read_versions(context, name)).await
+}
+
+async fn read_versions(context: &Shared, name: &str) -> Result<VersionsReply, Failure> {
+    let store = context.node.store().clone();
+    let projection = named(context, name)?;
     blocking(move || {
         let stream = store.view(&projection.name.definitions(), SystemTime::now().into())?;
         let limit = PageLimit { records: VERSIONS_MAX, bytes: PAGE_BYTES };

@@ -17,8 +17,8 @@ use crate::consistency::Freshness;
 use crate::context::Shared;
 use crate::deadline::Deadline;
 use crate::grpc::streams::open::INCOMPLETE;
-use crate::projections::awaited;
 use crate::projections::waiting::{self, AtLeast};
+use crate::projections::{awaited, permissions};
 use crate::status::Failure;
 
 /// Begins a name that says which position a state has to hold, for clients that cannot send headers:
@@ -54,7 +54,7 @@ pub(super) async fn read<T, R: Default>(
     part: ViewPart,
 ) -> Result<Response<R>, Failure> {
     let wanted = Freshness::from_headers(request.metadata())?;
-    context.known(request, "projections:read").await?;
+    let caller = context.known(request, permissions::READ).await?;
     let deadline = Deadline::of(request.metadata());
     let part = if request.metadata().contains_key(OMIT_STATE) { ViewPart::Position } else { part };
     let (name, position) = with_position(name)?;
@@ -67,7 +67,7 @@ pub(super) async fn read<T, R: Default>(
         LoadedView { json: None, as_of: stamp.as_of, memory: None }
     } else {
         let at_least = awaited::at_least(context, wanted.derived(&stamp).unwrap_or_default(), deadline);
-        load(context, name, &partition, part, at_least).await?
+        permissions::read_contents(context, &caller, name, load(context, name, &partition, part, at_least)).await?
     };
 
     let LoadedView { json, as_of, memory } = view;

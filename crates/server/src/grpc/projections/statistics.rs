@@ -1,11 +1,15 @@
 //! `Statistics`: status and progress of projections, in the words that official clients look for.
 
-use annals_core::Position;
 use annals_core::projection::{Mode, Projection, Rebuild, RunStatus};
+use annals_core::{Position, Principal};
 use annals_proto::HISTORY_WARNING;
-use annals_proto::event_store::client::projections::{StatisticsReq, StatisticsResp, statistics_req, statistics_resp};
+use annals_proto::event_store::client::projections::statistics_req::options::Mode as Asked;
+use annals_proto::event_store::client::projections::{StatisticsReq, StatisticsResp, statistics_resp};
+use tonic::Request;
 
-use crate::context::Context;
+use crate::blocking::blocking;
+use crate::context::{Context, Shared};
+use crate::projections::permissions::{self, Visibility};
 use crate::projections::progress::{is_building, progress};
 use crate::projections::waiting::named;
 use crate::status::Failure;
@@ -22,28 +26,60 @@ pub(super) fn mode_name(mode: Mode) -> &'static str {
     }
 }
 
-/// Answers a request. Blocking.
-pub(super) fn statistics(context: &Context, request: StatisticsReq) -> Result<Vec<StatisticsResp>, Failure> {
-    use statistics_req::options::Mode as Asked;
-    let mode = request.options.and_then(|options| options.mode);
-    let registry = context.node.store().projections();
-    let built_in = || BUILT_IN.iter().map(|name| Ok(of_built_in(context, name)));
-    let of = |wanted: fn(Mode) -> bool| {
-        registry.iter().filter(move |known| wanted(known.mode)).map(|known| told(context, known))
-    };
-    let details: Vec<_> = match mode {
-        Some(Asked::Name(name)) if BUILT_IN.contains(&&*name) => vec![Ok(of_built_in(context, &name))],
-        Some(Asked::Name(name)) => vec![told(context, &*named(context, &name)?)],
-        Some(Asked::All(_)) => built_in().chain(of(|_| true)).collect(),
-        Some(Asked::Continuous(_)) => built_in().chain(of(|mode| mode == Mode::Continuous)).collect(),
-        Some(Asked::OneTime(_)) => of(|mode| mode == Mode::OneTime).collect(),
-        Some(Asked::Transient(_)) => of(|mode| mode == Mode::Transient).collect(),
-        None => return Err(Failure::invalid("mode", "mode is missing")),
-    };
-    details.into_iter().map(|details| Ok(StatisticsResp { details: Some(details?) })).collect()
+/// Shown in place of a failure reason, which may quote events, to those who may see only the status.
+pub(super) const REASON_WITHHELD: &str = "the reason is shown to accounts that may read this projection";
+
+/// Answers a request. A list has only the projections that the caller may see.
+pub(super) async fn statistics(
+    context: &Shared,
+    request: Request<StatisticsReq>,
+) -> Result<Vec<StatisticsResp>, Failure> {
+    let caller = context.known(&request, "projections:statistics").await?;
+    let asked = request.into_inner().options.and_then(|options| options.mode);
+    let asked = asked.ok_or_else(|| Failure::invalid("mode", "mode is missing"))?;
+    if let Asked::Name(name) = &asked
+        && !BUILT_IN.contains(&name.as_str())
+    {
+        permissions::permit_read(context, &caller, name, Visibility::Status).await?;
+    }
+
+    let principal = permissions::limited_principal(context, &caller)?;
+    let context = context.clone();
+    let details = blocking(move || visible_details(&context, principal.as_deref(), &asked)).await?;
+    Ok(details.into_iter().map(|details| StatisticsResp { details: Some(details) }).collect())
 }
 
-fn told(context: &Context, projection: &Projection) -> Result<statistics_resp::Details, Failure> {
+/// Returns the details of the projections that were asked for, as far as the principal may see them. Blocking.
+fn visible_details(
+    context: &Context,
+    principal: Option<&Principal>,
+    asked: &Asked,
+) -> Result<Vec<statistics_resp::Details>, Failure> {
+    let store = context.node.store();
+    let registry = store.projections();
+    let of_mode = |mode| registry.iter().filter(|projection| projection.mode == mode).cloned().collect();
+    let (built_in, projections): (&[&str], Vec<_>) = match asked {
+        Asked::Name(name) if BUILT_IN.contains(&name.as_str()) => return Ok(vec![of_built_in(context, name)]),
+        Asked::Name(name) => (&[], vec![named(context, name)?]),
+        Asked::All(_) => (&BUILT_IN, registry.iter().cloned().collect()),
+        Asked::Continuous(_) => (&BUILT_IN, of_mode(Mode::Continuous)),
+        Asked::OneTime(_) => (&[], of_mode(Mode::OneTime)),
+        Asked::Transient(_) => (&[], of_mode(Mode::Transient)),
+    };
+
+    let mut details: Vec<_> = built_in.iter().map(|name| of_built_in(context, name)).collect();
+    for projection in projections {
+        let reason = match permissions::visibility(store, principal, &projection)? {
+            Visibility::Nothing => continue,
+            Visibility::Status => reason_without_contents(&projection),
+            Visibility::Contents => reason(context, &projection),
+        };
+        details.push(told(context, &projection, reason)?);
+    }
+    Ok(details)
+}
+
+fn told(context: &Context, projection: &Projection, reason: String) -> Result<statistics_resp::Details, Failure> {
     let tail = context.node.store().tail();
     let through = progress(context, projection, tail)?.through;
     let checkpoint = if projection.inline.is_some() { through } else { projection.live.checkpoint.position };
@@ -62,7 +98,7 @@ fn told(context: &Context, projection: &Projection) -> Result<statistics_resp::D
         effective_name: projection.name.to_string(),
         mode: mode_name(projection.mode).to_owned(),
         status: status.to_owned(),
-        state_reason: with_warnings(reason(context, projection), projection),
+        state_reason: with_warnings(reason, projection),
         version: projection.version.into(),
         epoch: projection.epoch.into(),
         position: place(through),
@@ -98,6 +134,18 @@ fn with_warnings(reason: String, projection: &Projection) -> String {
     }
     let separator = if reason.is_empty() { "" } else { "\n" };
     format!("{reason}{separator}{HISTORY_WARNING}{}", warnings.join("; "))
+}
+
+/// Says that something has failed, without the names of partitions and the errors of the script.
+fn reason_without_contents(projection: &Projection) -> String {
+    let has_failed_rebuild = projection.rebuild.as_ref().is_some_and(|rebuild| rebuild.fault.is_some());
+    match projection.live.failed {
+        _ if projection.is_faulted() => REASON_WITHHELD.to_owned(),
+        0 if has_failed_rebuild => "its rebuild has failed".to_owned(),
+        0 => String::new(),
+        1 => format!("1 partition failed, {REASON_WITHHELD}"),
+        failed => format!("{failed} partitions failed, {REASON_WITHHELD}"),
+    }
 }
 
 fn reason(context: &Context, projection: &Projection) -> String {

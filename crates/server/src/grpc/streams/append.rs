@@ -59,7 +59,7 @@ pub(super) async fn append(
         Err(failure) => failure.label(),
     });
     Ok(match result? {
-        (answer, Ok(position)) => awaited::answer(context, awaited, position, deadline, answer).await,
+        (answer, Ok(position)) => awaited::answer(context, &caller, awaited, position, deadline, answer).await,
         (answer, Err(as_of)) => Stamp::decided(context, as_of).answer(answer),
     })
 }

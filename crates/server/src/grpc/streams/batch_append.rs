@@ -247,7 +247,7 @@ impl Call {
             match result {
                 Ok(appended) => {
                     if let Some(awaited) = awaited {
-                        Box::pin(awaited.reach(&context, appended.position, deadline)).await;
+                        Box::pin(awaited.reach(&context, &caller, appended.position, deadline)).await;
                     }
                     Ok(whom.answer(Answered::Success(success(&appended))))
                 }
