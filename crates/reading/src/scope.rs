@@ -138,6 +138,39 @@ pub fn owns_projection(store: &Store, principal: &Principal, projection: &Projec
     Ok(principal.is_known())
 }
 
+/// True if everybody who may have appended to `written` may read `target`. Names are compared, not the members of
+/// groups, so in doubt the answer is no. Blocking.
+///
+/// # Errors
+/// [`Error::Store`].
+pub fn writers_may_read(store: &Store, written: &StreamName, target: &StreamName) -> Result<bool, Error> {
+    let (target, right) = access::asked(target, Right::Read);
+    let defaults = defaults(store)?;
+    let target_acl = store.head(&target)?.metadata.acl;
+    let readers = match target_acl.as_deref().and_then(|acl| acl.names(right)) {
+        Some(readers) => readers,
+        None if target.is_system() => &[],
+        None => match defaults.user.names(right) {
+            Some(readers) => readers,
+            None => return Ok(true),
+        },
+    };
+    if readers.iter().any(|reader| reader == access::EVERYBODY) {
+        return Ok(true);
+    }
+
+    // The stream may have got its own ACL after the write, so the defaults count too. Whoever may write
+    // its metadata can become a writer.
+    if defaults.user.names(Right::Write).is_none() {
+        return Ok(false);
+    }
+    let written_acl = store.head(written)?.metadata.acl;
+    let lists = [Some(&defaults.user), written_acl.as_deref()].into_iter().flatten();
+    let mut writers =
+        lists.flat_map(|acl| [acl.names(Right::Write), acl.names(Right::WriteMetadata)]).flatten().flatten();
+    Ok(writers.all(|writer| writer == access::ADMINS || readers.contains(writer)))
+}
+
 /// Returns the defaults in `$settings`.
 fn defaults(store: &Store) -> Result<Defaults, Error> {
     let settings = StreamName::new(SETTINGS).expect("our own names are valid");

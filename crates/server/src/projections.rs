@@ -8,6 +8,7 @@
 pub(crate) mod awaited;
 pub(crate) mod changes;
 pub(crate) mod definition;
+mod disclosure;
 mod emitted;
 pub(crate) mod engines;
 mod failures;

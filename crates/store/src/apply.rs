@@ -32,7 +32,7 @@ use crate::database::Reach;
 use crate::effects::Effects;
 use crate::error::Error;
 use crate::idempotency_window::IdempotencyWindow;
-use crate::record::{Marks, Record, WriteMark};
+use crate::record::{Author, Marks, Record, WriteMark};
 use crate::state::State;
 use crate::store::Mark;
 
@@ -159,6 +159,7 @@ impl Writer {
             }
             let mut own_times = decision.created.into_iter();
             let (within, at_end) = write_marks(command, registers.level());
+            let author = if registers.level() >= Level::SECOND { author_of(command) } else { Author::Caller };
             let mut is_clock_held = registers.level() >= Level::SECOND
                 && clock::may_stay_held(command, &decision.events)
                 && effects.is_clock_held()?;
@@ -174,7 +175,7 @@ impl Writer {
                     None if is_clock_held => effects.newest_time(),
                     None => created,
                 };
-                let marks = Marks { write: if left > 0 { within } else { at_end }, is_clock_held };
+                let marks = Marks { write: if left > 0 { within } else { at_end }, is_clock_held, author };
                 let record = Record::encode_marked(&placed, created, marks, &mut self.arena);
                 effects.fold_inline(&record)?;
                 effects.add(record, placed.stream)?;
@@ -197,6 +198,17 @@ fn write_marks(command: &Command, level: Level) -> (WriteMark, WriteMark) {
         return (WriteMark::Ends, WriteMark::Ends);
     }
     (WriteMark::Continues, WriteMark::Ends)
+}
+
+fn author_of(command: &Command) -> Author {
+    match command {
+        Command::Project(_) => Author::Projection,
+        Command::Import(_) => Author::Import,
+        Command::For { command, .. } => author_of(command),
+        Command::Append(_) | Command::Delete { .. } | Command::Tombstone { .. } | Command::Housekeeping(_) => {
+            Author::Caller
+        }
+    }
 }
 
 /// True if a small command may read many events, or make the column of the views.

@@ -72,7 +72,7 @@ pub use moments::Located;
 pub use options::Options;
 pub use read::{Direction, PageLimit, StreamPage, StreamView};
 pub use reclaim::{GivenBack, Gone, LookLimit};
-pub use record::{Corruption, Marks, Record, WriteMark};
+pub use record::{Author, Corruption, Marks, Record, WriteMark};
 pub use statistics::{ColumnStatistics, Statistics};
 pub use store::{Durable, Mark, Store};
 pub use stream_snapshot::StreamSnapshot;

@@ -69,6 +69,8 @@ const LABELS: u8 = 0b0000_0111;
 const CONTINUES: u8 = 0b0000_1000;
 const ENDS: u8 = 0b0001_0000;
 const CLOCK_HELD: u8 = 0b0010_0000;
+const PROJECTED: u8 = 0b0100_0000;
+const IMPORTED: u8 = 0b1000_0000;
 
 /// The place of an event in the atomic write that made it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,6 +84,18 @@ pub enum WriteMark {
     Ends,
 }
 
+/// The kind of command that made an event. Unlike ids and metadata, no client can choose it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Author {
+    /// An append by a caller or by the server. Also every event that was written at rules level 1.
+    #[default]
+    Caller,
+    /// A step of a projection.
+    Projection,
+    /// An import.
+    Import,
+}
+
 /// Facts about the command that made an event. They are stored in the record, so that they survive
 /// catch-ups, backups and scavenges. Releases that know only rules level 1 read only the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -90,6 +104,8 @@ pub struct Marks {
     pub write: WriteMark,
     /// True if the clock of the log is still held after this event ([`annals_core::clock`]).
     pub is_clock_held: bool,
+    /// The kind of that command.
+    pub author: Author,
 }
 
 impl Marks {
@@ -99,7 +115,12 @@ impl Marks {
             WriteMark::Continues => CONTINUES,
             WriteMark::Ends => ENDS,
         };
-        if self.is_clock_held { write | CLOCK_HELD } else { write }
+        let author = match self.author {
+            Author::Caller => 0,
+            Author::Projection => PROJECTED,
+            Author::Import => IMPORTED,
+        };
+        if self.is_clock_held { write | author | CLOCK_HELD } else { write | author }
     }
 }
 
@@ -223,7 +244,12 @@ impl Record {
             ENDS => WriteMark::Ends,
             _ => WriteMark::Unknown,
         };
-        Marks { write, is_clock_held: self.0[1] & CLOCK_HELD != 0 }
+        let author = match self.0[1] & (PROJECTED | IMPORTED) {
+            PROJECTED => Author::Projection,
+            IMPORTED => Author::Import,
+            _ => Author::Caller,
+        };
+        Marks { write, is_clock_held: self.0[1] & CLOCK_HELD != 0, author }
     }
 
     /// The correlation id under which this stub's event is indexed.
@@ -571,9 +597,9 @@ pub(crate) fn mended(bytes: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The labels in the flags of a record. None if a flag is unknown.
+/// The labels in the flags of a record. None if the flags name no known author.
 fn labels(flags: u8) -> Option<(Content, Properties)> {
-    if flags & !(LABELS | CONTINUES | ENDS | CLOCK_HELD) != 0 {
+    if flags & (PROJECTED | IMPORTED) == PROJECTED | IMPORTED {
         return None;
     }
     event::labels(flags & LABELS)

@@ -2,7 +2,8 @@
 //!
 //! A source is a list of streams and indexes, merged by position, or the whole log. So one position
 //! says how far a projection has come, whatever it reads. What lists cannot select is chosen here, event
-//! by event: system streams, types without a handler, and deletions.
+//! by event: system streams, types without a handler, and deletions. [`super::disclosure`] has the rules
+//! for what no script gets.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -17,6 +18,7 @@ use annals_reading::{
 };
 use annals_store::{IndexName, PageLimit, Record, Store, StreamView};
 
+use super::disclosure::{data_for_script, is_off_limits, may_follow};
 use crate::grpc::streams::convert::custom_metadata;
 use crate::status::Failure;
 
@@ -55,7 +57,7 @@ pub(super) struct Selected {
     /// True if the end of the read was reached.
     pub(super) at_end: bool,
     /// The first event for the script that was left out: it is truncated, deleted, expired or scavenged, or it
-    /// is a link to such an event. It may be after `through`.
+    /// is a link to such an event, or a link that may not be followed. It may be after `through`.
     pub(super) first_missing: Option<Position>,
 }
 
@@ -68,7 +70,7 @@ impl SourceFilter {
     /// Returns what a script selects.
     ///
     /// # Errors
-    /// [`Failure::Invalid`]: it names a stream that cannot exist.
+    /// [`Failure::Invalid`]: it names a stream that cannot exist, or that no projection reads.
     pub(super) fn of(source: Source, is_inline: bool) -> Result<SourceFilter, Failure> {
         let named = |prefix: &str, names: &[String]| -> Result<Vec<StreamName>, Failure> {
             names.iter().map(|name| Ok(StreamName::new(format!("{prefix}{name}"))?)).collect()
@@ -79,6 +81,10 @@ impl SourceFilter {
             // A type that is too long for an index is found in the log only.
             true => named("$et-", &source.event_types).unwrap_or_default(),
         };
+        if let Some(stream) = lists.iter().find(|list| is_off_limits(list)) {
+            let why = format!("no projection reads {stream}, because it holds credentials or permissions");
+            return Err(Failure::invalid("query", why));
+        }
         if source.handles_deletions && !lists.is_empty() {
             lists.extend(named("$et-", &[EventType::METADATA.to_owned(), DELETED.to_owned()])?);
         }
@@ -227,7 +233,7 @@ fn event(record: &Record, kind: EventKind) -> Event {
         r#type: record.event_type().to_owned(),
         id: record.id().uuid().to_string(),
         is_json: record.content() == annals_core::Content::Json,
-        data: record.data(),
+        data: data_for_script(record),
         metadata: match record.properties().is_struct() {
             false => record.metadata(),
             true => custom_metadata(record).into_owned().into(),
@@ -249,6 +255,8 @@ struct Chosen<'s> {
     bytes: usize,
     /// The permissions of the reader.
     scope: &'s ReadScope,
+    /// False if the projection has no owner, so that there are no permissions to protect.
+    has_accounts: bool,
     /// The streams whose events are part of the source ([`SourceFilter::check`]).
     source_scope: ReadScope,
     /// The result of `source_scope` for the streams on this page.
@@ -264,6 +272,9 @@ impl Chosen<'_> {
 
     /// True if the owner may read a record of the source. Otherwise it does not exist for the projection.
     fn is_in_scope(&mut self, record: &Record) -> Result<bool, Failure> {
+        if record.stream_slice().starts_with(b"$") && is_off_limits(&record.stream_name()) {
+            return Ok(false);
+        }
         if !self.source_scope.is_limited() {
             return Ok(true);
         }
@@ -284,15 +295,14 @@ impl Chosen<'_> {
     fn has_lost_target(&self, resolved: &ResolvedEvent<&Record>) -> Result<bool, Failure> {
         let (None, Some(RecordedEvent::Written(link))) = (&resolved.event, &resolved.link) else { return Ok(false) };
         let Some((revision, stream)) = link_target(link.data_slice()) else { return Ok(false) };
-        if !self.filter.would_select(link) || !self.scope.includes(self.store, &stream)? {
+        if is_off_limits(&stream) || !self.filter.would_select(link) || !self.scope.includes(self.store, &stream)? {
             return Ok(false);
         }
         Ok(self.store.position_at(&stream, revision)?.is_some_and(|target| target < link.position()))
     }
 
-    /// True if the stream of an event still shows it. The log shows everything, indexes do not tell.
-    fn shows(&mut self, resolved: &ResolvedEvent<&Record>) -> Result<bool, Failure> {
-        let Some(RecordedEvent::Written(record)) = &resolved.event else { return Ok(true) };
+    /// True if the stream of a record still shows it. The log shows everything, indexes do not tell.
+    fn shows(&mut self, record: &Record) -> Result<bool, Failure> {
         if self.filter.source.all {
             return Ok(true);
         }
@@ -315,14 +325,28 @@ impl Sink for Chosen<'_> {
         if !self.is_in_scope(original)? {
             return Ok(());
         }
+        let target = match (&event.event, &event.link) {
+            (Some(RecordedEvent::Written(target)), Some(_)) => Some(*target),
+            _ => None,
+        };
+        if target.is_some_and(|target| is_off_limits(&target.stream_name())) {
+            return Ok(());
+        }
         let Some(chosen) = self.filter.choose(event) else {
             if self.has_lost_target(event)? {
                 self.note_missing(event.original().position());
             }
             return Ok(());
         };
-        if chosen.kind() == EventKind::Recorded && !self.shows(event)? {
-            self.note_missing(event.original().position());
+
+        // The page resolves a link only to a target that its stream still shows.
+        let is_hidden = chosen.kind() == EventKind::Recorded && !self.shows(original)?;
+        let is_withheld = match target {
+            Some(target) if self.has_accounts => !may_follow(self.store, original, target)?,
+            Some(_) | None => false,
+        };
+        if is_hidden || is_withheld {
+            self.note_missing(original.position());
             return Ok(());
         }
         self.bytes += chosen.data.len() + chosen.metadata.len() + chosen.stream.len() + size_of::<Event>();
@@ -379,6 +403,7 @@ impl SourceReader {
     ) -> Result<Selected, Failure> {
         let source_scope = self.filter.check(store, owner.as_ref())?;
         let resolve_links = !self.filter.source.all && !self.filter.is_inline;
+        let has_accounts = owner.is_some();
         let options = ReadOptions { resolve_links, scope: ReadScope::of(owner) };
         // Looked at first: what comes later is above it.
         let tail = store.tail().min(until);
@@ -389,6 +414,7 @@ impl SourceReader {
             events: Vec::new(),
             bytes: 0,
             scope: &options.scope,
+            has_accounts,
             source_scope,
             in_scope: HashMap::new(),
             first_missing: None,

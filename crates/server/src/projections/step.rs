@@ -9,6 +9,7 @@ use annals_projector::messages::{self, Emitted, Folded, Handling, Source};
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
+use super::disclosure::COMPUTED_LINK;
 use super::lineage::{Charges, Ledger, Lineage, WriteKind};
 use super::states::view_of;
 
@@ -103,7 +104,7 @@ impl StepBuilder<'_> {
             self.step.partitions.push((partition(&outcome.partition)?, metadata));
         }
         for (number, emitted) in (0..RESULT_NUMBER).zip(outcome.emitted) {
-            let (stream, event) = emitted_event(self.projection, position, &lineage, number, emitted)?;
+            let (stream, event) = emitted_event(self.projection, cause, &lineage, number, emitted)?;
             self.charge(&lineage, WriteKind::Emitted, event.size())?;
             self.step.emitted.push((stream, event));
         }
@@ -140,17 +141,30 @@ impl StepBuilder<'_> {
 
 fn emitted_event(
     projection: &Projection,
-    cause: Position,
+    cause: &messages::Event,
     lineage: &Lineage,
     number: u16,
     emitted: Emitted,
 ) -> Result<(StreamName, Event), String> {
-    let id = emitted_id(projection.id, projection.epoch, cause, number);
+    let is_computed_link =
+        emitted.r#type == EventType::LINK && emitted.data != format!("{}@{}", cause.revision, cause.stream);
+    let fields = if is_computed_link { with_member(COMPUTED_LINK, &emitted.metadata) } else { emitted.metadata };
+
+    let position = Position::new(cause.position);
+    let id = emitted_id(projection.id, projection.epoch, position, number);
     let event_type = EventType::new(emitted.r#type).map_err(|error| error.to_string())?;
     let content = if emitted.is_json { Content::Json } else { Content::Binary };
-    let metadata = placed(projection, cause, lineage, &emitted.metadata);
+    let metadata = placed(projection, position, lineage, &fields);
     let event = Event::new(id, event_type, content, Properties::Opaque, metadata, emitted.data);
     Ok((writable(&emitted.stream)?, readable(event)?))
+}
+
+/// Returns a JSON object with one more member at its beginning.
+fn with_member(member: &str, object: &[u8]) -> Bytes {
+    match object {
+        b"{}" | b"" => format!("{{{member}}}").into(),
+        object => [b"{", member.as_bytes(), b",", &object[1..]].concat().into(),
+    }
 }
 
 /// Returns an event for a stream of the projection itself.
