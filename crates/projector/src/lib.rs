@@ -39,5 +39,6 @@ mod script;
 mod states;
 
 pub use engine::{Engine, FoldError};
+pub use projection::nesting_levels;
 pub use script::{EMPTY_SCRIPT, causation_metadata};
 pub use states::plain_json;

@@ -278,6 +278,9 @@ pub struct Event {
     /// category. Scripts see it as `$o` in the link's metadata, and `foreachStream()` partitions by it.
     #[prost(string, optional, tag = "13")]
     pub category_stream: Option<String>,
+    /// True if a projection wrote the event, or the link through which it came. Scripts do not see this.
+    #[prost(bool, tag = "14")]
+    pub is_projected: bool,
 }
 
 /// Kinds of what a projection is told.
@@ -513,6 +516,10 @@ pub enum ProblemKind {
     Emitting = 5,
     /// It defines neither a source nor a handler.
     Empty = 6,
+    /// It looked at data or metadata that cannot be parsed.
+    Input = 7,
+    /// It emitted to something that is no name of a stream.
+    Target = 8,
 }
 
 impl std::fmt::Display for Problem {

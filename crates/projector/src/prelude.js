@@ -373,6 +373,16 @@
     };
   }
 
+  // Parses a part of the event. If that fails, the host learns that the event is to blame.
+  function parseInput(json) {
+    try {
+      return parse(json);
+    } catch (error) {
+      host.inputFailed();
+      throw error;
+    }
+  }
+
   // An object literal of its own for each call: properties that a script can list, parsed when first
   // looked at, and nothing that the next handler could find changed. `parse(null)` is null.
   function makeEvent(partition, parsed) {
@@ -383,18 +393,18 @@
       eventId: current.eventId,
       isJson: current.isJson,
       get data() {
-        return parsed.data === UNREAD ? (parsed.data = parse(parsed.bodyRaw)) : parsed.data;
+        return parsed.data === UNREAD ? (parsed.data = parseInput(parsed.bodyRaw)) : parsed.data;
       },
       get body() {
         return this.data;
       },
       bodyRaw: parsed.bodyRaw,
       get metadata() {
-        return parsed.metadata === UNREAD ? (parsed.metadata = parse(parsed.metadataRaw)) : parsed.metadata;
+        return parsed.metadata === UNREAD ? (parsed.metadata = parseInput(parsed.metadataRaw)) : parsed.metadata;
       },
       metadataRaw: parsed.metadataRaw,
       get linkMetadata() {
-        if (parsed.linkMetadata === UNREAD) parsed.linkMetadata = parse(parsed.linkMetadataRaw);
+        if (parsed.linkMetadata === UNREAD) parsed.linkMetadata = parseInput(parsed.linkMetadataRaw);
         return parsed.linkMetadata;
       },
       linkMetadataRaw: parsed.linkMetadataRaw,
@@ -429,6 +439,11 @@
     return value.toWellFormed();
   }
 
+  function expectStream(value) {
+    if (typeof value !== "string" || value.trim() === "") host.targetFailed();
+    return expectName(value, "streamId");
+  }
+
   function expectObject(value, what) {
     if (typeof value !== "object" || value === null) throw new TypeError(`${what}: object expected`);
     return value;
@@ -447,13 +462,13 @@
   const handlerFunctions = {
     emit(streamId, eventName, eventBody, metadata) {
       if (arguments.length < 3) throw new TypeError("emit: invalid number of parameters");
-      const stream = expectName(streamId, "streamId");
+      const stream = expectStream(streamId);
       const type = expectName(eventName, "eventName");
       send(stream, type, true, toJson(expectObject(eventBody, "eventBody")), metadata);
     },
     linkTo(streamId, event, metadata) {
       if (arguments.length !== 2 && arguments.length !== 3) throw new TypeError("linkTo: wrong number of parameters");
-      const stream = expectName(streamId, "streamId");
+      const stream = expectStream(streamId);
       const { sequenceNumber, streamId: linked } = expectObject(event, "event");
       if (typeof sequenceNumber !== "number" || typeof linked !== "string") {
         throw new TypeError(`Invalid link to event ${sequenceNumber}@${linked}`);
@@ -461,7 +476,7 @@
       send(stream, "$>", false, `${sequenceNumber}@${linked.toWellFormed()}`, metadata);
     },
     linkStreamTo(streamId, linkedStreamId, metadata) {
-      const stream = expectName(streamId, "streamId");
+      const stream = expectStream(streamId);
       send(stream, "$@", false, expectName(linkedStreamId, "linkedStreamId"), metadata);
     },
     copyTo() {},

@@ -26,7 +26,8 @@ use crate::states::{StateForm, States, text, untransformed_result};
 const STATE_BYTES_MAX: u64 = 16 << 20;
 /// Levels of lists and objects in a state: clients cannot read more.
 const STATE_LEVELS_MAX: usize = 64;
-const PARTITION_BYTES_MAX: usize = 400;
+/// The longest name of a stream, so that every stream can be a partition.
+const PARTITION_BYTES_MAX: usize = 512;
 /// Bytes after which a batch ends, so that its answer fits into a frame.
 const OUTPUT_BYTES_MAX: u64 = 8 << 20;
 /// A state that the script keeps as an object counts for at least so much, until it is written.
@@ -139,7 +140,10 @@ impl Projection {
             );
             return Err(Problem::new(ProblemKind::State, text));
         }
-        if [state, result].into_iter().any(|json| levels(json) > STATE_LEVELS_MAX) {
+        if [state, result]
+            .into_iter()
+            .any(|json| json.len() > 2 * STATE_LEVELS_MAX && nesting_levels(json) > STATE_LEVELS_MAX)
+        {
             let text = format!("the state of partition '{partition}' has more than {STATE_LEVELS_MAX} levels");
             return Err(Problem::new(ProblemKind::State, text));
         }
@@ -494,12 +498,8 @@ fn stream_partition(event: &Event) -> String {
     }
 }
 
-/// The levels of lists and objects in JSON.
-fn levels(json: &[u8]) -> usize {
-    // Each level needs two bytes.
-    if json.len() <= 2 * STATE_LEVELS_MAX {
-        return 0;
-    }
+/// Returns the depth to which lists and objects are nested in JSON; 0 for a scalar.
+pub fn nesting_levels(json: &[u8]) -> usize {
     let (mut level, mut deepest, mut in_text, mut is_escaped) = (0_usize, 0, false, false);
     for byte in json {
         if in_text {

@@ -4,7 +4,7 @@
 //! engine itself, such as searching in a long text, do not ask for the time while they run. A call that
 //! used one fails afterwards; one that does not come back is for whoever can end the process.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -91,6 +91,8 @@ struct ScriptHost {
     outbox: RefCell<Outbox>,
     emit_enabled: bool,
     cause: RefCell<Cause>,
+    /// The kind of the error that the prelude has thrown in this call, if it is no ordinary one.
+    thrown_kind: Cell<Option<ProblemKind>>,
 }
 
 /// The functions of `prelude.js`.
@@ -125,6 +127,7 @@ impl Script {
             outbox: RefCell::default(),
             emit_enabled: definition.emit_enabled,
             cause: RefCell::default(),
+            thrown_kind: Cell::new(None),
         });
         let context = new_context(&host).map_err(|error| Problem::new(ProblemKind::Memory, error.to_string()))?;
         host.limit.begin(Duration::from_millis(definition.define_ms_max.unwrap_or(DEFINE_MS_MAX)));
@@ -283,6 +286,7 @@ impl Script {
     ) -> Result<R, Problem> {
         let for_state = Duration::from_nanos(state_bytes as u64 * NANOS_PER_STATE_BYTE);
         self.host.limit.begin(self.call_time + for_state);
+        self.host.thrown_kind.set(None);
         self.context.with(|ctx| {
             let called = function.clone().restore(&ctx).and_then(|function| {
                 let mut arguments = Args::new(ctx.clone(), argument_count);
@@ -401,6 +405,10 @@ fn host_functions<'js>(ctx: &Ctx<'js>, host: &Rc<ScriptHost>) -> rquickjs::Resul
         logging.outbox.borrow_mut().log.push(line);
     };
     functions.set("log", Function::new(ctx.clone(), log)?)?;
+    for (name, kind) in [("inputFailed", ProblemKind::Input), ("targetFailed", ProblemKind::Target)] {
+        let host = Rc::clone(host);
+        functions.set(name, Function::new(ctx.clone(), move || host.thrown_kind.set(Some(kind)))?)?;
+    }
     Ok(functions)
 }
 
@@ -464,7 +472,9 @@ fn check<T>(ctx: &Ctx<'_>, host: &ScriptHost, action: &str, called: rquickjs::Re
             Ok(_) => None,
             Err(rquickjs::Error::Exception) => {
                 host.limit.begin(ERROR_TIME);
-                Some(thrown(ctx))
+                let problem = thrown(ctx);
+                let kind = host.thrown_kind.take().unwrap_or(problem.kind());
+                Some(Problem { kind: kind.into(), ..problem })
             }
             Err(rquickjs::Error::Allocation) => Some(out_of_memory()),
             Err(error) => Some(Problem::new(ProblemKind::Script, error.to_string())),

@@ -6,6 +6,7 @@
 //! has the views and answers for them ([`waiting`]).
 
 pub(crate) mod awaited;
+mod blame;
 pub(crate) mod changes;
 pub(crate) mod definition;
 mod disclosure;

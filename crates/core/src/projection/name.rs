@@ -20,8 +20,8 @@ const RESULT: &str = "-result";
 const FAILED: &str = "-failed";
 const EMITTED: &str = "-emitted";
 
-/// Bytes of a partition's name: it is a part of a key, and of a stream's name.
-pub const PARTITION_BYTES_MAX: usize = 400;
+/// Bytes of a partition's name: under `foreachStream()` it is the name of a stream.
+pub const PARTITION_BYTES_MAX: usize = STREAM_NAME_BYTES_MAX;
 
 /// The name of a projection. It is not blank, and the names of the projection's streams are valid.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

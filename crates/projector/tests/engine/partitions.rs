@@ -51,8 +51,8 @@ fn partition_by_that_throws_fails_its_own_event() {
     let failed = caller.try_fold(&events(&[("s", "A", r#"{"k":1}"#), ("s", "A", "{}")])).expect_err("the second fails");
     assert_eq!((failed.event, failed.partition), (1, None));
     assert!(failed.problem.text.contains("TypeError"), "{}", failed.problem);
-    let long = format!(r#"{{"k":"{}"}}"#, "x".repeat(401));
-    assert!(caller.failure(event("s", "A", &long)).contains("401 bytes"));
+    let long = format!(r#"{{"k":"{}"}}"#, "x".repeat(513));
+    assert!(caller.failure(event("s", "A", &long)).contains("513 bytes"));
 }
 
 #[test]

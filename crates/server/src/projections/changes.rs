@@ -76,7 +76,8 @@ pub(super) fn check_length(definition: &Definition) -> Result<(), Failure> {
 pub(super) fn refusal(error: NotFolded) -> Failure {
     match error {
         NotFolded::Script(why) => Failure::invalid_script(why),
-        NotFolded::Empty(why) | NotFolded::Event(why) => Failure::invalid("query", why),
+        NotFolded::Empty(why) => Failure::invalid("query", why),
+        NotFolded::Event(failure) => Failure::invalid("query", failure.why),
         NotFolded::Failure(failure) => failure,
     }
 }

@@ -105,6 +105,12 @@ impl Feed {
         self.first_missing.filter(|first| *first <= through)
     }
 
+    /// Notes that the next event is missing from the states, because it is rejected.
+    pub(super) fn reject_next(&mut self) {
+        let next = self.events().first().map(|event| Position::new(event.position));
+        self.first_missing = self.first_missing.into_iter().chain(next).min();
+    }
+
     /// Notes that the next events are done.
     pub(super) fn take(&mut self, events: usize) {
         self.taken += events;

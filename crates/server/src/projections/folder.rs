@@ -19,6 +19,7 @@ use futures::future::join_all;
 use prost::Message as _;
 use tokio::time::Instant;
 
+use super::blame::{EventFailure, FailureKind};
 use super::host::{EngineHost, HostError};
 use super::inline;
 use super::states::StateSource;
@@ -64,7 +65,7 @@ pub(super) enum NotFolded {
     /// The script defines nothing. A projection may have such a script, but is faulted.
     Empty(String),
     /// The first event cannot be folded.
-    Event(String),
+    Event(EventFailure),
     /// The surroundings failed.
     Failure(Failure),
 }
@@ -72,7 +73,7 @@ pub(super) enum NotFolded {
 /// The reason why one attempt at a batch does not count.
 enum Setback {
     /// The event with this index has failed.
-    Event(usize, String),
+    Event(usize, EventFailure),
     /// One of several engines came only so far.
     Uneven(usize),
     /// An engine is new.
@@ -115,6 +116,11 @@ impl Folder {
 
     pub(super) fn source(&self) -> &Source {
         &self.source
+    }
+
+    /// True if an event that has failed is left out although the script does not ask for that ([`super::blame`]).
+    pub(super) fn rejects(&self, event: &Event, failure: &EventFailure) -> bool {
+        self.source.on_error() != OnError::Stop && failure.is_due_to(event, &self.definition.script, &self.source)
     }
 
     /// Returns the operations, if this is an inline projection.
@@ -184,7 +190,7 @@ impl Folder {
                         self.leave_shared_engines();
                     }
                     if count == 1 && crashes >= CRASHES_MAX {
-                        return Err(NotFolded::Event(error.to_string()));
+                        return Err(NotFolded::Event(EventFailure::new(FailureKind::Limit, error.to_string())));
                     }
                     if count > 1 && crashes > 1 {
                         count = self.find_suspect(&events[..count], scope, states).await?;
@@ -263,9 +269,10 @@ impl Folder {
         let replies: Vec<Reply> = join_all(calls).await.into_iter().collect::<Result<_, _>>().map_err(Setback::Host)?;
         let mut parts = replies.into_iter().map(|reply| match reply {
             Reply::Folded(folded) if (1..=events.len()).contains(&folded.outcomes.len()) => Ok(folded),
-            Reply::Failed(failed) if (failed.event as usize) < events.len() => {
-                Err(Setback::Event(failed.event as usize, failed.problem.to_string()))
-            }
+            Reply::Failed(failed) if (failed.event as usize) < events.len() => Err(Setback::Event(
+                failed.event as usize,
+                EventFailure::of(&failed.problem, self.definition.emit_enabled),
+            )),
             Reply::Undefined(_) => Err(Setback::Undefined),
             Reply::Folded(_) | Reply::Failed(_) | Reply::Defined(_) | Reply::Refused(_) | Reply::Lacks(_) => {
                 Err(Setback::Host(HostError::Ended(std::io::ErrorKind::InvalidData.into())))
@@ -346,7 +353,8 @@ fn join(mut all: Folded, part: Folded) -> Result<Folded, Setback> {
     let is_passed = |handling| handling == Handling::PassedOver;
     for (index, (own, other)) in all.outcomes.iter_mut().zip(part.outcomes).enumerate() {
         if own.partition != other.partition || is_passed(own.handling()) != is_passed(other.handling()) {
-            return Err(Setback::Event(index, "partitionBy chose two partitions for it, in two engines".to_owned()));
+            let why = "partitionBy chose two partitions for it, in two engines";
+            return Err(Setback::Event(index, EventFailure::new(FailureKind::Setup, why)));
         }
         if other.handling() == Handling::Folded {
             *own = other;

@@ -14,18 +14,18 @@
 //!   makes no difference whether one handler emits many events or many projections emit one each.
 //! - A script that starts on a long history loops for all origins at once, and each would use its whole
 //!   quota. So loops that widen also share one quota, [`WIDE_LOOPS_MAX`], until the projection catches up.
+//! - Only the metadata of events that a projection wrote counts. The log marks those.
 //! - The ledger is in memory. A runner that starts again grants each origin a new quota.
 //! - Reactions to appended events are not counted here. The engine limits those for each event.
 
 use std::collections::HashMap;
 use std::fmt::{self, Write as _};
 
-use annals_core::projection::{Id, STREAMS};
+use annals_core::projection::Id;
 use annals_projector::messages::Event;
 use bytes::Bytes;
 use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use uuid::Uuid;
 
 /// The longest chain of events in which projections have caused each by the one before.
 pub(crate) const CHAIN_MAX: usize = 100;
@@ -89,23 +89,23 @@ impl Lineage {
 
     /// Returns the lineage of a source event. If the event came through a link, the link counts.
     pub(super) fn of(event: &Event) -> Lineage {
-        const KEY: &[u8] = b"\"$via\"";
-        let metadata = event.link_metadata.as_ref().unwrap_or(&event.metadata);
-        if !metadata.windows(KEY.len()).any(|part| part == KEY) {
+        // Applications often copy metadata from the event that they react to, and anybody can forge it.
+        if !event.is_projected {
             return Lineage::starting_at(event.position);
         }
-
-        // Applications often copy metadata from the event that they react to. Their events start a new
-        // chain, and their ids tell them apart: projections make UUIDs of version 8.
-        let has_derived_id = Uuid::try_parse(&event.id).is_ok_and(|id| id.get_version_num() == 8);
-        let is_derived = has_derived_id || event.link_metadata.is_some() || event.stream.starts_with(STREAMS);
+        let metadata = event.link_metadata.as_ref().unwrap_or(&event.metadata);
         match serde_json::from_slice::<Lineage>(metadata) {
-            Ok(mut lineage) if is_derived => {
+            Ok(mut lineage) => {
                 lineage.via.truncate(CHAIN_MAX);
                 lineage
             }
-            Ok(_) | Err(_) => Lineage::starting_at(event.position),
+            Err(_) => Lineage::starting_at(event.position),
         }
+    }
+
+    /// True if the chain has passed this projection before.
+    pub(super) fn has_passed(&self, projection: Id) -> bool {
+        self.via.contains(&projection.get())
     }
 
     /// Returns a JSON object with only the lineage from the metadata of an event that a projection writes.

@@ -10,6 +10,7 @@ use annals_core::projection::View;
 use annals_projector::messages::{Define, Fold, OnError, Only};
 use bytes::Bytes;
 
+use super::blame::EventFailure;
 use super::changes::{check_length, refusal};
 use super::definition::Definition;
 use super::engines::Turn;
@@ -105,7 +106,12 @@ impl LiveQuery {
                 self.feed.take(1);
                 return Ok(());
             }
-            Err(NotFolded::Event(why)) => {
+            Err(NotFolded::Event(failure)) if self.folder.rejects(first, &failure) => {
+                self.feed.reject_next();
+                self.feed.take(1);
+                return Ok(());
+            }
+            Err(NotFolded::Event(EventFailure { why, .. })) => {
                 let (revision, stream, at) = (first.revision, &first.stream, first.position);
                 return Err(Failure::invalid(
                     "query",

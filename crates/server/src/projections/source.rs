@@ -16,7 +16,7 @@ use annals_reading::{
     Cursor, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent, Sink, Start, Wakeup, link_target, permits,
     shows, view,
 };
-use annals_store::{IndexName, PageLimit, Record, Store, StreamView};
+use annals_store::{Author, IndexName, PageLimit, Record, Store, StreamView};
 
 use super::disclosure::{data_for_script, is_off_limits, may_follow};
 use crate::grpc::streams::convert::custom_metadata;
@@ -202,11 +202,16 @@ impl SourceFilter {
             Some(RecordedEvent::Withheld(_) | RecordedEvent::Entry(_)) | None => None,
         };
         let event = event(record, EventKind::Recorded);
+        let is_projected = match original {
+            RecordedEvent::Written(original) => original.marks().author == Author::Projection,
+            RecordedEvent::Withheld(_) | RecordedEvent::Entry(_) => false,
+        };
         Some(Event {
             metadata: if self.is_inline { record.metadata() } else { event.metadata },
             category: category.map(str::to_owned),
             category_stream,
             link_metadata: link,
+            is_projected,
             position: original.position().get(),
             created_ticks: original.created().ticks(),
             ..event
@@ -242,6 +247,7 @@ fn event(record: &Record, kind: EventKind) -> Event {
         category: None,
         link_metadata: None,
         category_stream: None,
+        is_projected: record.marks().author == Author::Projection,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Steps: what the engine has made of some events, as a command.
 
-use annals_core::limits::MESSAGE_BYTES_MAX;
+use annals_core::limits::{MESSAGE_BYTES_MAX, STREAM_NAME_BYTES_MAX};
 use annals_core::projection::{Generation, Partition, Projection, ResultEvent, Step, emitted_id};
 use annals_core::seeded::{self, Bug};
 use annals_core::{Content, Event, EventId, EventType, Position, Properties, StreamName};
@@ -9,8 +9,9 @@ use annals_projector::messages::{self, Emitted, Folded, Handling, Source};
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
+use super::blame::{EventFailure, FailureKind};
 use super::disclosure::COMPUTED_LINK;
-use super::lineage::{Charges, Ledger, Lineage, WriteKind};
+use super::lineage::{Charges, Ledger, Lineage, Runaway, WriteKind};
 use super::states::view_of;
 
 pub(super) const RESULT: &str = "Result";
@@ -23,7 +24,7 @@ const RESULT_NUMBER: u16 = u16::MAX;
 pub(super) struct NotBuilt {
     /// Its index in the batch.
     pub(super) index: usize,
-    pub(super) why: String,
+    pub(super) failure: EventFailure,
 }
 
 /// Returns a step that leaves a generation as it is.
@@ -58,7 +59,7 @@ pub(super) fn build(
     for (index, (event, outcome)) in events.iter().zip(folded.outcomes).enumerate() {
         builder.step.events += u32::from(outcome.handling() == Handling::Folded);
         if !is_quiet(projection, generation, Position::new(event.position)) {
-            builder.add_outcome(event, outcome).map_err(|why| NotBuilt { index, why })?;
+            builder.add_outcome(event, outcome).map_err(|failure| NotBuilt { index, failure })?;
         }
     }
 
@@ -67,7 +68,7 @@ pub(super) fn build(
     for change in folded.changes {
         let index = (change.last_event as usize).min(events.len() - 1);
         let cause = &events[index];
-        let not_built = |why| NotBuilt { index, why };
+        let not_built = |failure| NotBuilt { index, failure };
         let partition = partition(&change.partition).map_err(not_built)?;
         builder.step.views.push((partition.clone(), view_of(source, &change)));
         if let Some(result) = change.result
@@ -90,7 +91,7 @@ struct StepBuilder<'a> {
 }
 
 impl StepBuilder<'_> {
-    fn add_outcome(&mut self, cause: &messages::Event, outcome: messages::Outcome) -> Result<(), String> {
+    fn add_outcome(&mut self, cause: &messages::Event, outcome: messages::Outcome) -> Result<(), EventFailure> {
         let adds_partition = self.source.produces_results && outcome.is_new_partition && !outcome.partition.is_empty();
         if !adds_partition && outcome.emitted.is_empty() && outcome.result.is_none() {
             return Ok(());
@@ -120,7 +121,7 @@ impl StepBuilder<'_> {
         lineage: &Lineage,
         partition: Partition,
         json: Option<Bytes>,
-    ) -> Result<(), String> {
+    ) -> Result<(), EventFailure> {
         let position = Position::new(cause.position);
         let id = emitted_id(self.projection.id, self.projection.epoch, position, RESULT_NUMBER);
         let metadata = placed(self.projection, position, lineage, causation_metadata(cause).as_bytes());
@@ -133,9 +134,13 @@ impl StepBuilder<'_> {
         Ok(())
     }
 
-    fn charge(&mut self, cause: &Lineage, kind: WriteKind, bytes: usize) -> Result<(), String> {
+    fn charge(&mut self, cause: &Lineage, kind: WriteKind, bytes: usize) -> Result<(), EventFailure> {
         let charged = self.ledger.charge(&mut self.charges, self.projection.id, cause, kind, bytes);
-        charged.map_err(|runaway| runaway.to_string())
+        charged.map_err(|runaway| {
+            // Other projections, which other accounts may own, have made the chain that long.
+            let is_foreign = runaway == Runaway::Chain && !cause.has_passed(self.projection.id);
+            EventFailure::new(if is_foreign { FailureKind::Input } else { FailureKind::Setup }, runaway.to_string())
+        })
     }
 }
 
@@ -145,18 +150,20 @@ fn emitted_event(
     lineage: &Lineage,
     number: u16,
     emitted: Emitted,
-) -> Result<(StreamName, Event), String> {
+) -> Result<(StreamName, Event), EventFailure> {
     let is_computed_link =
         emitted.r#type == EventType::LINK && emitted.data != format!("{}@{}", cause.revision, cause.stream);
     let fields = if is_computed_link { with_member(COMPUTED_LINK, &emitted.metadata) } else { emitted.metadata };
 
     let position = Position::new(cause.position);
     let id = emitted_id(projection.id, projection.epoch, position, number);
-    let event_type = EventType::new(emitted.r#type).map_err(|error| error.to_string())?;
+    let event_type =
+        EventType::new(emitted.r#type).map_err(|error| EventFailure::new(FailureKind::Input, error.to_string()))?;
+    let stream = writable(&emitted.stream)?;
     let content = if emitted.is_json { Content::Json } else { Content::Binary };
     let metadata = placed(projection, position, lineage, &fields);
     let event = Event::new(id, event_type, content, Properties::Opaque, metadata, emitted.data);
-    Ok((writable(&emitted.stream)?, readable(event)?))
+    Ok((stream, readable(event)?))
 }
 
 /// Returns a JSON object with one more member at its beginning.
@@ -178,21 +185,32 @@ pub(super) fn random_id() -> EventId {
 }
 
 /// Refuses an event that no client could have appended: clients might not be able to read it.
-fn readable(event: Event) -> Result<Event, String> {
+fn readable(event: Event) -> Result<Event, EventFailure> {
     if event.size() > MESSAGE_BYTES_MAX {
-        return Err(format!("it writes an event of {} bytes, more than {MESSAGE_BYTES_MAX}", event.size()));
+        let why = format!("it writes an event of {} bytes, more than {MESSAGE_BYTES_MAX}", event.size());
+        return Err(EventFailure::new(FailureKind::Limit, why));
     }
     Ok(event)
 }
 
-fn partition(name: &str) -> Result<Partition, String> {
-    Partition::new(name.to_owned()).map_err(|error| error.to_string())
+fn partition(name: &str) -> Result<Partition, EventFailure> {
+    Partition::new(name.to_owned()).map_err(|error| EventFailure::new(FailureKind::Input, error.to_string()))
 }
 
-fn writable(name: &str) -> Result<StreamName, String> {
-    let stream = StreamName::new(name.to_owned()).map_err(|error| format!("it emits to {name:?}: {error}"))?;
+/// Returns the stream with a name that a script has chosen, if a projection may write to it.
+fn writable(name: &str) -> Result<StreamName, EventFailure> {
+    let shown = &name[..name.floor_char_boundary(STREAM_NAME_BYTES_MAX)];
+    let rejected = |why: String| Err(EventFailure::target(shown, why));
+    let stream = match StreamName::new(name.to_owned()) {
+        Ok(stream) => stream,
+        Err(error) => return rejected(format!("it emits to {shown:?}: {error}")),
+    };
     if stream.is_virtual() {
-        return Err(format!("it emits to {name}, which nobody writes"));
+        return rejected(format!("it emits to {name}, which nobody writes"));
+    }
+    // The admission gate rejects these too, but cannot tell which event of a batch is to blame.
+    if stream.is_system() {
+        return rejected(format!("it writes to {name}, and no projection may write to a system stream"));
     }
     Ok(stream)
 }
@@ -202,18 +220,18 @@ pub(super) fn result_stream(
     projection: &Projection,
     source: &Source,
     partition: &Partition,
-) -> Result<StreamName, String> {
+) -> Result<StreamName, EventFailure> {
     let named = if partition.is_root() {
         source.result_stream.clone()
     } else {
         source.partition_result_stream.as_ref().map(|pattern| pattern.replace("{0}", partition.as_str()))
     };
     match named {
-        Some(name) => writable(&name),
-        None => projection
+        Some(name) if projection.name.results_of(partition).is_none_or(|own| own.as_str() != name) => writable(&name),
+        Some(_) | None => projection
             .name
             .results_of(partition)
-            .ok_or_else(|| "the name of its partition fits into no stream".to_owned()),
+            .ok_or_else(|| EventFailure::new(FailureKind::Input, "the name of its partition fits into no stream")),
     }
 }
 
@@ -225,7 +243,7 @@ pub(super) fn result(
     id: EventId,
     metadata: Bytes,
     json: Option<Bytes>,
-) -> Result<ResultEvent, String> {
+) -> Result<ResultEvent, EventFailure> {
     let root = result_stream(projection, source, &Partition::root())?;
     let stream = result_stream(projection, source, &partition)?;
     let (event_type, data) = match json {

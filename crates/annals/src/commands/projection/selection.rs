@@ -120,6 +120,7 @@ fn event(Resolved { event, link }: Resolved) -> Option<Event> {
         category: None,
         link_metadata: link.map(|link| link.metadata),
         category_stream,
+        is_projected: false,
     })
 }
 
@@ -265,6 +266,7 @@ fn of_line(line: &str, number: u64, lengths: &mut HashMap<String, u64>) -> Resul
         category: None,
         link_metadata: None,
         category_stream: None,
+        is_projected: false,
     })
 }
 

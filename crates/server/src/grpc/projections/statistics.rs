@@ -123,7 +123,7 @@ fn with_warnings(reason: String, projection: &Projection) -> String {
     if let Some(first) = projection.live.first_missing {
         warnings.push(format!(
             "its states are incomplete: events of its source were truncated, deleted, expired or scavenged before it \
-             folded them, the first at position {first}"
+             folded them, or were rejected, the first at position {first}"
         ));
     }
     if projection.rebuild.as_ref().is_some_and(Rebuild::needs_confirmation) {

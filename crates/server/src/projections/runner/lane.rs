@@ -9,6 +9,8 @@ use annals_projector::messages::{Define, Event, Fold, OnError};
 
 use super::proposals::{Interruption, Proposals};
 use crate::blocking::blocking;
+use crate::config::ProjectionsOnError;
+use crate::projections::blame::EventFailure;
 use crate::projections::definition::Definition;
 use crate::projections::emitted::{self, RecentTargets};
 use crate::projections::feed::Feed;
@@ -42,7 +44,7 @@ pub(super) enum BatchFate {
     /// So many of its first events are in the log's views.
     Done(usize),
     /// Its first event cannot be folded, for this reason.
-    Failed(String),
+    Failed(EventFailure),
 }
 
 impl Lane {
@@ -98,7 +100,7 @@ impl Lane {
         let scope = Fold { blocked, every_result: self.feed.is_caught_up(), ..Fold::default() };
         let done = match self.fold(log, None, events_max, &scope, |step, through| step.through = through).await? {
             BatchFate::Done(events) => events,
-            BatchFate::Failed(why) => self.pass_failed(log, &why).await.map(|()| 1)?,
+            BatchFate::Failed(failure) => self.pass_failed(log, &failure).await.map(|()| 1)?,
         };
         self.feed.take(done);
         Ok(done)
@@ -120,14 +122,14 @@ impl Lane {
             let states = StateSource::Stored(log.context().node.store(), log.projection().id, self.number);
             let folded = match self.folder.fold(events, scope, states).await {
                 Ok(folded) => folded,
-                Err(NotFolded::Event(why)) => return Ok(BatchFate::Failed(why)),
+                Err(NotFolded::Event(failure)) => return Ok(BatchFate::Failed(failure)),
                 Err(other) => return Err(interruption(self.number, other)),
             };
             let done = folded.outcomes.len();
             let generation = log.generation(self.number);
             let built = step::build(log.projection(), generation, self.folder.source(), &self.ledger, events, folded);
-            let (fewer, why) = match built {
-                Err(NotBuilt { index, why }) => (index, why),
+            let (fewer, failure) = match built {
+                Err(NotBuilt { index, failure }) => (index, failure),
                 Ok((mut step, charges)) => {
                     finish(&mut step, feed.through(done));
                     match self.try_commit(log, step).await {
@@ -136,7 +138,7 @@ impl Lane {
                             return Ok(BatchFate::Done(done));
                         }
                         // Halves find the event whose effects the log refuses.
-                        Ok(Err(why)) => (done / 2, why),
+                        Ok(Err(failure)) => (done / 2, failure),
                         Err(Interruption::Failed(_)) if seeded::is(Bug::S36) => continue,
                         Err(interruption) => return Err(interruption),
                     }
@@ -144,13 +146,14 @@ impl Lane {
             };
             self.folder.take_back(fewer).await;
             if fewer == 0 {
-                return Ok(BatchFate::Failed(why));
+                return Ok(BatchFate::Failed(failure));
             }
         }
     }
 
     /// Moves the checkpoint behind the next event, which has failed, or stops right before it.
-    async fn pass_failed(&mut self, log: &mut Proposals, why: &str) -> Result<(), Interruption> {
+    async fn pass_failed(&mut self, log: &mut Proposals, failure: &EventFailure) -> Result<(), Interruption> {
+        let why = failure.why.as_str();
         let (projection, event) = (log.projection().clone(), self.feed.events()[0].clone());
         let on_error = failures::on_error(&log.context().config, &projection, self.folder.source());
         let partition = if on_error == OnError::Stop { None } else { self.partition_of(&event).await? };
@@ -173,12 +176,22 @@ impl Lane {
                     FailedPartition { through: self.feed.through(0), reason, failed_with: Some(projection.definition) };
                 step.failures.push((partition, Some(failure)));
             }
+            (OnError::Isolate | OnError::Stop | OnError::Unset, _) if self.rejects(log, &event, failure) => {
+                let name = &projection.name;
+                tracing::warn!(projection = %name, position = event.position, reason = reason.as_str(), "an event is rejected");
+                self.feed.reject_next();
+            }
             (OnError::Isolate | OnError::Stop | OnError::Unset, _) => {
                 self.checkpoint(log).await?;
                 return Err(self.fault(failures::fault(&projection, &event, why)));
             }
         }
         self.commit(log, step).await
+    }
+
+    /// True if a failed event is left out where it would otherwise stop the whole projection.
+    pub(super) fn rejects(&self, log: &Proposals, event: &Event, failure: &EventFailure) -> bool {
+        log.context().config.projections_on_error != ProjectionsOnError::Stop && self.folder.rejects(event, failure)
     }
 
     /// Returns the partition of an event; none if the script cannot tell.
@@ -195,11 +208,15 @@ impl Lane {
 
     /// Has a step carried out for whose refusal no event is to blame.
     pub(super) async fn commit(&mut self, log: &mut Proposals, step: Step) -> Result<(), Interruption> {
-        self.try_commit(log, step).await?.map_err(|why| self.fault(why))
+        self.try_commit(log, step).await?.map_err(|failure| self.fault(failure.why))
     }
 
     /// Completes a step and has it carried out. The inner error is the reason why the log refuses it.
-    async fn try_commit(&mut self, log: &mut Proposals, mut step: Step) -> Result<Result<(), String>, Interruption> {
+    async fn try_commit(
+        &mut self,
+        log: &mut Proposals,
+        mut step: Step,
+    ) -> Result<Result<(), EventFailure>, Interruption> {
         let owner = owner::owner(log.context(), self.definition.run_as.as_deref())
             .map_err(|failure| self.stopped_by(failure))?;
         // Every step comes through here, so no checkpoint passes a missing event without recording it.
@@ -221,11 +238,11 @@ impl Lane {
         }
         if seeded::is(Bug::S35) && !step.emitted.is_empty() {
             let emitted = std::mem::take(&mut step.emitted);
-            log.step(step, owner.clone()).await?.map_err(|why| self.fault(why))?;
+            log.step(step, owner.clone()).await?.map_err(|failure| self.fault(failure.why))?;
             step = Step { emitted, ..log.empty_step(self.number) };
         }
-        if let Err(why) = log.step(step, owner).await? {
-            return Ok(Err(why));
+        if let Err(failure) = log.step(step, owner).await? {
+            return Ok(Err(failure));
         }
         for (partition, failure) in failures {
             match failure {
@@ -252,7 +269,7 @@ impl Lane {
 
 fn interruption(generation: u32, error: NotFolded) -> Interruption {
     match error {
-        NotFolded::Script(why) | NotFolded::Empty(why) | NotFolded::Event(why) => {
+        NotFolded::Script(why) | NotFolded::Empty(why) | NotFolded::Event(EventFailure { why, .. }) => {
             Interruption::Fault { generation, why }
         }
         NotFolded::Failure(failure) => Interruption::Failed(failure),

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use crate::admission::{Author, Component};
 use crate::context::Shared;
 use crate::deadline::LEADERLESS_MAX;
+use crate::projections::blame::{EventFailure, FailureKind};
 use crate::projections::stats::Stats;
 use crate::projections::step;
 use crate::status::Failure;
@@ -86,7 +87,7 @@ impl Proposals {
         &mut self,
         step: Step,
         owner: Option<Arc<Principal>>,
-    ) -> Result<Result<(), String>, Interruption> {
+    ) -> Result<Result<(), EventFailure>, Interruption> {
         let (number, events, emitted) = (step.generation, step.events, step.emitted.len());
         let version = step.version.wrapping_add(u32::from(step.after == step.through));
         let author = Author::Projection { owner: owner.as_ref() };
@@ -100,7 +101,8 @@ impl Proposals {
             Err(refusal) => {
                 let stream =
                     refusal.violations.first().map(|violation| violation.stream.to_string()).unwrap_or_default();
-                return Ok(Err(format!("it writes to the stream {stream}, which was deleted for ever")));
+                let why = format!("it writes to the stream {stream}, which was deleted for ever");
+                return Ok(Err(EventFailure::target(&stream, why)));
             }
         };
         self.stats.steps.add(1);
@@ -154,17 +156,20 @@ impl Proposals {
 }
 
 /// Returns the reason why the log rejects an event of a step. Any other failure interrupts the runner.
-fn rejection_of_event(failure: Failure) -> Result<String, Interruption> {
+fn rejection_of_event(failure: Failure) -> Result<EventFailure, Interruption> {
     match failure {
-        Failure::AccessDenied { operation, stream, .. } => Ok(if operation == Right::Read.operation() {
-            format!("it links to the stream {stream}, which its owner may not read")
-        } else if stream.starts_with('$') {
-            format!("it writes to {stream}, and no projection may write to a system stream")
-        } else {
-            format!("its owner may not write to the stream {stream}")
-        }),
-        Failure::AppendTooLarge { size, max } => Ok(format!("the append has {size} bytes, at most {max} are possible")),
-        Failure::Invalid { why, .. } => Ok(why),
+        Failure::AccessDenied { operation, stream, .. } if operation == Right::Read.operation() => {
+            let why = format!("it links to the stream {stream}, which its owner may not read");
+            Ok(EventFailure::new(FailureKind::Input, why))
+        }
+        Failure::AccessDenied { stream, .. } => {
+            Ok(EventFailure::target(&stream, format!("its owner may not write to the stream {stream}")))
+        }
+        Failure::AppendTooLarge { size, max } => {
+            let why = format!("the append has {size} bytes, at most {max} are possible");
+            Ok(EventFailure::new(FailureKind::Limit, why))
+        }
+        Failure::Invalid { why, .. } => Ok(EventFailure::new(FailureKind::Input, why)),
         other => Err(Interruption::Failed(other)),
     }
 }

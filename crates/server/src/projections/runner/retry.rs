@@ -10,6 +10,7 @@ use annals_projector::messages::{Fold, OnError, Only};
 
 use super::lane::{BatchFate, Lane};
 use super::proposals::{Interruption, Proposals};
+use crate::projections::blame::EventFailure;
 use crate::projections::failures;
 use crate::projections::feed::Feed;
 
@@ -58,7 +59,7 @@ impl Retrying {
         let scope = Fold { only: Some(Only { after }), ..Fold::default() };
         let done = match lane.fold(log, Some(&self.feed), usize::MAX, &scope, finish).await? {
             BatchFate::Done(events) => events,
-            BatchFate::Failed(why) => self.fail_again(log, lane, Reason::new(&why)).await.map(|()| 1)?,
+            BatchFate::Failed(failure) => self.fail_again(log, lane, &failure).await.map(|()| 1)?,
         };
         self.feed.take(done);
         Ok(())
@@ -66,13 +67,25 @@ impl Retrying {
 
     /// Stops the partition of the next event, or leaves the event out. If the script cannot tell which
     /// partition that is, it may be any.
-    async fn fail_again(&self, log: &mut Proposals, lane: &mut Lane, reason: Reason) -> Result<(), Interruption> {
+    async fn fail_again(
+        &self,
+        log: &mut Proposals,
+        lane: &mut Lane,
+        failure: &EventFailure,
+    ) -> Result<(), Interruption> {
+        let reason = Reason::new(&failure.why);
         let (event, through) = (&self.feed.events()[0], self.feed.through(0));
         let known = lane.partition_of(event).await?;
         let mut step = log.empty_step(lane.number);
         let name = known.as_ref().map(Partition::as_str);
         step.notes.extend(failures::dead_letter(log.projection(), &mut lane.ledger, event, name, &reason));
-        let failure = if lane.folder.source().on_error() == OnError::Skip {
+
+        // An event that belongs to no known partition would stop all that are retried.
+        let is_rejected = known.is_none() && lane.rejects(log, event, failure);
+        if is_rejected {
+            step.first_missing = Some(Position::new(event.position));
+        }
+        let failure = if is_rejected || lane.folder.source().on_error() == OnError::Skip {
             FailedPartition { through: through.next(), reason, failed_with: None }
         } else {
             FailedPartition { through, reason, failed_with: Some(log.projection().definition) }
