@@ -36,7 +36,18 @@
   }
 
   // Returns the JSON of a value that leaves the engine, or undefined if it has none.
-  const toJson = (value) => wellFormed(stringify(value));
+  function toJson(value) {
+    const plain = stringify(value);
+    return wellFormed(plain) === plain ? plain : wellFormed(stringify(value, (_, part) => withWellFormedKeys(part)));
+  }
+
+  // Keys that differ only in half a surrogate pair become equal. The last of them counts, as in `parse`.
+  function withWellFormedKeys(value) {
+    if (!isObject(value) || isArray(value) || keys(value).every((name) => name.isWellFormed())) return value;
+    const copy = create(null);
+    for (const name of keys(value)) copy[name.toWellFormed()] = value[name];
+    return copy;
+  }
 
   // JSON has no NaN or infinity, but `{ min: Infinity }` has to survive until an event changes it. A
   // stored state has `null` for them, followed by one to three tabs. To other parsers that is `null`.
@@ -47,10 +58,10 @@
 
   function encodeState(state) {
     const plain = stringify(state);
-    if (plain === undefined || !plain.includes("null")) return wellFormed(plain);
+    if (plain === undefined || (!plain.includes("null") && wellFormed(plain) === plain)) return plain;
     const marked = stringify(state, (_, value) => {
       if (typeof value === "number" && value - value !== 0) return NUMBER_MARK + value;
-      return typeof value === "string" ? value.toWellFormed() : value;
+      return typeof value === "string" ? value.toWellFormed() : withWellFormedKeys(value);
     });
     if (marked === plain) return wellFormed(plain);
     const asNull = (_, number) => `null${"\t".repeat(NON_FINITE.indexOf(number) + 1)}`;
@@ -426,8 +437,9 @@
   // The metadata that a script gives, as fields of a JSON object, each with a comma after it.
   function writeFields(given) {
     let fields = "";
-    for (const name of keys(given)) {
-      const value = reservedMetadata.has(name) ? undefined : toJson(given[name]);
+    const metadata = withWellFormedKeys(given);
+    for (const name of keys(metadata)) {
+      const value = reservedMetadata.has(name) ? undefined : toJson(metadata[name]);
       if (value !== undefined) fields += `${toJson(name)}:${value},`;
     }
     return fields;
