@@ -32,9 +32,13 @@ class Account:
         options = [option for group in groups for option in ("--group", group)]
         user(url, "create", self.login, "--password-stdin", *options, stdin=self.password)
 
-    def connect(self) -> KurrentDBClient:
+    @property
+    def url(self) -> str:
         scheme, rest = self.admin.split("://")
-        return KurrentDBClient(f"{scheme}://{self.login}:{self.password}@{rest.split('@')[-1]}")
+        return f"{scheme}://{self.login}:{self.password}@{rest.split('@')[-1]}"
+
+    def connect(self) -> KurrentDBClient:
+        return KurrentDBClient(self.url)
 
 
 def events(count: int, kind: str = "T", data: bytes = b"{}") -> list[NewEvent]:

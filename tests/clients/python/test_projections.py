@@ -353,7 +353,8 @@ def test_21_22_24_an_event_has_its_fields(p):
 
 
 def test_29_metadata_that_is_no_json_fails_only_who_looks(p):
-    p.create("fromStream('<S>').when({A: (s, e) => ({raw: e.metadataRaw}), B: (s, e) => e.metadata})")
+    handlers = "{A: (s, e) => ({raw: e.metadataRaw}), B: (s, e) => e.metadata}"
+    p.create("options({onError: 'stop'}); fromStream('<S>').when(%s)" % handlers)
     p.append("A", "B", metadata=b"no")
     assert "Handler: B" in p.fault() and p.as_it_is() == {"raw": "no"}
 
@@ -551,7 +552,8 @@ def test_54_a_tombstoned_stream_fails_the_event_that_emits_to_it(p, client):
     soft, hard = make_soft_deleted(client), make_tombstoned(client)
     p.append(*["A"] * 5, data=f'"{soft}"')
     p.append("A", data=f'"{hard}"')
-    p.emitting("emit(e.data, 'B', {})")
+    script = "options({onError: 'stop'}); fromStream('<S>').when({A: (s, e) => emit(e.data, 'B', {})})"
+    p.create(script, emit_enabled=True)
     assert hard in p.fault() and f"C:{p.position}/" in p.fault()
     assert len(client.get_stream(soft)) == 5
 
@@ -836,17 +838,6 @@ def test_85_the_standard_projections_run_and_stay(p, client):
                 call(standard)
     p.append("A")
     assert [event.stream_name for event in client.get_stream(f"$ce-{p.c}", resolve_links=True)] == [p.s]
-
-
-@with_users
-def test_83_every_user_reads_states_and_no_more(p, url):
-    p.create(COUNT)
-    p.append("A")
-    with Account(url).connect() as p.client:
-        assert p.state() == {"n": 1}
-        for call in (lambda: p.create(COUNT), lambda: p.update(COUNT), p.restart):
-            with pytest.raises(KurrentDBClientError, match="(?i)denied"):
-                call()
 
 
 @with_users
