@@ -731,3 +731,21 @@ fn behaviour_102_a_cancelled_rebuild_leaves_no_view() {
     let Answer::Changed(after) = both.change(Change::CancelRebuild { name }) else { panic!("it is there") };
     assert_eq!((after.live.number, after.definition.get(), both.log.views.len()), (1, 0, 0));
 }
+
+#[test]
+fn an_owners_change_has_no_effect_once_the_projection_has_another_definition() {
+    let mut both = Both::new();
+    both.happens(&Happening::Create("p"));
+    let name = Name::new("p").expect("a name");
+    let reset_if = |projection, definition| Change::IfDefined {
+        projection: Id::new(projection),
+        definition: Revision::saturating(definition),
+        change: Box::new(Change::Reset { name: name.clone() }),
+    };
+
+    assert!(matches!(both.change(reset_if(1, 0)), Answer::Changed(reset) if reset.epoch == 1));
+    assert_eq!(both.change(reset_if(2, 0)), Answer::NotFound, "it is another projection with this name");
+    both.change(Change::Rebuild { name: name.clone(), definition: Bytes::from_static(b"{2}") });
+    assert_eq!(both.change(reset_if(1, 0)), Answer::NotFound);
+    assert!(matches!(both.change(reset_if(1, 1)), Answer::Changed(reset) if reset.epoch == 2));
+}
