@@ -241,6 +241,17 @@ pub fn holds_credentials(name: impl AsRef<[u8]>) -> bool {
     SystemStream::of(name).is_some_and(|row| row.sensitivity == Sensitivity::Credentials)
 }
 
+/// True if no projection reads the stream, whoever owns the projection. That holds for credentials, permissions,
+/// the audit trail, the state of connectors, and the metadata of every system stream.
+pub fn is_hidden_from_projections(name: &str) -> bool {
+    if let Some(described) = name.strip_prefix(METADATA) {
+        return SystemStream::of(described).is_some();
+    }
+    SystemStream::of(name).is_some_and(|row| {
+        row.sensitivity != Sensitivity::Ordinary || matches!(row.kind, Kind::Audit | Kind::Connector)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -78,6 +78,27 @@ impl Acl {
         }
     }
 
+    /// Returns the metadata of a stream without `$acl`. None if it has no such field.
+    pub fn remove_from(metadata: &[u8]) -> Option<String> {
+        let mut has_acl = false;
+        let mut rest = String::from("{");
+        let copy_others = |key: &str, value: &str| {
+            if key == "$acl" {
+                has_acl = true;
+                return;
+            }
+            if rest.len() > 1 {
+                rest.push(',');
+            }
+            rest.push_str(&serde_json::Value::from(key).to_string());
+            rest.push(':');
+            rest.push_str(value);
+        };
+        crate::json_object::for_each_field(metadata, copy_others).ok()?;
+        rest.push('}');
+        has_acl.then_some(rest)
+    }
+
     /// The list in this JSON. What cannot be read gives the right to nobody.
     pub fn parse(json: &str) -> Self {
         if json.len() > Self::BYTES_MAX {

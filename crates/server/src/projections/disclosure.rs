@@ -8,14 +8,12 @@
 //!   caller appends to an existing event. Any other link is followed only if everybody who could have written it may
 //!   read the target.
 
-use std::collections::BTreeMap;
-
 use annals_core::StreamName;
-use annals_core::access::carries_authority;
+use annals_core::access::Acl;
+use annals_core::system_streams::is_hidden_from_projections;
 use annals_reading::{link_target, writers_may_read};
 use annals_store::{Author, Record, Store, WriteMark};
 use bytes::Bytes;
-use serde_json::value::RawValue;
 
 use crate::status::Failure;
 
@@ -25,10 +23,7 @@ pub(super) const COMPUTED_LINK: &str = r#""$computedLink":true"#;
 
 /// True if no projection reads this stream.
 pub(super) fn is_off_limits(stream: &StreamName) -> bool {
-    if !stream.is_system() {
-        return false;
-    }
-    carries_authority(stream) && !stream.as_str().starts_with("$projections-") // TABLE
+    is_hidden_from_projections(stream.as_str())
 }
 
 /// Returns the data of an event as a script gets it: without the `$acl`, if it is the metadata of a stream.
@@ -36,13 +31,7 @@ pub(super) fn data_for_script(record: &Record) -> Bytes {
     if !record.is_of_metastream() {
         return record.data();
     }
-    let Ok(mut members) = serde_json::from_slice::<BTreeMap<String, &RawValue>>(record.data_slice()) else {
-        return record.data();
-    };
-    if members.remove("$acl").is_none() {
-        return record.data();
-    }
-    serde_json::to_vec(&members).expect("JSON that was read can be written").into()
+    Acl::remove_from(record.data_slice()).map_or_else(|| record.data(), Bytes::from)
 }
 
 /// True if a script may get the target of a link. The owner's own permission is checked before. Blocking.

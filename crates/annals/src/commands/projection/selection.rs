@@ -6,6 +6,7 @@ use std::time::UNIX_EPOCH;
 
 use annals_backup::history::{TOMBSTONE, TOMBSTONE_TYPE};
 use annals_backup::line;
+use annals_client::system_streams::is_hidden_from_projections;
 use annals_client::{Client, Cursor, Direction, Error, Item, ReadOptions, Recorded, Resolved, Source as ReadSource};
 use annals_projector::messages::{Event, EventKind, Source};
 use serde::Deserialize;
@@ -140,6 +141,9 @@ fn indexed_stream(entry: &Recorded, target: &Recorded) -> String {
 
 /// Returns the event as the script gets it; none if it is not handed over.
 fn choose(source: &Source, event: Event) -> Option<Event> {
+    if is_hidden_from_projections(&event.stream) {
+        return None;
+    }
     let own_category = category(event.category_stream.as_ref().unwrap_or(&event.stream)).map(str::to_owned);
     if source.handles_deletions
         && let Some((stream, kind)) = deletion(&event)
