@@ -39,7 +39,6 @@ fn options(config: &Config, figment: &Figment) -> ConsoleOptions {
         colour: format!("{:?}", config.console_colour).to_lowercase(),
         has_accounts: config.asks_who(),
         has_tls: config.has_tls(),
-        is_local: config.listen.ip().is_loopback(),
         address: config.own_address(),
         configuration: configuration.collect(),
         limits: annals_server::limits::table::markdown(),

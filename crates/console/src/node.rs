@@ -55,8 +55,6 @@ pub struct ConsoleOptions {
     pub has_accounts: bool,
     /// True if the port speaks TLS.
     pub has_tls: bool,
-    /// True if the node listens on loopback.
-    pub is_local: bool,
     /// The node's `host:port`.
     pub address: String,
     /// All options of the node as they were at its start. For operators.

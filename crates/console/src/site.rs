@@ -60,34 +60,15 @@ impl Console {
         let asset = |kind, text: &'static str| Ok(([(header::CONTENT_TYPE, kind)], text).into_response());
         match path[..] {
             ["openapi.json"] if self.options.api => Ok(axum::Json(crate::openapi()).into_response()),
-            ["api", ..] if self.options.api => {
-                self.check_host(&request)?;
-                api::answer(&self, &path[1..], &request, body, channel).await
-            }
+            ["api", ..] if self.options.api => api::answer(&self, &path[1..], &request, body, channel).await,
             _ if !self.options.pages => Err(nothing()),
             ["console.css"] => asset("text/css; charset=utf-8", include_str!("../assets/console.css")),
             ["console.js"] => asset("text/javascript; charset=utf-8", include_str!("../assets/console.js")),
             ["icon.svg"] => asset("image/svg+xml", include_str!("../assets/icon.svg")),
             ["web", ..] => Ok(Redirect::permanent("/").into_response()),
             [first, ..] if !pages::SECTIONS.contains(&first) && !accepts(&request, "text/html") => Err(nothing()),
-            _ => {
-                self.check_host(&request)?;
-                Ok(self.page(&path, &request, body, peer, channel).await)
-            }
+            _ => Ok(self.page(&path, &request, body, peer, channel).await),
         }
-    }
-
-    /// Refuses names that a stranger's site could have pointed at loopback (DNS rebinding). Without
-    /// accounts, its scripts could then read and write everything.
-    fn check_host(&self, request: &Parts) -> Result<()> {
-        let (options, host) = (&self.options, host(request));
-        let is_own = host == "localhost"
-            || host.parse::<IpAddr>().is_ok()
-            || options.address.rsplit_once(':').is_some_and(|(own, _)| own.eq_ignore_ascii_case(&host));
-        if is_own || options.has_accounts || options.has_tls || !options.is_local {
-            return Ok(());
-        }
-        Err(HttpProblem::forbidden("a node on loopback without accounts answers only to localhost, or to its address"))
     }
 
     async fn page(

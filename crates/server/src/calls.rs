@@ -38,7 +38,7 @@ const CONTENT_TYPE: &str = "application/grpc";
 const STATUS: &str = "grpc-status";
 
 /// The beginning of the paths of calls between nodes.
-const BETWEEN_NODES: &str = "/annals.internal.";
+pub(crate) const BETWEEN_NODES: &str = "/annals.internal.";
 
 /// The time that a call gets after its deadline to end by itself.
 const GRACE: Duration = Duration::from_millis(250);
@@ -116,6 +116,14 @@ pub(crate) fn too_many(context: &Context, path: Option<&str>) -> Response {
         // Not traced, so that a client that calls too often cannot flood the traces too.
         Some(path) => Call::counted(&context.metrics, path).answered(status_alone(failure.v1())),
         None => problem(StatusCode::TOO_MANY_REQUESTS, &failure.message()),
+    }
+}
+
+/// Returns the response to a request that failed the host check: a gRPC status if there is a path, else JSON.
+pub(crate) fn foreign(context: &Context, path: Option<&str>, reason: &str) -> Response {
+    match path {
+        Some(path) => Call::counted(&context.metrics, path).answered(status_alone(Status::permission_denied(reason))),
+        None => problem(StatusCode::FORBIDDEN, reason),
     }
 }
 

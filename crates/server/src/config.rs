@@ -158,6 +158,12 @@ options! {
     /// random password, and leaves it in the file `admin-password` in its `data`.
     admin_password_file: Option<PathBuf> = None,
 
+    /// Further host names by which clients reach a node without TLS, such as that of a proxy. To prevent
+    /// DNS rebinding, it rejects requests for names that it does not know. A list, without ports. `*`
+    /// allows any name.
+    #[serde(deserialize_with = "list")]
+    allowed_hosts: Vec<String> = Vec::new(),
+
     /// Serve the console to browsers, on the same port and with the same rights as everything else.
     console_enabled: bool = true,
 

@@ -8,6 +8,7 @@
 //! Unknown paths are answered in the caller's protocol: a gRPC call with UNIMPLEMENTED, anything
 //! else by the console ([`crate::web`]).
 
+pub(crate) mod host_check;
 pub(crate) mod problem;
 
 use std::convert::Infallible;
@@ -34,6 +35,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::{Service as _, ServiceExt as _};
 use tower_http::cors::{Any, CorsLayer};
 
+use self::host_check::HostCheck;
 use self::problem::problem;
 use crate::calls::{self, Call};
 use crate::context::Context;
@@ -46,7 +48,7 @@ use crate::status::Failure;
 use crate::tasks::Tasks;
 use crate::time::rfc3339;
 use crate::tls::ClientIdentity;
-use crate::web::Site;
+use crate::web::{Site, ViaConsole};
 use crate::{address, version};
 
 type Shared = State<Arc<Context>>;
@@ -57,18 +59,20 @@ pub(crate) struct App {
     streams: streams::Server,
     context: Arc<Context>,
     router: Router,
+    host_check: Arc<HostCheck>,
     site: Option<Site>,
 }
 
 impl App {
     pub(crate) fn new(context: &Arc<Context>, site: Option<Site>) -> Self {
         let streams = streams::service(context.clone());
-        App { router: router(context, streams.clone()), context: context.clone(), streams, site }
+        let host_check = Arc::new(HostCheck::new(&context.config));
+        App { router: router(context, streams.clone()), context: context.clone(), streams, host_check, site }
     }
 
     /// Returns the service for one connection, with the identity that its peer has proved, if any.
     pub(crate) fn to(&self, peer: RemotePeer, identity: Option<ClientIdentity>) -> Connected {
-        Connected { app: self.clone(), peer, identity }
+        Connected { app: self.clone(), peer, identity, via_console: None }
     }
 
     /// Returns a connection in memory, whose calls count as those of a peer. They do not have the peer's
@@ -78,7 +82,8 @@ impl App {
         let connect = tower::service_fn(move |_| {
             let (near, far) = tokio::io::duplex(BUFFER_BYTES as usize);
             let protocol = hyper::server::conn::http2::Builder::new(Tasks);
-            tokio::spawn(protocol.serve_connection(TokioIo::new(far), self.to(peer.clone(), None)));
+            let service = Connected { via_console: Some(ViaConsole), ..self.to(peer.clone(), None) };
+            tokio::spawn(protocol.serve_connection(TokioIo::new(far), service));
             std::future::ready(Ok::<_, Infallible>(TokioIo::new(near)))
         });
         let endpoint = Endpoint::from_static("http://node").initial_stream_window_size(BUFFER_BYTES);
@@ -92,6 +97,8 @@ pub(crate) struct Connected {
     peer: RemotePeer,
     /// The identity of the peer, if it has proved one.
     identity: Option<ClientIdentity>,
+    /// Set for a connection in memory. The request that it serves has passed the host check.
+    via_console: Option<ViaConsole>,
 }
 
 impl hyper::service::Service<Request<Incoming>> for Connected {
@@ -99,26 +106,40 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
     type Error = Infallible;
     type Future = Answering;
 
-    fn call(&self, mut request: Request<Incoming>) -> Answering {
-        let App { streams, context, router, site } = &self.app;
+    fn call(&self, request: Request<Incoming>) -> Answering {
+        let App { streams, context, router, host_check, site } = &self.app;
         let peer = self.peer.begin();
-        let is_grpc = calls::is_grpc(request.headers());
-        let path = request.uri().path();
+        let (mut parts, body) = request.into_parts();
+        let is_grpc = calls::is_grpc(&parts.headers);
+        let path = parts.uri.path();
+
+        // These checks hold for every protocol and every path.
         if !peer.quota().may_call() {
             peer.refuse(context.config.calls_per_second_max);
             return Answering::at_once(calls::too_many(context, is_grpc.then_some(path)));
         }
-        let until = calls::given_up_at(&context.config, path, request.headers());
+        if self.via_console.is_none()
+            && let Err(reason) = host_check.check(&parts, is_grpc)
+        {
+            return Answering::at_once(calls::foreign(context, is_grpc.then_some(path), &reason.to_string()));
+        }
+
+        let until = calls::given_up_at(&context.config, path, &parts.headers);
         let call = (is_grpc && path.starts_with(STREAMS))
-            .then(|| Call::begin(context, path, request.headers()).over(peer.clone()));
-        request.extensions_mut().insert(peer);
+            .then(|| Call::begin(context, path, &parts.headers).over(peer.clone()));
+
+        // Handlers find the origin of the request in its extensions.
+        parts.extensions.insert(peer);
         if let Some(identity) = &self.identity {
-            request.extensions_mut().insert(identity.clone());
+            parts.extensions.insert(identity.clone());
+        }
+        if let Some(via_console) = &self.via_console {
+            parts.extensions.insert(via_console.clone());
         }
         if !is_grpc && site.is_some() {
-            request.extensions_mut().insert(self.app.clone());
+            parts.extensions.insert(self.app.clone());
         }
-        let (parts, body) = request.into_parts();
+
         let body = if is_grpc { context.inbound.of(&parts, body) } else { Receiving::uncounted(body, parts.version) };
         let request = Request::from_parts(parts, body);
         let answer = match call {
@@ -197,11 +218,12 @@ impl PendingAnswer {
 }
 
 fn router(context: &Arc<Context>, streams: streams::Server) -> Router {
-    // Web pages of any origin may read these, if the browser can reach the port.
+    // Web pages of any origin may read these two, if the browser can reach the port.
     let cors = CorsLayer::new().allow_origin(Any).allow_methods([Method::GET, Method::OPTIONS]).allow_headers(Any);
     let pages = Router::new()
         .route("/info", get(info))
         .route("/ping", get(ping))
+        .layer(cors)
         .route("/gossip", get(gossip))
         .route("/health/live", get(health_live))
         .route("/livez", get(livez))
@@ -212,7 +234,6 @@ fn router(context: &Arc<Context>, streams: streams::Server) -> Router {
         .route("/stats/replication", get(empty_list))
         .route("/stats/tcp", get(empty_list))
         .route("/stats/{*path}", get(stats_part))
-        .layer(cors)
         .route("/", get(root))
         .with_state(context.clone());
     pages

@@ -25,6 +25,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// connection to this node.
 pub type Site = Arc<dyn Fn(Request, SocketAddr, Channel) -> BoxFuture<'static, Response> + Send + Sync>;
 
+/// Marks a call that the console or the HTTP API makes for one of its requests. It is in the call's extensions.
+#[derive(Clone)]
+pub(crate) struct ViaConsole;
+
 /// Makes the [`Site`] of a node, before the node listens.
 pub type MakeSite = Box<dyn FnOnce(&Shared) -> Site + Send>;
 

@@ -42,7 +42,7 @@ fn no_protocol(victim: &Victim) {
         let answer = say(victim, bytes);
         assert!(matches!(status(&answer), None | Some(400..500)), "{answer}");
     }
-    let answer = say(victim, b"GET /livez HTTP/1.1\r\nhost: a\r\nx: \x00\x01\r\n\r\n");
+    let answer = say(victim, b"GET /livez HTTP/1.1\r\nhost: localhost\r\nx: \x00\x01\r\n\r\n");
     assert_eq!(status(&answer), Some(400), "{answer}");
 }
 
@@ -55,7 +55,7 @@ fn tls(victim: &Victim) {
 }
 
 fn slow_heads(victim: &Victim) {
-    let head = b"GET /livez HTTP/1.1\r\nhost: a\r\n";
+    let head = b"GET /livez HTTP/1.1\r\nhost: localhost\r\n";
     let mut connections: Vec<TcpStream> =
         (0..200).map(|_| TcpStream::connect(("127.0.0.1", victim.port)).expect("it listens")).collect();
     let until = Instant::now() + Duration::from_secs(2);
@@ -82,7 +82,7 @@ fn endless_head(victim: &Victim) {
 
 fn many_fields(victim: &Victim) {
     let fields: String = (0..1_000).map(|number| format!("x-{number}: y\r\n")).collect();
-    let answer = say(victim, format!("GET /livez HTTP/1.1\r\nhost: a\r\n{fields}\r\n").as_bytes());
+    let answer = say(victim, format!("GET /livez HTTP/1.1\r\nhost: localhost\r\n{fields}\r\n").as_bytes());
     assert!(matches!(status(&answer), None | Some(400..500)), "{answer}");
 }
 
@@ -94,8 +94,9 @@ fn smuggling(victim: &Victim) {
         "content-length: -1\r\n",
         "content-length: 99999999999999999999999\r\n",
     ] {
-        let hidden = "0\r\n\r\nGET /info HTTP/1.1\r\nhost: b\r\n\r\n";
-        let answer = say(victim, format!("POST /livez HTTP/1.1\r\nhost: a\r\n{lengths}\r\n{hidden}").as_bytes());
+        let hidden = "0\r\n\r\nGET /info HTTP/1.1\r\nhost: localhost\r\n\r\n";
+        let answer =
+            say(victim, format!("POST /livez HTTP/1.1\r\nhost: localhost\r\n{lengths}\r\n{hidden}").as_bytes());
         assert!(!answer.contains("dbVersion"), "what was hidden in a body was carried out: {lengths}: {answer}");
     }
 }
@@ -106,7 +107,7 @@ fn promised_body(victim: &Victim) {
         .map(|_| {
             let mut stream = TcpStream::connect(("127.0.0.1", victim.port)).expect("it listens");
             let head = format!(
-                "POST {path} HTTP/1.1\r\nhost: a\r\ncontent-type: application/grpc\r\ncontent-length: 99999999999\r\n\r\n"
+                "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/grpc\r\ncontent-length: 99999999999\r\n\r\n"
             );
             stream.write_all(head.as_bytes()).expect("it reads");
             stream
@@ -118,7 +119,7 @@ fn promised_body(victim: &Victim) {
 fn unwanted_body(victim: &Victim) {
     let mut stream = TcpStream::connect(("127.0.0.1", victim.port)).expect("it listens");
     stream.set_write_timeout(Some(Duration::from_secs(2))).expect("a timeout");
-    stream.write_all(b"GET /livez HTTP/1.1\r\nhost: a\r\ncontent-length: 268435456\r\n\r\n").expect("it reads");
+    stream.write_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\ncontent-length: 268435456\r\n\r\n").expect("it reads");
     let mut sent = 0;
     while sent < 256 << 20 && stream.write_all(&[7; 64 * 1024]).is_ok() {
         sent += 64 * 1024;
@@ -127,19 +128,21 @@ fn unwanted_body(victim: &Victim) {
 
 fn paths(victim: &Victim) {
     for path in ["/../../etc/passwd", "/stats/../../..", "/readyz/%00", "//", "/stats/%2e%2e/%2e%2e", "*"] {
-        let answer = say(victim, format!("GET {path} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").as_bytes());
+        let answer =
+            say(victim, format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").as_bytes());
         assert!(matches!(status(&answer), None | Some(400..500)), "{path}: {answer}");
         assert!(!answer.contains("root:"), "{answer}");
     }
     let long = "a".repeat(15_000);
-    let answer = say(victim, format!("GET /{long} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").as_bytes());
+    let answer =
+        say(victim, format!("GET /{long} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").as_bytes());
     assert!(matches!(status(&answer), Some(400..500)), "{answer}");
 }
 
 /// A client that closes its side after the request still gets the answer (RFC 9112, 9.6).
 fn half_closed(victim: &Victim) {
     for round in 0..1_000 {
-        let answer = say(victim, b"GET /livez HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n");
+        let answer = say(victim, b"GET /livez HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
         assert_eq!(status(&answer), Some(200), "round {round}: {answer}");
     }
 }

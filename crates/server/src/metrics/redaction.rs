@@ -1,0 +1,80 @@
+//! Hides the names of streams, groups and projections from callers of `/metrics` who may not see them.
+//!
+//! A hidden name is replaced by a pseudonym. The series stays, so that alerts work for a Prometheus
+//! without an account. A label is hidden unless it is listed as public, so a new metric cannot reveal
+//! names by accident.
+
+use std::sync::LazyLock;
+
+use prometheus::proto::{Metric, MetricFamily};
+use ring::hmac;
+use ring::rand::SystemRandom;
+
+/// Labels whose values come from the program or its configuration, never from a client.
+const PUBLIC_LABELS: [&str; 20] = [
+    "address",
+    "api",
+    "cf",
+    "commit",
+    "dir",
+    "file",
+    "grpc_code",
+    "grpc_method",
+    "grpc_service",
+    "kind",
+    "level",
+    "node",
+    "peer",
+    "phase",
+    "reason",
+    "result",
+    "role",
+    "rustc",
+    "signal",
+    "version",
+];
+
+/// Metrics that show the length of a stream. Their series are left out where names are hidden.
+const STREAM_LENGTHS: [&str; 2] = ["annals_group_source_end", "annals_group_checkpoint"];
+
+/// The key of pseudonyms. It is random, so that nobody can check a guessed name, and new at each start.
+static KEY: LazyLock<hmac::Key> = LazyLock::new(|| {
+    hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).expect("the system has random numbers")
+});
+
+/// Replaces names by pseudonyms, except in the series of consumer groups whose source passes `may_read`.
+pub(super) fn redact(families: &mut Vec<MetricFamily>, mut may_read: impl FnMut(&str) -> bool) {
+    for family in families.iter_mut() {
+        let shows_length = STREAM_LENGTHS.contains(&family.name());
+        family.mut_metric().retain_mut(|series| {
+            let source = series.get_label().iter().find(|label| label.name() == "source");
+            if source.is_some_and(|source| may_read(source.value())) {
+                return true;
+            }
+            hide_names(series);
+            !shows_length
+        });
+        // The order of the real names must not show either.
+        family.mut_metric().sort_by_cached_key(label_values);
+    }
+    // The text format has no families without series.
+    families.retain(|family| !family.get_metric().is_empty());
+}
+
+fn hide_names(series: &mut Metric) {
+    // A pseudonym depends on all labels of its series, so it does not show which groups share a source.
+    let identity = label_values(series).join("\n");
+    let mut labels = series.take_label();
+    for label in &mut labels {
+        if !PUBLIC_LABELS.contains(&label.name()) {
+            let tag = hmac::sign(&KEY, identity.as_bytes());
+            let number = tag.as_ref()[..6].iter().fold(0_u64, |number, byte| (number << 8) | u64::from(*byte));
+            label.set_value(format!("hidden-{number:012x}"));
+        }
+    }
+    series.set_label(labels);
+}
+
+fn label_values(series: &Metric) -> Vec<String> {
+    series.get_label().iter().map(|label| label.value().to_owned()).collect()
+}
