@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
+use http::HeaderMap;
 use tonic::transport::Channel;
 use tower::ServiceExt as _;
 
@@ -34,9 +35,10 @@ pub(crate) struct MetricsHistory {
 }
 
 impl Scraped {
-    pub(crate) async fn fetch(channel: Option<Channel>) -> Scraped {
+    pub(crate) async fn fetch(channel: Option<Channel>, headers: HeaderMap) -> Scraped {
         let text = async {
-            let request = http::Request::get("/metrics").body(tonic::body::Body::empty()).ok()?;
+            let mut request = http::Request::get("/metrics").body(tonic::body::Body::empty()).ok()?;
+            *request.headers_mut() = headers;
             let body = Body::new(channel?.oneshot(request).await.ok()?.into_body());
             String::from_utf8(axum::body::to_bytes(body, FETCH_BYTES_MAX).await.ok()?.into()).ok()
         };

@@ -5,8 +5,10 @@ use std::sync::{Arc, OnceLock};
 
 use annals_client::{Client, Group, User};
 use annals_proto::annals::v1::StatusReply;
+use http::HeaderMap;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
 
 use crate::budget::BodyBudget;
 use crate::metrics::{MetricsHistory, SAMPLE_EVERY, Scraped};
@@ -113,12 +115,22 @@ impl Visit {
         crate::parameters::url(&self.path, &kept.chain(changed.iter().copied()).collect::<Vec<_>>())
     }
 
-    /// Returns the metrics of a member. They are empty if it does not answer at once.
+    /// Returns the metrics of a member, without the names of groups and projections. They are empty if it
+    /// does not answer at once.
     pub(crate) async fn metrics_of(&self, node: u64) -> Scraped {
-        let channel = match self.status.nodes.iter().find(|member| member.id == node) {
-            _ if node == self.status.node => self.client.channel().await.ok(),
-            member => member.and_then(|member| self.console.node.member(&member.address)),
-        };
-        Scraped::fetch(channel).await
+        Scraped::fetch(self.channel_to(node).await, HeaderMap::new()).await
+    }
+
+    /// As [`Visit::metrics_of`], with the names that the visitor may see.
+    pub(crate) async fn named_metrics_of(&self, node: u64) -> Scraped {
+        Scraped::fetch(self.channel_to(node).await, self.client.headers().clone().into_headers()).await
+    }
+
+    async fn channel_to(&self, node: u64) -> Option<Channel> {
+        if node == self.status.node {
+            return self.client.channel().await.ok();
+        }
+        let member = self.status.nodes.iter().find(|member| member.id == node)?;
+        self.console.node.member(&member.address)
     }
 }

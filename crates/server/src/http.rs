@@ -30,6 +30,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use tokio::sync::Semaphore;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
 use tower::{Service as _, ServiceExt as _};
@@ -401,8 +402,23 @@ fn accepts(headers: &HeaderMap, kind: &str) -> bool {
     headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).is_some_and(|accept| accept.contains(kind))
 }
 
-async fn metrics(State(context): Shared) -> Response {
-    match tokio::task::spawn_blocking(move || context.metrics.scrape(&context)).await {
+async fn metrics(State(context): Shared, extensions: Extensions, headers: HeaderMap) -> Response {
+    /// Anybody may scrape, and each scrape takes a thread. A scrape also resets gauges that another one reads.
+    static TURN: Semaphore = Semaphore::const_new(1);
+
+    let caller = match context.caller_of(&MetadataMap::from_headers(headers), &extensions).await {
+        Ok(caller) => Some(caller),
+        Err(Failure::Unauthenticated) => return unauthorized(),
+        // The metrics of a node that is starting or overloaded are needed most.
+        Err(_) => None,
+    };
+    let turn = TURN.acquire().await;
+    let scrape = move || {
+        let text = context.metrics.scrape(&context, caller.as_ref());
+        drop(turn);
+        text
+    };
+    match tokio::task::spawn_blocking(scrape).await {
         Ok(text) => {
             let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
             ([(header::CONTENT_TYPE, kind)], text).into_response()
@@ -426,14 +442,16 @@ async fn known(context: &Context, headers: HeaderMap, extensions: &Extensions) -
     let caller = context.caller_of(&MetadataMap::from_headers(headers), extensions).await;
     match caller.and_then(|caller| context.permit_known(&caller, "node:statistics")) {
         Ok(()) => Ok(()),
-        Err(Failure::AccessDenied { .. } | Failure::Unauthenticated) => {
-            let mut refusal = problem(StatusCode::UNAUTHORIZED, "this needs the name and password of an account");
-            let basic = HeaderValue::from_static("Basic realm=\"annals\"");
-            refusal.headers_mut().insert(header::WWW_AUTHENTICATE, basic);
-            Err(refusal)
-        }
+        Err(Failure::AccessDenied { .. } | Failure::Unauthenticated) => Err(unauthorized()),
         Err(failure) => Err(problem(StatusCode::SERVICE_UNAVAILABLE, &failure.message())),
     }
+}
+
+fn unauthorized() -> Response {
+    let mut response = problem(StatusCode::UNAUTHORIZED, "this needs the name and password of an account");
+    let basic = HeaderValue::from_static("Basic realm=\"annals\"");
+    response.headers_mut().insert(header::WWW_AUTHENTICATE, basic);
+    response
 }
 
 async fn stats(

@@ -19,6 +19,7 @@ mod otlp;
 mod projections;
 mod raft;
 mod recent;
+mod redaction;
 mod scavenge;
 mod scrape;
 mod tls;

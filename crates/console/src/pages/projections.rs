@@ -62,7 +62,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
         }
         Err(error) => return Err(error.into()),
     };
-    let metrics = visit.metrics_of(described.node).await;
+    let metrics = visit.named_metrics_of(described.node).await;
     let [events, seconds] = ["annals_projection_events_total", "annals_projection_engine_seconds_total"]
         .map(|series| metrics.sum(series, &[("projection", name)]).unwrap_or_default());
     let named = [("name", name)];

@@ -1,18 +1,28 @@
 //! Gauges that mirror the state of the node, read from it at each scrape.
 
+use annals_core::{Right, StreamName};
 use prometheus::proto::MetricFamily;
 
 use super::declare::gauge;
+use super::redaction::redact;
 use super::{Metrics, encode};
+use crate::access::Caller;
 use crate::context::Context;
 use crate::members;
 use crate::projections::progress::progress;
 
+/// The group whose members see all names in the metrics. It grants nothing else.
+const MONITORING: &str = "$monitoring";
+
 impl Metrics {
     /// Returns the current metrics, also under the names of other products if that is configured.
+    /// Names that the caller may not see are replaced; without a caller, all of them.
     /// Blocking: it reads files.
-    pub(crate) fn scrape(&self, context: &Context) -> Vec<u8> {
-        let gathered = self.gather(context);
+    pub(crate) fn scrape(&self, context: &Context, caller: Option<&Caller>) -> Vec<u8> {
+        let mut gathered = self.gather(context);
+        if !caller.is_some_and(|caller| sees_all_names(context, caller)) {
+            redact(&mut gathered, |source| caller.is_some_and(|caller| may_read(context, caller, source)));
+        }
         let mut text = encode(&gathered);
         if !context.config.metrics_compat.is_empty() {
             self.0.compat.render(&context.config, &statuses(context), &gathered, &mut text);
@@ -50,6 +60,17 @@ impl Metrics {
         inner.backups.refresh(node.store());
         inner.lease_held.set(i64::from(node.held_lease().is_some_and(|lease| lease.node == status.node)));
     }
+}
+
+fn sees_all_names(context: &Context, caller: &Caller) -> bool {
+    let is_monitor = matches!(context.principal(caller), Ok(Some(principal)) if principal.is_in(MONITORING));
+    is_monitor || context.is_operator(caller).unwrap_or(false)
+}
+
+/// Returns true if the caller may read a group's source. It then also sees the group in a list of groups.
+fn may_read(context: &Context, caller: &Caller, source: &str) -> bool {
+    let Ok(source) = StreamName::new(source.to_owned()) else { return false };
+    !caller.name().is_empty() && context.has_permission(caller, Right::Read, &source).unwrap_or(false)
 }
 
 /// Returns the statuses of the node, its index and its scavenge, as other products call them.
