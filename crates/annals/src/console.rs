@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use annals_client::Client;
-use annals_console::{Channel, Complaint, Console, ConsoleOptions, HeaderMap, OptionValue, ServingNode};
+use annals_console::{
+    BrowserSession, Channel, Complaint, Console, ConsoleOptions, HeaderMap, OptionValue, ServingNode,
+};
 use annals_server::web::{self, MakeSite};
 use annals_server::{Config, Context};
 use figment::Figment;
@@ -55,8 +57,23 @@ impl ServingNode for OwnNode {
         web::member(&self.0, address)
     }
 
-    fn account_key(&self, login: &str) -> Option<[u8; 32]> {
-        web::account_key(&self.0, login)
+    fn start_session(&self, headers: HeaderMap, peer: SocketAddr) -> BoxFuture<'_, Option<String>> {
+        Box::pin(web::start_session(&self.0, headers, peer))
+    }
+
+    fn resume_session<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Option<BrowserSession>> {
+        Box::pin(async move {
+            let (login, authorization) = web::resume_session(&self.0, token).await?;
+            Some(BrowserSession { login, authorization })
+        })
+    }
+
+    fn end_session<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(web::end_session(&self.0, token))
+    }
+
+    fn proved_login(&self, authorization: &[u8]) -> Option<String> {
+        web::proved_login(&self.0, authorization)
     }
 
     fn audit(&self, headers: HeaderMap, peer: SocketAddr, act: String, on: String) -> BoxFuture<'_, ()> {

@@ -11,7 +11,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use futures::{StreamExt as _, stream};
 use http::request::Parts;
-use http::{HeaderMap, Method};
+use http::{HeaderMap, Method, header};
 use serde::Serialize;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
@@ -41,6 +41,10 @@ pub(crate) async fn answer(
     openapi::check(method, path, &given)?;
     let handed_on = request.headers.iter().filter(|(name, _)| HANDED_ON.contains(&name.as_str()));
     let headers: HeaderMap = handed_on.map(|(name, value)| (name.clone(), value.clone())).collect();
+    // The calls of the API look to the node like those of pages, for which it accepts the token of a session.
+    if headers.get_all(header::AUTHORIZATION).iter().any(|value| value.as_bytes().starts_with(b"Session ")) {
+        return Err(HttpProblem::unauthenticated());
+    }
     let mut client = Client::on_channel(channel, MetadataMap::from_headers(headers));
     if let Some(position) = given.number("minPosition")? {
         client = client.at_least(position);

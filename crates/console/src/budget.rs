@@ -7,8 +7,6 @@ use std::time::Duration;
 use annals_client::Client;
 use annals_client::ErrorCode;
 use axum::body::Body;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::OptionFuture;
@@ -36,14 +34,15 @@ struct FairShare {
 struct FairPermits {
     all: Arc<Semaphore>,
     of_caller: usize,
-    by_login: Mutex<HashMap<Vec<u8>, Weak<Semaphore>>>,
+    by_login: Mutex<HashMap<String, Weak<Semaphore>>>,
+    login_of: LoginOf,
 }
 
 pub(crate) type FairPermit = (Option<OwnedSemaphorePermit>, OwnedSemaphorePermit);
 
 impl FairPermits {
-    fn new(FairShare { of_node, of_caller }: FairShare) -> Self {
-        FairPermits { all: Arc::new(Semaphore::new(of_node)), of_caller, by_login: Mutex::default() }
+    fn new(FairShare { of_node, of_caller }: FairShare, login_of: LoginOf) -> Self {
+        FairPermits { all: Arc::new(Semaphore::new(of_node)), of_caller, by_login: Mutex::default(), login_of }
     }
 
     async fn take(&self, client: &Client) -> FairPermit {
@@ -59,7 +58,7 @@ impl FairPermits {
     }
 
     fn share_of(&self, client: &Client) -> Option<Arc<Semaphore>> {
-        let login = login(client)?;
+        let login = (self.login_of)(client.headers().get("authorization")?.as_bytes())?;
         let mut known = self.by_login.lock();
         known.retain(|_, own| own.strong_count() > 0);
         let own = known.get(&login).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Semaphore::new(self.of_caller)));
@@ -68,12 +67,8 @@ impl FairPermits {
     }
 }
 
-/// Returns the name in a caller's credentials. The header itself can be spelled in many ways.
-fn login(client: &Client) -> Option<Vec<u8>> {
-    let header = std::str::from_utf8(client.headers().get("authorization")?.as_bytes()).ok()?;
-    let decoded = STANDARD.decode(header.split_once(' ')?.1.trim()).ok()?;
-    decoded.split(|byte| *byte == b':').next().map(<[u8]>::to_vec)
-}
+/// Returns the account that an `authorization` header proves.
+type LoginOf = Arc<dyn Fn(&[u8]) -> Option<String> + Send + Sync>;
 
 pub(crate) struct BodyBudget {
     bytes: FairPermits,
@@ -91,11 +86,12 @@ impl AsRef<[u8]> for HeldBytes {
 }
 
 impl BodyBudget {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(login_of: impl Fn(&[u8]) -> Option<String> + Send + Sync + 'static) -> Self {
+        let login_of: LoginOf = Arc::new(login_of);
         BodyBudget {
-            bytes: FairPermits::new(BYTES),
-            turns: FairPermits::new(TURNS),
-            streams: FairPermits::new(STREAMS),
+            bytes: FairPermits::new(BYTES, login_of.clone()),
+            turns: FairPermits::new(TURNS, login_of.clone()),
+            streams: FairPermits::new(STREAMS, login_of),
         }
     }
 
@@ -153,16 +149,20 @@ mod tests {
 
     use super::*;
 
+    fn budget() -> BodyBudget {
+        BodyBudget::new(|header| String::from_utf8_lossy(header).rsplit(' ').next().map(str::to_owned))
+    }
+
     fn caller(scheme: &str, login: &str) -> Client {
         let mut headers = MetadataMap::new();
-        let header = format!("{scheme} {}", STANDARD.encode(format!("{login}:secret")));
+        let header = format!("{scheme} {login}");
         headers.insert("authorization", header.parse().expect("ASCII"));
         Client::on_channel(Endpoint::from_static("http://unused").connect_lazy(), headers)
     }
 
     #[tokio::test]
     async fn large_answers_are_refused_until_others_are_sent_and_small_ones_never() {
-        let (budget, ann) = (BodyBudget::new(), caller("Basic", "ann"));
+        let (budget, ann) = (budget(), caller("Basic", "ann"));
         let all = budget.hold(&ann, vec![0; BYTES.of_caller + SMALL_BYTES]).expect("it fits");
         assert!(budget.hold(&ann, vec![0; SMALL_BYTES + 1]).is_err());
         assert!(budget.hold(&ann, vec![0; SMALL_BYTES]).is_ok());
@@ -172,7 +172,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_account_has_one_share_however_it_is_spelled_and_leaves_room_for_others() {
-        let (budget, large) = (BodyBudget::new(), || vec![0; BYTES.of_caller]);
+        let (budget, large) = (budget(), || vec![0; BYTES.of_caller]);
         let _held = budget.receive(&caller("Basic", "ann"), large().into(), usize::MAX).await.expect("it fits");
         assert!(budget.hold(&caller("bearer ", "ann"), large()).is_err());
         let _held = budget.hold(&caller("Basic", "ben"), large()).expect("it fits");

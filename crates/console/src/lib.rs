@@ -26,6 +26,6 @@ mod view;
 mod visit;
 
 pub use api::openapi::openapi;
-pub use node::{Complaint, ConsoleOptions, OptionValue, ServingNode};
+pub use node::{BrowserSession, Complaint, ConsoleOptions, OptionValue, ServingNode};
 pub use visit::Console;
 pub use {http::HeaderMap, tonic::transport::Channel};

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use annals_client::Client;
 use annals_client::ErrorCode;
 use futures::future::BoxFuture;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use tonic::transport::Channel;
 
 /// The node that serves the console.
@@ -16,8 +16,17 @@ pub trait ServingNode: Send + Sync {
     /// Returns a connection to a member, for what needs no rights.
     fn member(&self, address: &str) -> Option<Channel>;
 
-    /// Returns a secret that is the same on every node until the account is changed.
-    fn account_key(&self, login: &str) -> Option<[u8; 32]>;
+    /// Starts a session for the account whose password is in the headers, and returns its token.
+    fn start_session(&self, headers: HeaderMap, peer: SocketAddr) -> BoxFuture<'_, Option<String>>;
+
+    /// Returns the session that a token stands for, unless it has ended.
+    fn resume_session<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Option<BrowserSession>>;
+
+    /// Ends a session on all nodes. After an error, which says why, it may still be valid.
+    fn end_session<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(), String>>;
+
+    /// Returns the account of an `authorization` header that the node has accepted before.
+    fn proved_login(&self, authorization: &[u8]) -> Option<String>;
 
     /// Records an act in the audit trail, for the caller whom the headers prove.
     fn audit(&self, headers: HeaderMap, peer: SocketAddr, act: String, on: String) -> BoxFuture<'_, ()>;
@@ -25,6 +34,14 @@ pub trait ServingNode: Send + Sync {
     /// Returns the warnings and failures that `annals doctor` can find from inside the cluster. It makes
     /// no call for which the caller lacks the role: each would be a denial in the audit trail.
     fn complaints(&self, client: Client, is_operator: bool, is_admin: bool) -> BoxFuture<'_, Vec<Complaint>>;
+}
+
+/// The session of a visitor who has signed in.
+pub struct BrowserSession {
+    /// The login name of the visitor's account.
+    pub login: String,
+    /// The `authorization` header for the visitor's calls. The node checks the session at each call.
+    pub authorization: HeaderValue,
 }
 
 /// A finding of `annals doctor`.

@@ -2,22 +2,21 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::SystemTime;
 
-use annals_client::Client;
+use annals_client::{Client, ErrorCode};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use futures::future::BoxFuture;
 use http::request::Parts;
 use http::uri::Authority;
-use http::{HeaderValue, Method, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
 use crate::parameters::{Parameters, segments};
 use crate::problem::{HttpProblem, Result};
-use crate::session::{BrowserSession, SESSION, TOKEN, cookie, set_cookie};
+use crate::session::{SESSION, TOKEN, basic_authorization, cookie, set_cookie};
 use crate::view::layout;
 use crate::visit::{Console, Visit};
 use crate::{acts, api, pages};
@@ -79,12 +78,14 @@ impl Console {
         peer: SocketAddr,
         channel: Channel,
     ) -> Response {
-        let session = cookie(&request.headers, SESSION)
-            .and_then(|cookie| BrowserSession::open(cookie, |login| self.node.account_key(login), SystemTime::now()));
+        let session = match cookie(&request.headers, SESSION) {
+            Some(session_token) => self.node.resume_session(session_token).await,
+            None => None,
+        };
         let token = cookie(&request.headers, TOKEN);
         let mut visit = Visit {
             console: self,
-            client: client(channel, session.as_ref()),
+            client: client(channel, session.as_ref().map(|session| session.authorization.clone())),
             peer,
             // With two slashes it would name a host.
             path: format!("/{}", request.uri.path().trim_start_matches('/')),
@@ -119,7 +120,7 @@ async fn visiting(visit: &mut Visit, path: &[&str], request: &Parts, body: Body)
         }
         (&Method::POST, ["sign-out"]) => {
             receive_form(visit, request, body, SIGN_IN_BYTES_MAX).await?;
-            Ok(([(header::SET_COOKIE, set_cookie(SESSION, ""))], Redirect::to("/")).into_response())
+            sign_out(visit, request).await
         }
         (&Method::POST, ["acts", name]) => {
             visit.admit().await?;
@@ -164,15 +165,34 @@ async fn sign_in(visit: &Visit, request: &Parts) -> Result<Response> {
     if !is_private(visit, request) || !visit.console.options.has_accounts {
         return Err(HttpProblem::forbidden("signing in needs TLS, and a node with accounts"));
     }
-    let session =
-        BrowserSession { login: visit.given.text("login").into(), password: visit.given.text("password").into() };
-    let client = client(visit.client.channel().await?, Some(&session));
-    if let Err(error) = client.users().list(Some(&session.login)).await {
+    let login = visit.given.text("login");
+    let authorization = basic_authorization(login, visit.given.text("password"));
+    let client = client(visit.client.channel().await?, Some(authorization));
+    if let Err(error) = client.users().list(Some(login)).await {
         return Ok(pages::sign_in::form(visit, back, true, Some(error.into())));
     }
-    let key = visit.console.node.account_key(&session.login).ok_or_else(HttpProblem::unauthenticated)?;
-    let cookie = set_cookie(SESSION, &session.seal(&key, SystemTime::now()));
-    Ok(([(header::SET_COOKIE, cookie)], Redirect::to(back)).into_response())
+    let started = visit.console.node.start_session(client.headers().clone().into_headers(), visit.peer).await;
+    let session_token = started.ok_or_else(HttpProblem::unauthenticated)?;
+    Ok(([(header::SET_COOKIE, set_cookie(SESSION, &session_token))], Redirect::to(back)).into_response())
+}
+
+/// Ends the session and removes its cookie. The browser is signed out even if the session cannot be ended.
+async fn sign_out(visit: &Visit, request: &Parts) -> Result<Response> {
+    let ended = match cookie(&request.headers, SESSION) {
+        Some(session_token) => visit.console.node.end_session(session_token).await,
+        None => Ok(()),
+    };
+    let response = match ended {
+        Ok(()) => Redirect::to("/").into_response(),
+        Err(cause) => {
+            let detail = format!(
+                "this browser is signed out, but a copy of its cookie stays valid until the session expires \
+                 or the account is changed, because the cluster cannot record the sign-out: {cause}"
+            );
+            layout::failure(visit, &HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, ErrorCode::Unavailable, detail))
+        }
+    };
+    Ok(([(header::SET_COOKIE, set_cookie(SESSION, ""))], response).into_response())
 }
 
 /// True if a password from the browser does not cross a network in clear text.
@@ -184,8 +204,9 @@ fn is_private(visit: &Visit, request: &Parts) -> bool {
         || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-fn client(channel: Channel, session: Option<&BrowserSession>) -> Client {
-    Client::on_channel(channel, MetadataMap::from_headers(session.map(BrowserSession::headers).unwrap_or_default()))
+fn client(channel: Channel, authorization: Option<HeaderValue>) -> Client {
+    let headers: HeaderMap = authorization.into_iter().map(|value| (header::AUTHORIZATION, value)).collect();
+    Client::on_channel(channel, MetadataMap::from_headers(headers))
 }
 
 fn host(request: &Parts) -> String {

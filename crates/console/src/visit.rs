@@ -18,7 +18,7 @@ use crate::problem::{HttpProblem, Result};
 
 /// The console and the HTTP API of one node.
 pub struct Console {
-    pub(crate) node: Box<dyn ServingNode>,
+    pub(crate) node: Arc<dyn ServingNode>,
     pub(crate) options: ConsoleOptions,
     pub(crate) budget: BodyBudget,
     pub(crate) history: Mutex<MetricsHistory>,
@@ -29,8 +29,12 @@ impl Console {
     /// Creates the console. It samples the node's metrics for its charts until `stopping` is cancelled, which
     /// also ends all server-sent events.
     pub fn start(node: Box<dyn ServingNode>, options: ConsoleOptions, stopping: CancellationToken) -> Arc<Console> {
-        let console =
-            Arc::new(Console { node, options, budget: BodyBudget::new(), history: Mutex::default(), stopping });
+        let node: Arc<dyn ServingNode> = node.into();
+        let budget = {
+            let node = node.clone();
+            BodyBudget::new(move |authorization| node.proved_login(authorization))
+        };
+        let console = Arc::new(Console { node, options, budget, history: Mutex::default(), stopping });
         if console.options.pages {
             tokio::spawn(console.stopping.clone().run_until_cancelled_owned(console.clone().sample()));
         }

@@ -29,6 +29,8 @@ mod mistakes;
 pub(crate) mod passwords;
 mod proofs;
 pub(crate) mod register;
+pub(crate) mod session_token;
+mod sessions;
 
 use std::sync::Arc;
 
@@ -37,11 +39,13 @@ use self::audit::Audit;
 pub(crate) use self::caller::Caller;
 use self::local_token::LocalToken;
 use self::passwords::Passwords;
+use self::session_token::LocalSessions;
 
 /// The state for authentication, kept as long as the process runs.
 pub(crate) struct Access {
     required: bool,
     accounts: Accounts,
+    local_sessions: LocalSessions,
     pub(crate) passwords: Arc<Passwords>,
     pub(crate) audit: Audit,
     pub(crate) local_token: LocalToken,
@@ -52,6 +56,7 @@ impl Access {
         Access {
             required,
             accounts: Accounts::default(),
+            local_sessions: LocalSessions::default(),
             passwords: Passwords::new(),
             audit: Audit::default(),
             local_token,

@@ -11,11 +11,13 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::response::Response;
 use futures::future::BoxFuture;
-use http::{Extensions, HeaderMap};
+use http::{Extensions, HeaderMap, HeaderValue};
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
 
+use crate::access::Caller;
 use crate::access::audit::Decision;
+use crate::access::session_token::{self, SessionId};
 use crate::context::{Context, Shared};
 use crate::limits::RemotePeer;
 
@@ -38,19 +40,50 @@ pub fn member(context: &Context, address: &str) -> Option<Channel> {
     Some(context.peers.connect(endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true)))
 }
 
-/// Returns a secret that is the same on every node, until the account is changed. None without such an
-/// account.
-pub fn account_key(context: &Context, login: &str) -> Option<[u8; 32]> {
-    context.account_key(login)
+/// Starts a console session for the account whose password is in the headers. Returns its token, or none
+/// if the headers prove no password.
+pub async fn start_session(context: &Context, headers: HeaderMap, peer: SocketAddr) -> Option<String> {
+    let caller = caller_of(context, headers, peer).await?;
+    context.start_session(&caller).await.ok()
+}
+
+/// Returns the login name of a session and the `authorization` header of its calls, or none if the token
+/// is not that of a valid session.
+pub async fn resume_session(context: &Context, token: &str) -> Option<(String, HeaderValue)> {
+    let id = SessionId::of(token.as_bytes())?;
+    context.catch_up_with_sessions().await;
+    let login = context.session_login(id).ok()?;
+    let mut authorization = HeaderValue::try_from(format!("{}{token}", session_token::SCHEME)).ok()?;
+    authorization.set_sensitive(true);
+    Some((login, authorization))
+}
+
+/// Ends a session on all nodes.
+///
+/// # Errors
+/// The reason why the log cannot be written. The session may still be valid.
+pub async fn end_session(context: &Context, token: &str) -> Result<(), String> {
+    let Some(id) = SessionId::of(token.as_bytes()) else { return Ok(()) };
+    context.end_session(id).await.map_err(|failure| failure.message())
+}
+
+/// Returns the account of an `authorization` header that this node has accepted before.
+pub fn proved_login(context: &Context, authorization: &[u8]) -> Option<String> {
+    context.proved_login(authorization)
 }
 
 /// Records the request for an act in the audit trail, for the caller whom the headers prove.
 pub async fn audit(context: &Context, headers: HeaderMap, peer: SocketAddr, act: &str, on: &str) {
-    let mut extensions = Extensions::new();
-    // The record must not be refused for the caller's quota.
-    extensions.insert(RemotePeer::new(peer, context.callers.of(crate::limits::QuotaKey::Local)));
     // If this fails, so does the act.
-    if let Ok(caller) = context.caller_of(&MetadataMap::from_headers(headers), &extensions).await {
+    if let Some(caller) = caller_of(context, headers, peer).await {
         context.access.audit.administered(&caller, act, on, Decision::Requested);
     }
+}
+
+async fn caller_of(context: &Context, headers: HeaderMap, peer: SocketAddr) -> Option<Caller> {
+    let mut extensions = Extensions::new();
+    // The request has been counted towards the caller's quota already.
+    extensions.insert(RemotePeer::new(peer, context.callers.of(crate::limits::QuotaKey::Local)));
+    extensions.insert(ViaConsole);
+    context.caller_of(&MetadataMap::from_headers(headers), &extensions).await.ok()
 }

@@ -5,16 +5,17 @@ use std::sync::Arc;
 use annals_core::access::OPS;
 use annals_core::{Principal, Proof};
 use http::Extensions;
-use ring::hmac;
 use tonic::Request;
 use tonic::metadata::MetadataMap;
 
 use super::caller::{Caller, Identity};
+use super::session_token::{self, SessionId};
 use super::{credentials, local_token};
 use crate::context::Context;
 use crate::limits::RemotePeer;
 use crate::status::Failure;
 use crate::tls::ClientIdentity;
+use crate::web::ViaConsole;
 
 impl Context {
     /// Returns the caller of a request.
@@ -48,11 +49,19 @@ impl Context {
     /// Returns the caller that a request's credentials prove.
     async fn prove(&self, headers: &MetadataMap, extensions: &Extensions) -> Result<Caller, Failure> {
         let address = RemotePeer::of(extensions).map(RemotePeer::address);
-        let known = |name: String, proved| Caller::Known(Arc::new(Identity { name, address, proved, local: false }));
+        let known = |name: String, proved| {
+            Caller::Known(Arc::new(Identity { name, address, proved, session: None, local: false }))
+        };
         if let Some(shown) = local_token::shown(headers) {
             if self.access.local_token.proves(shown, address.map(|address| address.ip())) {
                 let name = local_token::NAME.to_owned();
-                return Ok(Caller::Known(Arc::new(Identity { name, address, proved: None, local: true })));
+                return Ok(Caller::Known(Arc::new(Identity {
+                    name,
+                    address,
+                    proved: None,
+                    session: None,
+                    local: true,
+                })));
             }
             let nobody = known(String::new(), None);
             self.access.audit.denied(&nobody, "authenticate", "", "the token for local use is not the node's own");
@@ -61,6 +70,9 @@ impl Context {
         let Some(header) = credentials::header(headers)? else {
             return Ok(known(proved_by_certificate(headers, extensions).unwrap_or_default().to_owned(), None));
         };
+        if let Some(token) = header.strip_prefix(session_token::SCHEME.as_bytes()) {
+            return self.prove_session(token, extensions);
+        }
         let passwords = &self.access.passwords;
         let secret = passwords.proofs.secret(header);
         if let Some((login, hash)) = passwords.proofs.find(&secret) {
@@ -97,8 +109,8 @@ impl Context {
     /// Returns the principal of a caller, from its account as of now. None for trusted callers.
     ///
     /// # Errors
-    /// [`Failure::Unauthenticated`]: the account is gone or disabled, or has another
-    /// password now.
+    /// [`Failure::Unauthenticated`]: the account is gone or disabled, has another
+    /// password now, or the caller's session has ended.
     pub(crate) fn principal(&self, caller: &Caller) -> Result<Option<Arc<Principal>>, Failure> {
         let Caller::Known(identity) = caller else { return Ok(None) };
         if identity.name.is_empty() {
@@ -113,18 +125,38 @@ impl Context {
         if identity.proved.as_ref().is_some_and(|proved| *proved != known.account.hash) {
             return Err(Failure::Unauthenticated);
         }
+        if let Some(session) = identity.session {
+            self.session_login(session)?;
+        }
         Ok(Some(known.principal))
     }
 }
 
 impl Context {
-    /// See [`crate::web::account_key`]. The hash of a password has a random salt, which is the secret.
-    pub(crate) fn account_key(&self, login: &str) -> Option<[u8; 32]> {
-        let known = self.access.accounts.find(self.node.store(), login).ok()??;
-        let key = hmac::Key::new(hmac::HMAC_SHA256, known.account.hash.as_bytes());
-        // With the revision, an account that is enabled again does not get its old sessions back.
-        let revision = known.principal.account_revision()?;
-        hmac::sign(&key, format!("annals session {revision}").as_bytes()).as_ref().try_into().ok()
+    /// Returns the account that an `authorization` header proves, if that is known without checking a
+    /// password. Memory is charged to it before a handler has seen the request.
+    pub(crate) fn proved_login(&self, header: &[u8]) -> Option<String> {
+        if let Some(token) = header.strip_prefix(session_token::SCHEME.as_bytes()) {
+            return self.session_login(SessionId::of(token)?).ok();
+        }
+        let proofs = &self.access.passwords.proofs;
+        let (login, hash) = proofs.find(&proofs.secret(header))?;
+        let stored = self.access.accounts.find(self.node.store(), &login).ok()??;
+        (!stored.account.disabled && stored.account.hash == hash).then_some(login)
+    }
+
+    /// Returns the caller that the token of a console session proves.
+    fn prove_session(&self, token: &[u8], extensions: &Extensions) -> Result<Caller, Failure> {
+        // A stolen cookie gives the console, not the API. Only the console and nodes that forward its
+        // calls may show a token. Without TLS, a node cannot be told from a client.
+        let is_node = !self.config.has_tls() || matches!(extensions.get(), Some(ClientIdentity::Node { .. }));
+        if !is_node && extensions.get::<ViaConsole>().is_none() {
+            return Err(Failure::Unauthenticated);
+        }
+        let id = SessionId::of(token).ok_or(Failure::Unauthenticated)?;
+        let name = self.session_login(id)?;
+        let address = RemotePeer::of(extensions).map(RemotePeer::address);
+        Ok(Caller::Known(Arc::new(Identity { name, address, proved: None, session: Some(id), local: false })))
     }
 
     /// Returns the principal of an account as of now; none if it is gone or disabled.

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use super::session_token::SessionId;
+
 /// The caller on whose behalf something is done.
 #[derive(Clone, Debug)]
 pub(crate) enum Caller {
@@ -21,6 +23,8 @@ pub(crate) struct Identity {
     pub(crate) address: Option<SocketAddr>,
     /// The hash of the password that was proved: with another one, the proof is void.
     pub(super) proved: Option<Arc<str>>,
+    /// The console session that it showed: when that ends, the proof is void.
+    pub(super) session: Option<SessionId>,
     /// True if it showed the node's own token. Then it has no account.
     pub(super) local: bool,
 }

@@ -46,6 +46,8 @@ pub(crate) enum Component {
     Projections,
     /// Scavenging.
     Scavenger,
+    /// Sessions of the console.
+    Sessions,
 }
 
 impl Component {
@@ -76,6 +78,7 @@ impl Component {
             Component::Audit => &[Kind::Audit],
             Component::Backups => &[Kind::Backup],
             Component::Groups => &[Kind::Group],
+            Component::Sessions => &[Kind::Session],
             Component::Projections | Component::Scavenger => &[],
         };
         let described = stream.described();

@@ -1,0 +1,91 @@
+//! The tokens of console sessions, and the data that a node keeps about them ([`super::sessions`]).
+
+use std::collections::HashMap;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use annals_core::StreamName;
+use annals_core::system_streams::names::SESSION;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use parking_lot::Mutex;
+use ring::digest::{SHA256, digest};
+use ring::rand::{SystemRandom, generate};
+use serde::{Deserialize, Serialize};
+
+/// The scheme of the `authorization` header with which the console makes the calls of a session.
+pub(crate) const SCHEME: &str = "Session ";
+
+const TOKEN_BYTES: usize = 32;
+
+/// The most sessions of one account in the memory of a node. A further one ends the oldest.
+const LOCAL_PER_ACCOUNT_MAX: usize = 16;
+
+/// The identifier of a session: the SHA-256 of its token. It does not allow signing in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct SessionId([u8; 32]);
+
+impl SessionId {
+    /// Returns the identifier for a token, or none if the string cannot be a token.
+    pub(crate) fn of(token: &[u8]) -> Option<SessionId> {
+        let bytes = URL_SAFE_NO_PAD.decode(token).ok().filter(|bytes| bytes.len() == TOKEN_BYTES)?;
+        digest(&SHA256, &bytes).as_ref().try_into().ok().map(SessionId)
+    }
+
+    /// Returns the stream in which the log has the session.
+    pub(super) fn stream(self) -> StreamName {
+        let digest: String = self.0.iter().map(|byte| format!("{byte:02x}")).collect();
+        StreamName::new(format!("{SESSION}{digest}")).expect("our own names are valid")
+    }
+}
+
+/// The data of the event that starts a session.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct SessionRecord {
+    pub(super) login: String,
+    /// The revision of the account at the sign-in.
+    pub(super) account_revision: u64,
+    /// The id of the cluster.
+    pub(super) cluster: Option<String>,
+    /// The end of the session, in seconds since 1970.
+    pub(super) expires: u64,
+}
+
+/// The sessions that are valid on this node only.
+#[derive(Default)]
+pub(super) struct LocalSessions(Mutex<HashMap<SessionId, SessionRecord>>);
+
+impl LocalSessions {
+    pub(super) fn get(&self, id: SessionId) -> Option<SessionRecord> {
+        self.0.lock().get(&id).cloned()
+    }
+
+    /// Ends a session. Returns false if it is not one of these.
+    pub(super) fn remove(&self, id: SessionId) -> bool {
+        self.0.lock().remove(&id).is_some()
+    }
+
+    pub(super) fn insert(&self, id: SessionId, record: SessionRecord) {
+        let now = unix_seconds();
+        let mut sessions = self.0.lock();
+        sessions.retain(|_, session| now < session.expires);
+        let of_account = || sessions.iter().filter(|(_, session)| session.login == record.login);
+        if of_account().count() >= LOCAL_PER_ACCOUNT_MAX
+            && let Some(oldest) = of_account().min_by_key(|(_, session)| session.expires).map(|(id, _)| *id)
+        {
+            sessions.remove(&oldest);
+        }
+        sessions.insert(id, record);
+    }
+}
+
+pub(super) fn new_token() -> (String, SessionId) {
+    let random: [u8; TOKEN_BYTES] = generate(&SystemRandom::new()).expect("the system has random numbers").expose();
+    let token = URL_SAFE_NO_PAD.encode(random);
+    let id = SessionId::of(token.as_bytes()).expect("a new token is well-formed");
+    (token, id)
+}
+
+pub(super) fn unix_seconds() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+}

@@ -1,0 +1,141 @@
+//! Sessions of the console.
+//!
+//! A session is a token of 256 random bits, which only the browser keeps. The log has its SHA-256, as
+//! the name of a stream `$session-<digest>`: the first event starts the session, a second one ends it.
+//! So every node accepts a session and learns of its end, and no backup, log or store file holds
+//! anything with which to sign in.
+//!
+//! A session is valid until the first of these: sign-out, its expiry, any change of its account, or a
+//! restore into another cluster.
+//!
+//! Operators need the console most when the log cannot be written. A session that starts then is kept in
+//! the memory of one node, and is shorter.
+
+use std::time::{Duration, Instant};
+
+use annals_core::{Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision, State};
+use annals_raft::Route;
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::Caller;
+use super::session_token::{SessionId, SessionRecord, new_token, unix_seconds};
+use crate::admission::{Author, Component};
+use crate::context::Context;
+use crate::status::{Failure, broken};
+
+const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
+const LOCAL_LIFETIME: Duration = Duration::from_secs(60 * 60);
+
+/// The time that a sign-in or sign-out waits for its commit.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time that a request waits for this node to catch up with the leader.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Context {
+    /// Starts a session for a caller who has proved a password. Returns its token.
+    ///
+    /// # Errors
+    /// [`Failure::Unauthenticated`]: the caller has no account, or has not proved its present password.
+    pub(crate) async fn start_session(&self, caller: &Caller) -> Result<String, Failure> {
+        let Caller::Known(identity) = caller else { return Err(Failure::Unauthenticated) };
+        let stored = self.access.accounts.find(self.node.store(), &identity.name)?.ok_or(Failure::Unauthenticated)?;
+        if stored.account.disabled || identity.proved.as_ref() != Some(&stored.account.hash) {
+            return Err(Failure::Unauthenticated);
+        }
+        let mut record = SessionRecord {
+            login: identity.name.clone(),
+            account_revision: stored.revision.get(),
+            cluster: self.cluster_id(),
+            expires: unix_seconds() + LIFETIME.as_secs(),
+        };
+
+        let (token, id) = new_token();
+        let data = serde_json::to_vec(&record).map_err(|error| Failure::broken("writing a session", &error))?;
+        let Err(failure) = self.append_to_session(id, Expected::NoStream, "$SessionStarted", data.into()).await else {
+            return Ok(token);
+        };
+
+        // The append may still commit, so its token is never given out.
+        tracing::warn!(failure = failure.message(), "a console session is valid on this node only");
+        let (token, id) = new_token();
+        record.expires = unix_seconds() + LOCAL_LIFETIME.as_secs();
+        self.access.local_sessions.insert(id, record);
+        Ok(token)
+    }
+
+    /// Ends a session on all nodes. Durable on return. A session that has ended already is no error.
+    ///
+    /// # Errors
+    /// The log cannot be written. The session may still be valid.
+    pub(crate) async fn end_session(&self, id: SessionId) -> Result<(), Failure> {
+        if self.access.local_sessions.remove(id) {
+            return Ok(());
+        }
+        // Strangers must not cause appends, and this node may not have the session's start yet.
+        self.unless_cut_off(self.node.read_barrier(Instant::now() + COMMIT_TIMEOUT)).await??;
+        if self.stored_session(id)?.is_none() {
+            return Ok(());
+        }
+        self.append_to_session(id, Expected::Exactly(Revision::FIRST), "$SessionEnded", Bytes::from_static(b"{}")).await
+    }
+
+    /// Waits until this node has all sign-ins and sign-outs that were acknowledged. Without a quorum it
+    /// gives up, and sessions are judged by what the node has applied, as accounts are.
+    pub(crate) async fn catch_up_with_sessions(&self) {
+        let _best_effort = self.unless_cut_off(self.node.read_barrier(Instant::now() + CATCH_UP_TIMEOUT)).await;
+    }
+
+    /// Returns the login name of a session that is valid now.
+    ///
+    /// # Errors
+    /// [`Failure::Unauthenticated`]: there is no such session, or it has ended.
+    pub(crate) fn session_login(&self, id: SessionId) -> Result<String, Failure> {
+        let record = match self.access.local_sessions.get(id) {
+            Some(record) => record,
+            None => self.stored_session(id)?.ok_or(Failure::Unauthenticated)?,
+        };
+        let account = self.access.accounts.find(self.node.store(), &record.login)?;
+        let is_unchanged = account.is_some_and(|account| account.revision.get() == record.account_revision);
+        if is_unchanged && unix_seconds() < record.expires && record.cluster == self.cluster_id() {
+            Ok(record.login)
+        } else {
+            Err(Failure::Unauthenticated)
+        }
+    }
+
+    /// Returns a session that the log has started and not ended.
+    fn stored_session(&self, id: SessionId) -> Result<Option<SessionRecord>, Failure> {
+        let store = self.node.store();
+        let stream = id.stream();
+        if store.head(&stream).map_err(|error| broken(&error))?.state() != State::Live(Revision::FIRST) {
+            return Ok(None);
+        }
+        let record = store.record_at(&stream, Revision::FIRST).map_err(|error| broken(&error))?;
+        Ok(record.and_then(|record| serde_json::from_slice(record.data_slice()).ok()))
+    }
+
+    /// Appends an event to the stream of a session. A conflict is no error: the stream of a new token is
+    /// empty, and one with a second event has been ended by another request.
+    async fn append_to_session(
+        &self,
+        id: SessionId,
+        expected: Expected,
+        event_type: &'static str,
+        data: Bytes,
+    ) -> Result<(), Failure> {
+        let event_id = EventId::new(Uuid::new_v4()).expect("a random id is not nil");
+        let event_type = EventType::new(event_type).expect("our own types are valid");
+        let event = Event::new(event_id, event_type, Content::Json, Properties::Opaque, Bytes::new(), data);
+        let command = Command::Append(Append::single(id.stream(), expected, vec![event]));
+        let author = Author::Component(Component::Sessions);
+        let outcome = self.propose(author, command, Route::Forward, Instant::now() + COMMIT_TIMEOUT).await?;
+        let _appended_or_conflict = outcome.into_append()?;
+        Ok(())
+    }
+
+    fn cluster_id(&self) -> Option<String> {
+        self.node.watch_status().borrow().cluster.map(|id| id.to_string())
+    }
+}
