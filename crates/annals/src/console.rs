@@ -43,6 +43,7 @@ fn options(config: &Config, figment: &Figment) -> ConsoleOptions {
         has_tls: config.has_tls(),
         address: config.own_address(),
         configuration: configuration.collect(),
+        content_omitted: web::CONTENT_OMITTED,
         limits: annals_server::limits::table::markdown(),
         explanations: codes::PAGES,
     }

@@ -6,9 +6,10 @@ pub(crate) mod openapi;
 
 use std::sync::Arc;
 
-use annals_client::{Client, Direction, Item, Place};
+use annals_client::{Client, Direction, Item, Place, Recorded};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Redirect, Response};
+use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http::request::Parts;
 use http::{HeaderMap, Method, header};
@@ -101,23 +102,40 @@ async fn subscribe(
     };
     // A browser that loses its connection before the first event must not begin at a later end.
     let begin = format!("id: {}\n\n", i128::from(selection.from.unwrap_or(0)) - 1);
-    let messages = stream::try_unfold((selection.watch(client).await?, selection), |(mut events, selection)| async {
+    let subscription = selection.watch(client).await?;
+    let place = console.budget.place(client).await?;
+    let state = (subscription, selection, console.clone(), client.clone());
+    let messages = stream::try_unfold(state, |(mut subscription, selection, console, client)| async move {
         loop {
-            let message = match events.next().await? {
-                Item::Event(resolved) => {
-                    let (number, Some(event)) = selection.pick(*resolved) else { continue };
-                    // Line breaks in JSON are only between its tokens.
-                    sse::message(None, Some(number), &json::text(&ApiEvent::of(&event)).replace(['\r', '\n'], " "))
-                }
-                Item::Checkpoint(position) if selection.stream.is_none() => format!("id: {position}\n\n"),
-                Item::CaughtUp => sse::message(Some("caught-up"), None, "{}"),
+            let message: Bytes = match subscription.next().await? {
+                Item::Event(resolved) => match selection.render(&console, &client, *resolved, event_message).await? {
+                    Some((_, message)) => message,
+                    None => continue,
+                },
+                Item::Checkpoint(position) if selection.stream.is_none() => format!("id: {position}\n\n").into(),
+                Item::CaughtUp => sse::message(Some("caught-up"), None, "{}").into(),
                 Item::Checkpoint(_) | Item::Confirmed => continue,
             };
-            return Ok(Some((message, (events, selection))));
+            return Ok(Some((message, (subscription, selection, console, client))));
         }
     });
-    let place = console.budget.place(client).await?;
-    Ok(sse::respond(console, client, place, stream::iter([Ok(begin)]).chain(messages).boxed()))
+    Ok(sse::respond(console, place, stream::iter([Ok(begin.into())]).chain(messages).boxed()))
+}
+
+/// Returns an event as a server-sent event. It is written in place, because it may have 22 MiB.
+fn event_message(number: u64, event: &Recorded) -> Vec<u8> {
+    let mut message = Vec::with_capacity((event.data.len() + event.metadata.len()) / 3 * 4 + 1024);
+    message.extend_from_slice(format!("id: {number}\ndata: ").as_bytes());
+    let json_start = message.len();
+    serde_json::to_writer(&mut message, &ApiEvent::of(event)).expect("an event has only strings as keys");
+    // Line breaks in JSON are only between its tokens.
+    for byte in &mut message[json_start..] {
+        if matches!(*byte, b'\r' | b'\n') {
+            *byte = b' ';
+        }
+    }
+    message.extend_from_slice(b"\n\n");
+    message
 }
 
 async fn state(console: &Console, client: &Client, name: &str, partition: &str) -> Result<Response> {

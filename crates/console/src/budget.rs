@@ -16,13 +16,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::problem::{HttpProblem, Result};
 
-/// Bytes of bodies that are being received, or wait to be sent. A client that stops reading keeps them.
+/// Bytes of bodies that are being received, or wait to be sent. The node drops a body that is not read.
 const BYTES: FairShare = FairShare { of_node: 128 * 1024 * 1024, of_caller: 48 * 1024 * 1024 };
 /// Bodies up to this size are not counted: a connection holds as much anyway.
 pub(crate) const SMALL_BYTES: usize = 64 * 1024;
 /// Answers that are made at once. Each may hold a few of the largest events.
-const TURNS: FairShare = FairShare { of_node: 16, of_caller: 6 };
-/// Subscriptions of the API, and pages that are kept up to date. Each may hold one of the largest events.
+const TURNS: FairShare = FairShare { of_node: 8, of_caller: 2 };
+/// Subscriptions of the API, and pages that are kept up to date. They get large events only with a turn.
 const STREAMS: FairShare = FairShare { of_node: 128, of_caller: 32 };
 
 struct FairShare {
@@ -45,9 +45,12 @@ impl FairPermits {
         FairPermits { all: Arc::new(Semaphore::new(of_node)), of_caller, by_login: Mutex::default(), login_of }
     }
 
-    async fn take(&self, client: &Client) -> FairPermit {
-        let own = OptionFuture::from(self.share_of(client).map(Semaphore::acquire_owned)).await;
-        (own.and_then(|own| own.ok()), self.all.clone().acquire_owned().await.expect("it is never closed"))
+    async fn take(&self, client: &Client, count: usize) -> FairPermit {
+        debug_assert!(count <= self.of_caller, "more would never be free");
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        let share = if count == 0 { None } else { self.share_of(client) };
+        let own = OptionFuture::from(share.map(|share| share.acquire_many_owned(count))).await;
+        (own.and_then(|own| own.ok()), self.all.clone().acquire_many_owned(count).await.expect("it is never closed"))
     }
 
     fn try_take(&self, client: &Client, count: usize) -> Result<FairPermit> {
@@ -85,6 +88,23 @@ impl AsRef<[u8]> for HeldBytes {
     }
 }
 
+/// Memory for a body that is yet to be made.
+pub(crate) struct BodyReservation(FairPermit);
+
+impl BodyReservation {
+    /// Counts a body until the last reference to it is dropped, and gives back what it does not need.
+    pub(crate) fn hold(self, body: impl Into<Bytes>) -> Bytes {
+        let body = body.into();
+        let (mut of_account, mut of_node) = self.0;
+        let unused = of_node.num_permits().saturating_sub(body.len().saturating_sub(SMALL_BYTES));
+        drop(of_node.split(unused));
+        if let Some(of_account) = &mut of_account {
+            drop(of_account.split(unused));
+        }
+        Bytes::from_owner(HeldBytes(body, (of_account, of_node)))
+    }
+}
+
 impl BodyBudget {
     pub(crate) fn new(login_of: impl Fn(&[u8]) -> Option<String> + Send + Sync + 'static) -> Self {
         let login_of: LoginOf = Arc::new(login_of);
@@ -100,6 +120,11 @@ impl BodyBudget {
         let bytes = bytes.into();
         let share = self.bytes.try_take(client, bytes.len().saturating_sub(SMALL_BYTES))?;
         Ok(Bytes::from_owner(HeldBytes(bytes, share)))
+    }
+
+    /// Waits for the memory of a body of at most this many bytes. The caller must not hold a turn.
+    pub(crate) async fn reserve(&self, client: &Client, bytes: usize) -> BodyReservation {
+        BodyReservation(self.bytes.take(client, bytes.saturating_sub(SMALL_BYTES)).await)
     }
 
     /// Receives a body of at most `limit` bytes, which count as they arrive.
@@ -125,12 +150,12 @@ impl BodyBudget {
 
     /// Waits for a turn to make an answer. The node must have accepted the caller.
     pub(crate) async fn turn(&self, client: &Client) -> FairPermit {
-        self.turns.take(client).await
+        self.turns.take(client, 1).await
     }
 
     /// Takes a place for server-sent events.
     pub(crate) async fn place(&self, client: &Client) -> Result<FairPermit> {
-        tokio::time::timeout(Duration::from_secs(1), self.streams.take(client)).await.map_err(|_| overloaded())
+        tokio::time::timeout(Duration::from_secs(1), self.streams.take(client, 1)).await.map_err(|_| overloaded())
     }
 }
 

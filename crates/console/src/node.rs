@@ -76,6 +76,8 @@ pub struct ConsoleOptions {
     pub address: String,
     /// All options of the node as they were at its start. For operators.
     pub configuration: Vec<OptionValue>,
+    /// The metadata of an event that a subscription gets without its content, because it is large.
+    pub content_omitted: &'static [u8],
     /// The limits of a node, as Markdown.
     pub limits: String,
     /// Error codes, each with its page as Markdown.

@@ -88,7 +88,11 @@ pub(crate) async fn follow(visit: Visit) -> Result<Response> {
         })
         .boxed()
     };
-    Ok(sse::respond(&console, &client, place, messages.take_until(tokio::time::sleep(FOLLOW_MAX)).boxed()))
+    let messages = {
+        let console = console.clone();
+        messages.map(move |text| console.budget.hold(&client, text?))
+    };
+    Ok(sse::respond(&console, place, messages.take_until(tokio::time::sleep(FOLLOW_MAX)).boxed()))
 }
 
 async fn make_again(mut visit: Visit) -> Result<String> {

@@ -1,16 +1,22 @@
 //! Reading events for pages and for the API: one, a page, or all that come.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Direction, Error, Filter, Item, Place, Query, Recorded, Resolved, Subscription};
+use bytes::Bytes;
+use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 use crate::view::content::member;
+use crate::visit::Console;
 
 /// A page ends with the event that brings it above this size.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
+/// The bytes of the largest event as JSON: as base64, and a little more.
+const RENDERED_BYTES_MAX: usize = 22 * 1024 * 1024;
 /// A page also ends when a filter has searched for so long.
 const PAGE_TIME: Duration = Duration::from_secs(1);
 
@@ -118,7 +124,7 @@ impl EventSelection {
         Ok(page)
     }
 
-    /// Subscribes. Give its events to [`EventSelection::pick`]: the node applies only one of the filters.
+    /// Subscribes. Give its events to [`EventSelection::render`]: the node applies only one of the filters.
     pub(crate) async fn watch(&self, client: &Client) -> Result<Subscription> {
         let filter = match &self.event_type {
             Some(event_type) => Some(Filter::TypePrefix(vec![event_type.clone()])),
@@ -127,10 +133,68 @@ impl EventSelection {
         Ok(client.events().watch(Query { filter: filter.filter(|_| self.stream.is_none()), ..self.query() }).await?)
     }
 
+    /// Renders an event of a subscription, with its number, if it is selected. The result of `render` is
+    /// counted in the budget.
+    ///
+    /// A large event comes without its content. It is read here, once there is memory for it. If its stream
+    /// has been truncated or deleted meanwhile, it is skipped, as by a subscriber that is catching up.
+    pub(crate) async fn render(
+        &self,
+        console: &Arc<Console>,
+        client: &Client,
+        resolved: Resolved,
+        render: fn(u64, &Recorded) -> Vec<u8>,
+    ) -> Result<Option<(u64, Bytes)>> {
+        if resolved.original().is_none_or(|original| original.metadata != console.options.content_omitted) {
+            let (number, Some(event)) = self.pick(resolved) else { return Ok(None) };
+            let rendered = render(number, &event);
+            return Ok(Some((number, console.budget.reserve(client, rendered.len()).await.hold(rendered))));
+        }
+
+        let number = self.number_of(&resolved);
+        let selection = EventSelection { from: Some(number), ..self.clone() };
+        let console = console.clone();
+        let client = client.clone();
+        // In a task: a client that stops reading stops its subscription, which must not keep a turn then.
+        let task = tokio::spawn(async move {
+            let reservation = console.budget.reserve(&client, RENDERED_BYTES_MAX).await;
+            let _turn = console.budget.turn(&client).await;
+            let event = selection.read_first(&client).await?;
+            Ok(event.map(|event| (number, reservation.hold(render(number, &event)))))
+        });
+        match AbortOnDropHandle::new(task).await {
+            Ok(rendered) => rendered,
+            // The runtime is shutting down, and this request with it.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Reads the event with the number `from`. None if it is gone or not selected.
+    async fn read_first(&self, client: &Client) -> Result<Option<Recorded>> {
+        let place = if self.stream.is_some() { Place::Revision } else { Place::Position };
+        let query = Query { until: self.from.map(place), ..self.query() };
+        let first = async {
+            let mut reading = client.events().read(&query).await?;
+            while let Some(item) = reading.next().await? {
+                if let Item::Event(resolved) = item {
+                    return Ok(self.pick(*resolved).1);
+                }
+            }
+            Ok(None)
+        };
+        match first.await {
+            Err(Error::StreamNotFound(_) | Error::StreamDeleted(_)) => Ok(None),
+            other => Ok(other?),
+        }
+    }
+
+    fn number_of(&self, resolved: &Resolved) -> u64 {
+        resolved.original().map_or(0, |own| if self.stream.is_some() { own.revision } else { own.position })
+    }
+
     /// Returns the number of an event in what is read, and the event if it is selected.
-    pub(crate) fn pick(&self, resolved: Resolved) -> (u64, Option<Recorded>) {
-        let number =
-            resolved.original().map_or(0, |own| if self.stream.is_some() { own.revision } else { own.position });
+    fn pick(&self, resolved: Resolved) -> (u64, Option<Recorded>) {
+        let number = self.number_of(&resolved);
         let is_selected = |event: &Recorded| {
             (self.system || self.stream.is_some() || !event.stream.starts_with('$'))
                 && event.stream.starts_with(&self.prefix)

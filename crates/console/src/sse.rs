@@ -1,12 +1,11 @@
 //! Server-sent events.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::time::Duration;
 
-use annals_client::Client;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
 
@@ -26,18 +25,14 @@ pub(crate) fn message(kind: Option<&str>, id: Option<u64>, data: &str) -> String
 }
 
 /// Sends messages as fast as the client takes them. The first error is sent as `problem`, and is the end.
-pub(crate) fn respond(
-    console: &Arc<Console>,
-    client: &Client,
-    place: FairPermit,
-    messages: BoxStream<'static, Result<String>>,
-) -> Response {
-    let chunks = stream::unfold(Some((console.clone(), client.clone(), messages)), |state| async move {
-        let (console, client, mut messages) = state?;
+/// The messages must be counted in the budget.
+pub(crate) fn respond(console: &Console, place: FairPermit, messages: BoxStream<'static, Result<Bytes>>) -> Response {
+    let chunks = stream::unfold(Some(messages), |state| async move {
+        let mut messages = state?;
         let next = tokio::time::timeout(KEEP_ALIVE, messages.next()).await;
-        let next = next.unwrap_or_else(|_| Some(Ok(": alive\n\n".to_owned())))?;
-        Some(match next.and_then(|text| console.budget.hold(&client, text)) {
-            Ok(chunk) => (chunk, Some((console, client, messages))),
+        let next = next.unwrap_or_else(|_| Some(Ok(": alive\n\n".into())))?;
+        Some(match next {
+            Ok(chunk) => (chunk, Some(messages)),
             Err(problem) => (message(Some("problem"), None, &serde_json::json!(problem).to_string()).into(), None),
         })
     });

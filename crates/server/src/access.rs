@@ -36,7 +36,7 @@ use std::sync::Arc;
 
 use self::account::Accounts;
 use self::audit::Audit;
-pub(crate) use self::caller::Caller;
+pub(crate) use self::caller::{Caller, ProvedCaller};
 use self::local_token::LocalToken;
 use self::passwords::Passwords;
 use self::session_token::LocalSessions;

@@ -295,9 +295,14 @@ options! {
     /// without credentials. Subscriptions from the machine itself are not limited.
     subscriptions_per_caller_max: usize = 100,
 
+    /// Bytes from which the shares of one account in this node's memory are computed: for receiving,
+    /// appending, reading and responding. Beyond a share, the account's calls wait or are rejected.
+    /// Raise it if one account does all the work on a large machine. Unused without accounts.
+    account_memory_bytes: u64 = 256 * MIB,
+
     /// Milliseconds without progress after which the memory for a slow reader or subscriber is
     /// freed. It is not disconnected: it keeps its place, and when it goes on, the events are read
-    /// again from there.
+    /// again from there. Any other large response that is not read for so long ends with an error.
     stall_timeout_ms: u64 = 60_000,
 
     /// Bytes of memory for events that wait to be sent to readers and subscribers, beyond 64 KiB

@@ -17,9 +17,11 @@ use crate::groups::registry::Groups;
 use crate::grpc::streams::page_budget::PageBudget;
 use crate::grpc::streams::slow_readers::SlowReaders;
 use crate::health::Health;
+use crate::http::held_responses::HeldResponses;
 use crate::inbound_budget::InboundBudget;
 use crate::leaving::Leaving;
 use crate::limits::Quotas;
+use crate::limits::shares::{AccountShares, BytePool};
 use crate::logs::Logs;
 use crate::maintenance::state::Maintenance;
 use crate::metrics::Metrics;
@@ -57,6 +59,12 @@ pub struct Context {
     pub(crate) inbound: InboundBudget,
     /// The memory budget for pages that wait to be sent.
     pub(crate) room: PageBudget,
+    /// The memory budget for events that wait to be sent and do not fit into their pages.
+    pub(crate) large_events: Arc<BytePool>,
+    /// The shares of accounts in these budgets.
+    pub(crate) shares: AccountShares,
+    /// The responses that are being sent, except those of readers, to drop those that are not read.
+    pub(crate) held_responses: HeldResponses,
     /// The readers that are being sent something, to free the pages of stalled ones.
     pub(crate) slow_readers: SlowReaders,
     /// Tells long calls to move to another node.

@@ -8,6 +8,7 @@
 //! Unknown paths are answered in the caller's protocol: a gRPC call with UNIMPLEMENTED, anything
 //! else by the console ([`crate::web`]).
 
+pub(crate) mod held_responses;
 pub(crate) mod host_check;
 pub(crate) mod problem;
 
@@ -36,12 +37,14 @@ use tonic::transport::{Channel, Endpoint};
 use tower::{Service as _, ServiceExt as _};
 use tower_http::cors::{Any, CorsLayer};
 
+use self::held_responses::ResponseKind;
 use self::host_check::HostCheck;
 use self::problem::problem;
+use crate::access::ProvedCaller;
 use crate::calls::{self, Call};
 use crate::context::Context;
 use crate::grpc::{routes, streams};
-use crate::inbound_budget::Receiving;
+use crate::inbound_budget::{DecodedMessage, MessageSender, Receiving};
 use crate::limits::RemotePeer;
 use crate::members::{self, GossipMember};
 use crate::statistics::statistics;
@@ -78,12 +81,12 @@ impl App {
 
     /// Returns a connection in memory, whose calls count as those of a peer. They do not have the peer's
     /// certificate: a browser shows that also to requests that other sites make.
-    fn in_memory(self, peer: RemotePeer) -> Channel {
+    fn in_memory(self, peer: RemotePeer, caller: ProvedCaller) -> Channel {
         const BUFFER_BYTES: u32 = 256 * 1024;
         let connect = tower::service_fn(move |_| {
             let (near, far) = tokio::io::duplex(BUFFER_BYTES as usize);
             let protocol = hyper::server::conn::http2::Builder::new(Tasks);
-            let service = Connected { via_console: Some(ViaConsole), ..self.to(peer.clone(), None) };
+            let service = Connected { via_console: Some(caller.clone()), ..self.to(peer.clone(), None) };
             tokio::spawn(protocol.serve_connection(TokioIo::new(far), service));
             std::future::ready(Ok::<_, Infallible>(TokioIo::new(near)))
         });
@@ -98,8 +101,9 @@ pub(crate) struct Connected {
     peer: RemotePeer,
     /// The identity of the peer, if it has proved one.
     identity: Option<ClientIdentity>,
-    /// Set for a connection in memory. The request that it serves has passed the host check.
-    via_console: Option<ViaConsole>,
+    /// For a connection in memory, the caller of the request that it serves. That request has passed the
+    /// host check, and its response is the one that a client reads.
+    via_console: Option<ProvedCaller>,
 }
 
 impl hyper::service::Service<Request<Incoming>> for Connected {
@@ -128,27 +132,52 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
         let until = calls::given_up_at(&context.config, path, &parts.headers);
         let call = (is_grpc && path.starts_with(STREAMS))
             .then(|| Call::begin(context, path, &parts.headers).over(peer.clone()));
+        let kind = if self.via_console.is_none() { ResponseKind::of(path, is_grpc) } else { None };
+        let limits =
+            kind.map(|kind| ResponseLimits { context: context.clone(), kind, caller: ProvedCaller::default() });
 
         // Handlers find the origin of the request in its extensions.
         parts.extensions.insert(peer);
         if let Some(identity) = &self.identity {
             parts.extensions.insert(identity.clone());
         }
-        if let Some(via_console) = &self.via_console {
-            parts.extensions.insert(via_console.clone());
+        if let Some(caller) = &self.via_console {
+            parts.extensions.insert(ViaConsole);
+            parts.extensions.insert(caller.clone());
+        }
+        if let Some(limits) = &limits {
+            parts.extensions.insert(limits.caller.clone());
         }
         if !is_grpc && site.is_some() {
             parts.extensions.insert(self.app.clone());
         }
 
-        let body = if is_grpc { context.inbound.of(&parts, body) } else { Receiving::uncounted(body, parts.version) };
+        let (body, decoded) = if is_grpc {
+            context.inbound.of(&parts, body, sender_of(context, &parts), context.config.request_timeout_max())
+        } else {
+            (Receiving::uncounted(body, parts.version), None)
+        };
         let request = Request::from_parts(parts, body);
         let answer = match call {
             Some(call) => PendingAnswer::Called(streams.clone().call(request), Some(call)),
             None => PendingAnswer::Routed(router.clone().oneshot(request.map(Body::new)).boxed(), is_grpc),
         };
-        Answering { answer, until, patience: None }
+        Answering { answer, until, patience: None, limits, _decoded: decoded }
     }
+}
+
+/// Returns the credentials by which the large messages of a call are charged to an account. None without
+/// accounts, and for calls between nodes.
+fn sender_of(context: &Arc<Context>, request: &http::request::Parts) -> Option<MessageSender> {
+    if !context.access.is_required() || request.uri.path().starts_with(calls::BETWEEN_NODES) {
+        return None;
+    }
+    let authorization = request.headers.get(header::AUTHORIZATION).cloned();
+    let certified_user = match request.extensions.get() {
+        Some(ClientIdentity::User(name)) => Some(name.clone()),
+        Some(ClientIdentity::Node { .. }) | None => None,
+    };
+    Some(MessageSender { shares: context.clone(), authorization, certified_user })
 }
 
 /// The beginning of the paths of the service for streams.
@@ -160,6 +189,16 @@ pub(crate) struct Answering {
     until: Option<tokio::time::Instant>,
     /// The timer. It is set only if the answer is not there at once, which is rare.
     patience: Option<Pin<Box<tokio::time::Sleep>>>,
+    limits: Option<ResponseLimits>,
+    /// Keeps the request's message charged while the handler has it.
+    _decoded: Option<DecodedMessage>,
+}
+
+/// The arguments of [`held_responses::HeldResponses::limit`] for a response that is not there yet.
+struct ResponseLimits {
+    context: Arc<Context>,
+    kind: ResponseKind,
+    caller: ProvedCaller,
 }
 
 enum PendingAnswer {
@@ -170,7 +209,13 @@ enum PendingAnswer {
 
 impl Answering {
     fn at_once(response: Response) -> Self {
-        Answering { answer: PendingAnswer::Made(Some(response)), until: None, patience: None }
+        Answering {
+            answer: PendingAnswer::Made(Some(response)),
+            until: None,
+            patience: None,
+            limits: None,
+            _decoded: None,
+        }
     }
 }
 
@@ -178,9 +223,14 @@ impl Future for Answering {
     type Output = Result<Response, Infallible>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<Self::Output> {
-        let Answering { answer, until, patience } = self.get_mut();
-        if let Poll::Ready(response) = answer.poll(cx) {
-            return Poll::Ready(response);
+        let Answering { answer, until, patience, limits, .. } = self.get_mut();
+        if let Poll::Ready(Ok(response)) = answer.poll(cx) {
+            return Poll::Ready(Ok(match limits.take() {
+                Some(ResponseLimits { context, kind, caller }) => {
+                    context.held_responses.limit(&context.shares, response, kind, caller)
+                }
+                None => response,
+            }));
         }
         let Some(until) = *until else { return Poll::Pending };
         let patience = patience.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(until)));
@@ -252,7 +302,8 @@ async fn unknown(mut request: Request) -> Response {
     if let Some((app, peer)) = extensions.remove::<App>().zip(extensions.remove::<RemotePeer>())
         && let Some(site) = app.site.clone()
     {
-        return site(request, peer.address(), app.in_memory(peer)).await;
+        let caller = extensions.remove::<ProvedCaller>().unwrap_or_default();
+        return site(request, peer.address(), app.in_memory(peer, caller)).await;
     }
     problem(StatusCode::NOT_FOUND, &format!("there is nothing at {}", request.uri().path()))
 }

@@ -10,23 +10,33 @@
 //! Small messages are not counted, because HTTP/2's flow control bounds them. Large ones are also
 //! weighed ([`weight`]): their size in memory after decoding is bounded too. The budget is held
 //! until the call asks for the next message.
+//!
+//! With accounts, these bytes also count towards the share of the caller ([`crate::limits::shares`]).
+//! No handler has seen the call yet, so that is the account of credentials which the node has accepted
+//! before, or else the share of anonymous callers. A large message must be complete within
+//! `request_timeout_max_ms`, also in a call without a deadline.
 
 pub(crate) mod weight;
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use annals_core::limits::MESSAGE_BYTES_MAX;
 use axum::body::HttpBody;
 use bytes::Bytes;
 use http::request::Parts;
-use http::{Uri, Version};
+use http::{HeaderValue, Uri, Version};
 use hyper::body::{Frame, Incoming, SizeHint};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Sleep;
 use tonic::Status;
 
 use self::weight::{TooHeavy, WEIGHT_MAX, Weigher};
+use crate::limits::shares::{AccountShare, ShareLookup};
 use crate::request_body::RequestBody;
 use crate::status::Failure;
 
@@ -42,6 +52,10 @@ const BETWEEN_NODES: [&str; 2] = ["/annals.internal.v1.Replication/Append", "/an
 /// expect. For calls with a single message, the framework would use another code.
 const STREAMS: [&str; 2] = ["/event_store.client.streams.Streams/", "/kurrentdb.protocol.v2.streams.StreamsService/"];
 
+/// The calls that most appends use. Their handlers charge each event before they ask for the next message.
+const STREAMED_APPENDS: [&str; 2] =
+    ["/event_store.client.streams.Streams/Append", "/event_store.client.streams.Streams/BatchAppend"];
+
 /// The memory budget for unfinished messages of all calls.
 #[derive(Clone, Debug)]
 pub(crate) struct InboundBudget(Arc<Semaphore>);
@@ -53,13 +67,28 @@ impl InboundBudget {
         InboundBudget(Arc::new(Semaphore::new(bytes)))
     }
 
-    /// Wraps the body of a gRPC call, so that it is counted.
-    pub(crate) fn of(&self, request: &Parts, body: Incoming) -> Receiving {
-        if BETWEEN_NODES.contains(&request.uri.path()) {
-            return Receiving { body: RequestBody::between_nodes(body), counting: None };
+    /// Wraps the body of a gRPC call, so that it is counted. Keep the second value until the handler returns.
+    /// `patience` is the time that one large message may take.
+    pub(crate) fn of(
+        &self,
+        request: &Parts,
+        body: Incoming,
+        sender: Option<MessageSender>,
+        patience: Duration,
+    ) -> (Receiving, Option<DecodedMessage>) {
+        let path = request.uri.path();
+        if BETWEEN_NODES.contains(&path) {
+            let body = RequestBody::between_nodes(body);
+            return (Receiving { body, counting: None, patience, overdue: None }, None);
         }
-        let counting = Counting::new(self.0.clone(), request.uri.clone());
-        Receiving { body: RequestBody::new(body, request.version), counting: Some(counting) }
+        let mut counting = Counting::new(self.0.clone(), request.uri.clone());
+        counting.sender = sender;
+        let mut decoded = None;
+        if counting.sender.is_some() && !STREAMED_APPENDS.contains(&path) {
+            counting.decoded = Arc::downgrade(&decoded.insert(DecodedMessage::default()).0);
+        }
+        let body = RequestBody::new(body, request.version);
+        (Receiving { body, counting: Some(counting), patience, overdue: None }, decoded)
     }
 }
 
@@ -67,13 +96,32 @@ impl InboundBudget {
 pub(crate) struct Receiving {
     body: RequestBody,
     counting: Option<Counting>,
+    /// The time that a large message may take.
+    patience: Duration,
+    /// The timer of the large message that is coming in.
+    overdue: Option<Pin<Box<Sleep>>>,
 }
 
+/// Keeps the last complete message of a call charged. The framework reads a call with one message to its
+/// end before the handler begins, and the handler may then wait for seconds with the decoded message.
+#[derive(Default)]
+pub(crate) struct DecodedMessage(Arc<Mutex<Option<InboundCharge>>>);
+
 impl Receiving {
+    /// Fails once the large message that is coming in has taken too long. Called when no data has arrived.
+    fn poll_overdue(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
+        if self.counting.as_ref().is_none_or(|counting| counting.held.is_none()) {
+            return Poll::Pending;
+        }
+        let patience = self.patience;
+        ready!(self.overdue.get_or_insert_with(|| Box::pin(tokio::time::sleep(patience))).as_mut().poll(cx));
+        Poll::Ready(Status::deadline_exceeded(format!("a message was not received within {} s", patience.as_secs())))
+    }
+
     /// For a request that is no gRPC call. [`crate::calls::observe`] lets none of those reach a service, and
     /// the console has its own budget.
     pub(crate) fn uncounted(body: Incoming, version: Version) -> Self {
-        Receiving { body: RequestBody::new(body, version), counting: None }
+        Receiving { body: RequestBody::new(body, version), counting: None, patience: Duration::ZERO, overdue: None }
     }
 }
 
@@ -86,7 +134,10 @@ impl HttpBody for Receiving {
         if let Some(counting) = &mut this.counting {
             counting.forget_what_is_complete();
         }
-        let frame = match ready!(Pin::new(&mut this.body).poll_frame(cx)) {
+        let Poll::Ready(next) = Pin::new(&mut this.body).poll_frame(cx) else {
+            return this.poll_overdue(cx).map(|status| Some(Err(status)));
+        };
+        let frame = match next {
             Some(Ok(frame)) => Some(frame),
             Some(Err(status)) => return Poll::Ready(Some(Err(status))),
             None => None,
@@ -101,6 +152,9 @@ impl HttpBody for Receiving {
             }
             None => Ok(()),
         };
+        if std::mem::take(&mut counting.has_completed_large) {
+            this.overdue = None;
+        }
         Poll::Ready(checked.map(|()| frame).transpose())
     }
 
@@ -122,20 +176,83 @@ struct Counting {
     framing: Framing,
     /// Set for a large message.
     weigher: Option<Weigher>,
-    held: Option<OwnedSemaphorePermit>,
+    held: Option<InboundCharge>,
+    /// True if the last data has completed a large message.
+    has_completed_large: bool,
+    /// None if the call counts only for the node.
+    sender: Option<MessageSender>,
+    /// The place for the charge of a complete message, while the handler runs.
+    decoded: Weak<Mutex<Option<InboundCharge>>>,
+}
+
+/// The credentials of a call. They are looked at only when a large message arrives.
+pub(crate) struct MessageSender {
+    pub(crate) shares: Arc<dyn ShareLookup>,
+    pub(crate) authorization: Option<HeaderValue>,
+    /// The user that the connection's certificate names.
+    pub(crate) certified_user: Option<Arc<str>>,
+}
+
+impl MessageSender {
+    fn share(&self) -> Arc<AccountShare> {
+        let authorization = self.authorization.as_ref().map(HeaderValue::as_bytes);
+        self.shares.share_of(authorization, self.certified_user.as_deref())
+    }
+}
+
+/// The bytes of one message, charged to the node and to the share of its sender.
+struct InboundCharge {
+    of_node: OwnedSemaphorePermit,
+    share: Option<Arc<AccountShare>>,
+}
+
+impl InboundCharge {
+    /// Adds bytes that the node has granted.
+    ///
+    /// # Errors
+    /// [`Failure::Overloaded`]: the share is used up. A message that is alone in it may be larger.
+    fn add(&mut self, granted: OwnedSemaphorePermit) -> Result<(), Failure> {
+        let bytes = granted.num_permits();
+        self.of_node.merge(granted);
+        let Some(share) = &self.share else { return Ok(()) };
+        let in_use = share.inbound.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        let is_alone = in_use == self.of_node.num_permits();
+        if is_alone || in_use <= share.sizes.inbound_bytes { Ok(()) } else { Err(Failure::Overloaded) }
+    }
+}
+
+impl Drop for InboundCharge {
+    fn drop(&mut self) {
+        if let Some(share) = &self.share {
+            share.inbound.fetch_sub(self.of_node.num_permits(), Ordering::Relaxed);
+        }
+    }
 }
 
 impl Counting {
     fn new(free: Arc<Semaphore>, uri: Uri) -> Self {
         let is_limited = STREAMS.iter().any(|service| uri.path().starts_with(service));
         let length_max = if is_limited { MESSAGE_BYTES_MAX } else { usize::MAX };
-        Counting { free, uri, length_max, framing: Framing::default(), weigher: None, held: None }
+        Counting {
+            free,
+            uri,
+            length_max,
+            framing: Framing::default(),
+            weigher: None,
+            held: None,
+            has_completed_large: false,
+            sender: None,
+            decoded: Weak::new(),
+        }
     }
 
     /// Gives back the memory of a complete message. A call that asks for more has finished with it.
     fn forget_what_is_complete(&mut self) {
         if self.held.is_some() && self.framing.is_between() {
-            self.held = None;
+            let complete = self.held.take();
+            if let Some(decoded) = self.decoded.upgrade() {
+                *decoded.lock() = complete;
+            }
         }
     }
 
@@ -159,7 +276,10 @@ impl Counting {
                 }
                 None => 0,
             };
-            held = self.framing.received.max(weight);
+            // The weight counts from the moment of decoding. Before, a few bytes could hold all of the budget.
+            let is_complete = self.framing.is_between();
+            self.has_completed_large |= is_complete;
+            held = held.max(if is_complete { self.framing.received.max(weight) } else { self.framing.received });
         }
         if self.framing.length > self.length_max {
             return Err(Failure::MessageTooLarge(format!(
@@ -167,7 +287,7 @@ impl Counting {
                 self.framing.length, self.length_max
             )));
         }
-        let before = self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let before = self.held.as_ref().map_or(0, |held| held.of_node.num_permits());
         self.hold(held.saturating_sub(before))
     }
 
@@ -176,12 +296,17 @@ impl Counting {
             return Ok(());
         }
         let bytes = u32::try_from(bytes).map_err(|_| Failure::Overloaded)?;
-        let permit = self.free.clone().try_acquire_many_owned(bytes).map_err(|_| Failure::Overloaded)?;
-        match &mut self.held {
-            Some(held) => held.merge(permit),
-            none @ None => *none = Some(permit),
+        let mut granted = self.free.clone().try_acquire_many_owned(bytes).map_err(|_| Failure::Overloaded)?;
+        let held = self.held.get_or_insert_with(|| InboundCharge {
+            of_node: granted.split(0).expect("every permit has at least none"),
+            share: self.sender.as_ref().map(MessageSender::share),
+        });
+        let added = held.add(granted);
+        if added.is_err() {
+            // The call fails. Its bytes must not make the other calls of the account fail too.
+            self.held = None;
         }
-        Ok(())
+        added
     }
 }
 

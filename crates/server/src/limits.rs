@@ -8,11 +8,12 @@
 //! for the address; authenticated calls and subscriptions count for the user, from all addresses
 //! together. The machine itself has no quotas: local processes could do worse anyway, and a proxy
 //! beside the node, an operator's tools or a local load test are many clients at one address.
-//! Limits per node hold for it too.
+//! Limits per node hold for it too, and so do the shares of accounts in the node's memory ([`shares`]).
 
 mod bucket;
 mod calls;
 pub(crate) mod pace;
+pub(crate) mod shares;
 pub mod table;
 
 use std::collections::HashMap;

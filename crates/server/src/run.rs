@@ -31,9 +31,11 @@ use crate::groups::registry::Groups;
 use crate::grpc::streams::page_budget::PageBudget;
 use crate::grpc::streams::slow_readers::SlowReaders;
 use crate::health::{self, Health};
+use crate::http::held_responses::HeldResponses;
 use crate::inbound_budget::InboundBudget;
 use crate::leaving::Leaving;
 use crate::limits::Quotas;
+use crate::limits::shares::{AccountShares, BytePool};
 use crate::logs::Logs;
 use crate::maintenance::state::Maintenance;
 use crate::metrics::Metrics;
@@ -221,6 +223,9 @@ impl Server {
             // A quarter of it is for what connections hold.
             room: PageBudget::new(config.pages_bytes_max / 4 * 3),
             slow_readers: SlowReaders::new(Duration::from_millis(config.stall_timeout_ms), config.pages_bytes_max / 4),
+            large_events: Arc::new(BytePool::new(bytes(config.pages_bytes_max / 2))),
+            shares: AccountShares::new(&config),
+            held_responses: HeldResponses::new(Duration::from_millis(config.stall_timeout_ms)),
             inbound: InboundBudget::new(config.receive_bytes_max),
             config: config.clone(),
         });
@@ -366,14 +371,19 @@ async fn open(config: &Config, connect: Arc<dyn Connect>, metrics: Metrics) -> R
     Node::open(node).await.map_err(|source| RunError::Open { data: config.data.display().to_string(), source })
 }
 
-/// Tells health that the runtime still runs tasks, and frees the pages of stalled readers.
+/// Tells health that the runtime still runs tasks, and frees the memory of stalled clients.
 async fn tick(context: Arc<Context>) {
     let mut interval = tokio::time::interval(health::TICK);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         interval.tick().await;
         context.health.tick();
-        let parked = context.slow_readers.sweep();
+        let mut is_revoked = context.revocation_check();
+        let dropped = context.held_responses.sweep(&mut is_revoked);
+        if dropped > 0 {
+            tracing::info!(dropped, "clients do not read their responses; ending their requests");
+        }
+        let parked = context.slow_readers.sweep(is_revoked);
         if parked > 0 {
             context.metrics.readers_parked(parked);
             tracing::info!(parked, "readers take nothing; their pages are freed until they do");

@@ -23,6 +23,13 @@ use crate::limits::RemotePeer;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The largest event, in bytes, that a subscription of the [`Site`] gets with its content. A client cannot
+/// charge memory for a message before it arrives. So the site reads larger events one by one.
+pub(crate) const SUBSCRIBED_EVENT_BYTES_MAX: usize = 256 * 1024;
+
+/// The metadata with which a subscription of the [`Site`] gets a larger event. Its data is empty.
+pub const CONTENT_OMITTED: &[u8] = br#"{"$contentOmitted":true}"#;
+
 /// Answers the HTTP requests for which the node itself has no route. It gets the peer's address, and a
 /// connection to this node.
 pub type Site = Arc<dyn Fn(Request, SocketAddr, Channel) -> BoxFuture<'static, Response> + Send + Sync>;

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use annals_client::{Direction, Item};
+use annals_client::{Direction, Item, Recorded};
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use maud::html;
@@ -57,17 +57,18 @@ pub(super) async fn tail(visit: Visit) -> Result<BoxStream<'static, Result<Strin
     let after: u64 = visit.given.number("after")?.unwrap_or(visit.status.tail);
     let selection = EventSelection { from: after.checked_add(1), ..EventSelection::filters(None, &visit.given) };
     // As a stream, because a timeout must not cancel a subscription that is connecting again.
-    let rows =
-        stream::try_unfold((selection.watch(&visit.client).await?, selection), |(mut events, selection)| async {
-            loop {
-                if let Item::Event(resolved) = events.next().await?
-                    && let (position, Some(event)) = selection.pick(*resolved)
-                {
-                    let row = parts::event_row(event.revision, &event, true).0;
-                    return Ok::<_, HttpProblem>(Some(((position, row), (events, selection))));
-                }
+    let state = (selection.watch(&visit.client).await?, selection, visit.console.clone(), visit.client.clone());
+    let rows = stream::try_unfold(state, |(mut events, selection, console, client)| async move {
+        let render: fn(u64, &Recorded) -> Vec<u8> = |_, event| parts::event_row(event.revision, event, true).0.into();
+        loop {
+            if let Item::Event(resolved) = events.next().await?
+                && let Some((position, row)) = selection.render(&console, &client, *resolved, render).await?
+            {
+                let row = String::from_utf8_lossy(&row).into_owned();
+                return Ok::<_, HttpProblem>(Some(((position, row), (events, selection, console, client))));
             }
-        });
+        }
+    });
     let messages = stream::try_unfold((visit, rows.boxed()), |(mut visit, mut rows)| async move {
         let Some((mut last, first)) = rows.next().await.transpose()? else { return Ok(None) };
         let (mut newest, mut count, end) = (VecDeque::from([first]), 1, Instant::now() + SEND_EVERY);

@@ -10,6 +10,9 @@ use super::frame;
 use super::record::{self, Encoded};
 use super::{EntryLocation, Name, Record, SEGMENT_BYTES, Scan, Segments, Values};
 
+/// The largest frame buffer that is kept for the next write. One large append must not hold its memory for good.
+const BUFFER_KEPT_BYTES_MAX: usize = 8 * 1024 * 1024;
+
 /// A small frame at the end of a file makes it this much longer, filled with zeros. The next
 /// frames fit into that, so their syncs need not write down where new blocks are.
 const GROW_BYTES: usize = 512 * 1024;
@@ -116,6 +119,9 @@ impl Writer {
             if self.buffer.len() < SMALL_BYTES {
                 current.grow()?;
             }
+        }
+        if self.buffer.capacity() > BUFFER_KEPT_BYTES_MAX {
+            self.buffer = Vec::new();
         }
         if sync {
             current.file.sync_data()?;

@@ -1,5 +1,6 @@
 //! Authentication: the caller whom the credentials of a call prove, and its account as of now.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use annals_core::access::OPS;
@@ -8,7 +9,7 @@ use http::Extensions;
 use tonic::Request;
 use tonic::metadata::MetadataMap;
 
-use super::caller::{Caller, Identity};
+use super::caller::{Caller, Identity, ProvedCaller};
 use super::session_token::{self, SessionId};
 use super::{credentials, local_token};
 use crate::context::Context;
@@ -34,6 +35,9 @@ impl Context {
             return Ok(Caller::Trusted);
         }
         let caller = self.prove(headers, extensions).await?;
+        if let Some(proved) = extensions.get::<ProvedCaller>() {
+            proved.set(&caller);
+        }
         // Calls forwarded by a node were counted at that node, by address. Anonymous calls are
         // counted by address too.
         let is_handed_on = matches!(extensions.get(), Some(ClientIdentity::Node { .. }));
@@ -157,6 +161,22 @@ impl Context {
         let name = self.session_login(id)?;
         let address = RemotePeer::of(extensions).map(RemotePeer::address);
         Ok(Caller::Known(Arc::new(Identity { name, address, proved: None, session: Some(id), local: false })))
+    }
+
+    /// Returns a function that is true for callers whose account is disabled or removed. It looks each
+    /// account up once, so it is for one pass over many calls.
+    pub(crate) fn revocation_check(&self) -> impl FnMut(&Caller) -> bool {
+        let mut revoked = HashMap::<String, bool>::new();
+        move |caller| {
+            let name = caller.name();
+            if name.is_empty() || name == local_token::NAME {
+                return false;
+            }
+            if !revoked.contains_key(name) {
+                revoked.insert(name.to_owned(), matches!(self.principal_named(name), Ok(None)));
+            }
+            revoked[name]
+        }
     }
 
     /// Returns the principal of an account as of now; none if it is gone or disabled.

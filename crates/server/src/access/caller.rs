@@ -1,7 +1,7 @@
 //! Callers: who calls, and how that was proved.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::session_token::SessionId;
 
@@ -27,6 +27,22 @@ pub(crate) struct Identity {
     pub(super) session: Option<SessionId>,
     /// True if it showed the node's own token. Then it has no account.
     pub(super) local: bool,
+}
+
+/// The place in the extensions of a request where authentication leaves the caller, for the layers below
+/// the handler. The calls that the console makes for a request share the place of that request.
+#[derive(Clone, Default)]
+pub(crate) struct ProvedCaller(Arc<OnceLock<Caller>>);
+
+impl ProvedCaller {
+    /// Returns the caller, once a handler has authenticated one.
+    pub(crate) fn get(&self) -> Option<&Caller> {
+        self.0.get()
+    }
+
+    pub(super) fn set(&self, caller: &Caller) {
+        self.0.get_or_init(|| caller.clone());
+    }
 }
 
 impl Caller {

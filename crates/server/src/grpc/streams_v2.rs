@@ -24,7 +24,7 @@ use prost_types::{Struct, Value, value::Kind};
 use tonic::{Code, Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::streams::budget::{Budget, append_bytes_max};
+use super::streams::budget::Budget;
 use super::streams::convert::{self, SCHEMA_FORMAT, SCHEMA_ID};
 use super::streams::{ANSWER_BYTES_MAX, EventBuffer, Writing, refused};
 use crate::access::Caller;
@@ -95,7 +95,7 @@ impl Service {
         let patience = self.context.config.request_timeout_max();
         // Without a time limit, a client that stops sending in the middle would hold memory for
         // ever.
-        let received = tokio::time::timeout(patience, self.receive(request.into_inner())).await;
+        let received = tokio::time::timeout(patience, self.receive(&caller, request.into_inner())).await;
         let (draft, events) = received.map_err(|_| Failure::Received {
             code: Code::DeadlineExceeded,
             message: format!("the session was not received within {} s", patience.as_secs()),
@@ -113,9 +113,13 @@ impl Service {
         Ok(awaited::answer(&self.context, &caller, awaited, appended.position, deadline, answer).await)
     }
 
-    async fn receive(&self, mut requests: Streaming<AppendRequest>) -> Result<(Draft, EventBuffer), Failure> {
+    async fn receive(
+        &self,
+        caller: &Caller,
+        mut requests: Streaming<AppendRequest>,
+    ) -> Result<(Draft, EventBuffer), Failure> {
         let mut draft = Draft::default();
-        let mut events = EventBuffer::new(append_bytes_max(&self.context.config));
+        let mut events = EventBuffer::new(&self.context, caller);
         // The protocol compares names without case, here only.
         let mut seen = std::collections::HashSet::new();
         while let Some(request) = requests.message().await.map_err(|status| Failure::received(&status))? {
@@ -160,7 +164,7 @@ impl Service {
             }
             draft.target(stream, expected, Role::Check)?;
         }
-        let mut events = EventBuffer::new(append_bytes_max(&self.context.config));
+        let mut events = EventBuffer::new(&self.context, &caller);
         let mut written = Vec::new();
         for (at, record) in request.records.into_iter().enumerate() {
             let field = format!("records[{at}]");

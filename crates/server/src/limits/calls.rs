@@ -4,10 +4,21 @@ use std::sync::Arc;
 
 use http::Extensions;
 
+use super::shares::{AccountShare, ShareLookup};
 use super::{Quota, QuotaKey, RemotePeer, Seat};
 use crate::access::Caller;
 use crate::context::Context;
 use crate::status::Failure;
+
+impl ShareLookup for Context {
+    fn share_of(&self, authorization: Option<&[u8]>, certified_user: Option<&str>) -> Arc<AccountShare> {
+        let login = match authorization {
+            Some(header) => self.proved_login(header),
+            None => certified_user.map(str::to_owned),
+        };
+        self.shares.of_login(&login.unwrap_or_default())
+    }
+}
 
 impl Context {
     /// Returns the quota that a call uses besides that of its connection: the user's, or the

@@ -56,6 +56,8 @@ pub fn groups() -> Vec<LimitGroup> {
         LimitGroup { title: "Credentials", limits: credentials() },
         LimitGroup { title: "Appends", limits: appends(&config) },
         LimitGroup { title: "Reads and subscriptions", limits: reads(&config) },
+        LimitGroup { title: "Large events and unread responses", limits: unread(&config) },
+        LimitGroup { title: "The share of one account, also on loopback", limits: shares(&config) },
         LimitGroup { title: "Consumer groups", limits: consumers() },
         LimitGroup { title: "Projections (those of scripts are on their own page)", limits: projections(&config) },
         LimitGroup { title: "Backups and imports", limits: backups(&config) },
@@ -465,6 +467,98 @@ fn reads(config: &Config) -> Vec<Limit> {
     ]
 }
 
+fn unread(config: &Config) -> Vec<Limit> {
+    use crate::http::held_responses::{RESPONSE_BYTES_MAX, STALLS_PER_FRAME};
+    let slowest = config.stall_timeout_ms * u64::from(STALLS_PER_FRAME);
+    vec![
+        limit(
+            "time to send a message of more than 64 KiB",
+            milliseconds(config.request_timeout_max_ms),
+            "request_timeout_max_ms",
+            "`server/inbound_budget`",
+            "DEADLINE_EXCEEDED",
+        ),
+        limit(
+            "bytes of events that wait to be sent and do not fit into their pages: half of the option",
+            bytes(config.pages_bytes_max / 2),
+            "pages_bytes_max",
+            "`server/grpc/streams/read_memory`, before the event is copied",
+            "the reader waits; readers that have stalled for 1 s, or take more than 10 s for a page, are parked",
+        ),
+        limit(
+            "bytes of other gRPC responses above 16 KiB that wait to be sent",
+            bytes(RESPONSE_BYTES_MAX as u64),
+            None,
+            "`server/http/held_responses`, as soon as one is made",
+            "UNAVAILABLE `Server Is Too Busy`",
+        ),
+        limit(
+            "time for which an HTTP response, a batch call or a large gRPC response is not read; time to read it",
+            format!("{}; {}", milliseconds(config.stall_timeout_ms), milliseconds(slowest)),
+            "stall_timeout_ms",
+            "`server/http/held_responses`; 1 s for an account that is disabled or removed",
+            "ABORTED, or the HTTP response is cut off",
+        ),
+    ]
+}
+
+fn shares(config: &Config) -> Vec<Limit> {
+    use crate::limits::shares::{READS_WAITING_MAX, ShareSizes};
+    const OPTION: &str = "account_memory_bytes";
+    let sizes = ShareSizes::of(config);
+    vec![
+        limit(
+            "bytes of messages above 64 KiB that are being received or handled; a single one may have more",
+            bytes(sizes.inbound_bytes as u64),
+            OPTION,
+            "`server/inbound_budget`, as they arrive; at most half of `receive_bytes_max`",
+            "UNAVAILABLE `Server Is Too Busy`",
+        ),
+        limit(
+            "bytes of uncommitted appends: the first 64 KiB of each; the rest. One append may go beyond",
+            format!("{}; {}", bytes(sizes.small_append_bytes as u64), bytes(sizes.large_append_bytes as u64)),
+            OPTION,
+            "`server/grpc/streams/budget`, before an event is kept",
+            "waits as long as a write may take; then UNAVAILABLE `Server Is Too Busy`",
+        ),
+        limit(
+            "open reads and subscriptions: one for each MiB, and `subscriptions_per_caller_max`; reads that wait",
+            format!("{}; {}", count(sizes.reads as u64), count(READS_WAITING_MAX as u64)),
+            OPTION,
+            "`server/grpc/streams/read_memory`, before the request is parsed",
+            "waits for `request_timeout_ms`; then UNAVAILABLE `Server Is Too Busy`",
+        ),
+        limit(
+            "pages that are read from the store at the same time",
+            count(sizes.turns as u64),
+            OPTION,
+            "`server/grpc/streams/read_memory`",
+            "waits",
+        ),
+        limit(
+            "bytes of pages that wait to be sent",
+            bytes(sizes.page_bytes as u64),
+            OPTION,
+            "`server/grpc/streams/page_budget`, before a page is made",
+            "pages of 64 KiB",
+        ),
+        limit(
+            "bytes of events that do not fit into their pages",
+            bytes(sizes.large_event_bytes as u64),
+            OPTION,
+            "`server/grpc/streams/read_memory`, before the event is copied",
+            "the reader waits",
+        ),
+        limit(
+            "bytes of other gRPC responses above 16 KiB",
+            bytes(sizes.response_bytes as u64),
+            OPTION,
+            "`server/http/held_responses`",
+            "UNAVAILABLE `Server Is Too Busy`",
+        ),
+    ]
+}
+
 fn consumers() -> Vec<Limit> {
     vec![limit(
         "events that a group or a consumer holds",
@@ -675,7 +769,7 @@ something else.
 A *caller* is an address and, where callers say who they are, also a user, wherever
 the calls come from: calls are counted for both, subscriptions for the user if there
 is one. The machine itself (loopback) has no limits of its own as a caller: a proxy beside the node is many clients, and whoever runs there can
-do worse. Limits of the whole node hold for it too.
+do worse. Limits of the whole node hold for it too, and so do the shares of accounts.
 ";
 
 const REASONS: &str = "

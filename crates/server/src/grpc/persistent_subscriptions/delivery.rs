@@ -28,7 +28,9 @@ use crate::groups::{Deliveries, Delivery, Handle};
 use crate::grpc::streams::answers::fitted;
 use crate::grpc::streams::convert::{self, Ids};
 use crate::grpc::streams::frames::{EVENT_ANSWER_BYTES_MAX, Recorded};
+use crate::grpc::streams::page_budget::PageBudget;
 use crate::limits::Seat;
+use crate::limits::shares::MemoryCharge;
 use crate::status::Failure;
 
 /// Returns the first message: the id of the subscription is the name of its group.
@@ -53,6 +55,8 @@ pub(super) fn delivered(
         answering: tokio::task::JoinHandle<()>,
         #[expect(dead_code, reason = "held for its drop")]
         seat: Seat,
+        /// The memory of the last message, if it is large.
+        charge: Option<MemoryCharge>,
     }
     impl Drop for Consuming {
         fn drop(&mut self) {
@@ -60,10 +64,17 @@ pub(super) fn delivered(
             self.answering.abort();
         }
     }
-    stream::unfold(Some((Consuming { deliveries, rights, answering, seat }, ended)), move |consuming| async move {
+    let consuming = Consuming { deliveries, rights, answering, seat, charge: None };
+    stream::unfold(Some((consuming, ended)), move |consuming| async move {
         let (mut consuming, ended) = consuming?;
         loop {
-            return match consuming.deliveries.recv().await {
+            // The last message has been sent. The next one is charged before it is encoded.
+            consuming.charge = None;
+            let next = consuming.deliveries.recv().await;
+            if let Some(Ok(delivery)) = &next {
+                consuming.charge = charge_if_large(&consuming.rights.context, &consuming.rights.caller, delivery).await;
+            }
+            return match next {
                 Some(Ok(delivery)) => match consuming.rights.of(delivery, ids).await {
                     Ok(Some(message)) => Some((Ok(message), Some((consuming, ended)))),
                     Ok(None) => continue,
@@ -74,6 +85,17 @@ pub(super) fn delivered(
             };
         }
     })
+}
+
+/// Waits for the memory of a message that is larger than the smallest page of a reader.
+async fn charge_if_large(context: &Context, caller: &Caller, delivery: &Delivery) -> Option<MemoryCharge> {
+    let bytes: usize =
+        [&delivery.event.event, &delivery.event.link].into_iter().flatten().map(RecordedEvent::bytes).sum();
+    if bytes <= PageBudget::LEAST {
+        return None;
+    }
+    let share = context.shares.of(caller);
+    Some(MemoryCharge::new(share.as_ref().map(|share| &share.large_events), &context.large_events, bytes).await)
 }
 
 /// Checks a consumer's permissions when a message is sent. The group has checked them when it assigned

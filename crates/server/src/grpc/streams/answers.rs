@@ -1,18 +1,21 @@
 //! The answers of a page: the sink of the streams' service for events that [`annals_reading`] reads.
 //! Each event is encoded at once. Other answers, such as checkpoints, stand between them.
 
-use std::borrow::Borrow;
+use std::borrow::{Borrow, Cow};
 
 use annals_core::Position;
 use annals_proto::event_store::client::streams::ReadResp;
 use annals_proto::event_store::client::streams::read_resp::{Checkpoint, Content as Answer};
-use annals_reading::{ResolvedEvent, Sink};
+use annals_reading::{RecordedEvent, ResolvedEvent, Sink};
 use annals_store::Record;
 use bytes::Bytes;
 
 use super::convert::Ids;
 use super::frames::{Frames, Recorded};
+use super::page_budget::PageBudget;
+use super::read_memory::{LargeEventCharge, ReadMemory};
 use crate::status::Failure;
+use crate::web;
 
 /// The largest number of events of one page: about a megabyte if they are small. With fewer, the cost
 /// of a page matters. With more, its first events have left the processor's caches when it is sent.
@@ -27,12 +30,68 @@ pub(super) struct Answers {
     ids: Ids,
     /// If the first event is not below this revision, the reader is told its revision first.
     looked_at: Option<u64>,
+    /// None for a page without events of a reader.
+    allowance: Option<Allowance>,
+}
+
+/// The memory that one page may use.
+pub(super) struct Allowance {
+    memory: ReadMemory,
+    /// The bytes that the page has been granted.
+    space: usize,
+    /// Memory that the reader has waited for, because the last page lacked it.
+    prepaid: Option<LargeEventCharge>,
+    /// The charge for the last event of the page, if that does not fit.
+    charge: Option<LargeEventCharge>,
+    /// The bytes of the event before which the page has ended for lack of memory.
+    lacking: Option<usize>,
+    /// True if very large events are sent without their content ([`web::CONTENT_OMITTED`]).
+    omits_content: bool,
+}
+
+impl Allowance {
+    pub(super) fn new(memory: &ReadMemory, space: usize, prepaid: Option<LargeEventCharge>) -> Self {
+        Allowance { memory: memory.clone(), space, prepaid, charge: None, lacking: None, omits_content: false }
+    }
+
+    pub(super) fn omitting_content(self, omits_content: bool) -> Self {
+        Allowance { omits_content, ..self }
+    }
+
+    /// Charges an event that does not fit into the page.
+    ///
+    /// # Errors
+    /// There is no memory now. The cursor stays before the event, and no client sees this error.
+    fn charge(&mut self, bytes: usize) -> Result<(), Failure> {
+        let prepaid = self.prepaid.take().filter(|prepaid| prepaid.bytes() >= bytes);
+        self.charge = prepaid.or_else(|| self.memory.try_charge(bytes));
+        if self.charge.is_none() {
+            self.lacking = Some(bytes);
+            return Err(Failure::Overloaded);
+        }
+        Ok(())
+    }
 }
 
 impl Answers {
     /// Creates an empty page.
     pub(super) fn new(ids: Ids) -> Self {
-        Answers { frames: Frames::default(), ids, looked_at: None }
+        Answers { frames: Frames::default(), ids, looked_at: None, allowance: None }
+    }
+
+    /// Creates an empty page that stays within an allowance.
+    pub(super) fn within(ids: Ids, allowance: Allowance) -> Self {
+        Answers { allowance: Some(allowance), ..Answers::new(ids) }
+    }
+
+    /// Returns the bytes of the event before which the page has ended for lack of memory.
+    pub(super) fn lacking(&self) -> Option<usize> {
+        self.allowance.as_ref().and_then(|allowance| allowance.lacking)
+    }
+
+    /// Returns the revision of [`Answers::beginning`] if the first event is still to come.
+    pub(super) fn pending_beginning(&self) -> Option<u64> {
+        self.looked_at.filter(|_| self.lacking().is_some())
     }
 
     /// Returns the same for the first page of a stream. If its first event is not below this revision,
@@ -53,7 +112,28 @@ impl Answers {
 
     /// Returns the bytes, as the connection takes them.
     pub(super) fn into_bytes(self) -> Bytes {
-        self.frames.into_bytes()
+        let page = self.frames.into_bytes();
+        match self.allowance.and_then(|allowance| allowance.charge) {
+            Some(charge) => charge.hold(page),
+            None => page,
+        }
+    }
+
+    /// Charges an event that is larger than the smallest page, or adds it without its content. Returns
+    /// true if it has been added.
+    #[cold]
+    fn admit_large(&mut self, resolved: &ResolvedEvent<&Record>, bytes: usize) -> Result<bool, Failure> {
+        let Some(allowance) = &mut self.allowance else { return Ok(false) };
+        if allowance.omits_content && bytes > web::SUBSCRIBED_EVENT_BYTES_MAX {
+            let event = resolved.event.as_ref().map(without_content);
+            let link = resolved.link.as_ref().map(without_content);
+            self.frames.event(event.as_ref(), link.as_ref(), resolved.original().position().get(), self.ids)?;
+            return Ok(true);
+        }
+        if self.frames.len() + bytes > allowance.space {
+            allowance.charge(bytes)?;
+        }
+        Ok(false)
     }
 }
 
@@ -64,6 +144,11 @@ impl Sink for Answers {
     const OVERHEAD: usize = 160;
 
     fn event(&mut self, resolved: &ResolvedEvent<&Record>) -> Result<(), Failure> {
+        let bytes = resolved.event.as_ref().map_or(0, RecordedEvent::bytes)
+            + resolved.link.as_ref().map_or(0, RecordedEvent::bytes);
+        if bytes > PageBudget::LEAST && self.admit_large(resolved, bytes)? {
+            return Ok(());
+        }
         if let Some(looked_at) = self.looked_at.take() {
             let first = resolved.original().revision();
             if first >= looked_at {
@@ -93,6 +178,10 @@ impl Sink for Answers {
     fn checkpoint(&mut self, at: Position) {
         self.say(checkpoint(at));
     }
+}
+
+fn without_content<'a>(event: &'a RecordedEvent<&Record>) -> Recorded<'a> {
+    Recorded { custom_metadata: Cow::Borrowed(web::CONTENT_OMITTED), data: &[], ..Recorded::from(event) }
 }
 
 /// Makes an answer of an event, a link, or both, and the position, with `make`. If they are too large

@@ -16,6 +16,7 @@ use tonic::{Request, Response, Streaming};
 
 use super::budget::{Budget, Held, append_bytes_max};
 use super::convert;
+use crate::access::Caller;
 use crate::consistency::{self, Stamp};
 use crate::context::{Context, Shared};
 use crate::deadline::Deadline;
@@ -36,7 +37,7 @@ pub(super) async fn append(
     let awaited = Awaited::of(request.metadata())?;
     let mut writing = Writing::new("append", context.metrics.clone());
     let patience = context.config.request_timeout_max();
-    let receiving = receive(context, budget, request.into_inner(), &mut writing);
+    let receiving = receive(context, &caller, budget, request.into_inner(), &mut writing);
     // Without a time limit, a client that stops sending in the middle would hold memory for ever.
     let received = match tokio::time::timeout(patience, receiving).await {
         Ok(received) => received,
@@ -66,6 +67,7 @@ pub(super) async fn append(
 
 async fn receive(
     context: &Context,
+    caller: &Caller,
     budget: &Budget,
     mut frames: Streaming<AppendReq>,
     writing: &mut Writing,
@@ -75,7 +77,7 @@ async fn receive(
         return Err(Failure::invalid("options", "the first message of an append must hold its options"));
     };
     let (stream, expected) = parse(options)?;
-    let mut events = EventBuffer::new(append_bytes_max(&context.config));
+    let mut events = EventBuffer::new(context, caller);
     loop {
         let frame = frames.message().await.map_err(|status| Failure::received(&status))?;
         let Some(frame) = frame else { break };
@@ -118,8 +120,9 @@ pub(crate) struct EventBuffer {
 }
 
 impl EventBuffer {
-    pub(crate) fn new(bytes_max: usize) -> Self {
-        EventBuffer { events: Vec::new(), held: Held::default(), bytes: 0, bytes_max }
+    pub(crate) fn new(context: &Context, caller: &Caller) -> Self {
+        let held = Held::within(context.shares.of(caller));
+        EventBuffer { events: Vec::new(), held, bytes: 0, bytes_max: append_bytes_max(&context.config) }
     }
 
     /// Keeps an event of this size.

@@ -26,7 +26,7 @@ use tonic::{Request, Status, Streaming};
 use uuid::Uuid;
 
 use super::append::{EventBuffer, Writing, last_revision, refused};
-use super::budget::{Budget, append_bytes_max};
+use super::budget::Budget;
 use super::convert;
 use crate::access::Caller;
 use crate::config::Config;
@@ -215,7 +215,7 @@ impl Call {
         if patience.is_zero() {
             return Err(Failure::TimedOut("the deadline had passed when the append arrived".to_owned()));
         }
-        let events = EventBuffer::new(append_bytes_max(&self.context.config));
+        let events = EventBuffer::new(&self.context, &self.caller);
         let (deadline, begun) = (Deadline::after(patience), Instant::now());
         Ok(Batch { whom, stream, expected, deadline, begun, expires: begun, events })
     }

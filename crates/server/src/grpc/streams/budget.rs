@@ -3,6 +3,11 @@
 //! The permit for a message's bytes is taken before the message is kept, and
 //! held until the append it belongs to is answered. Without it, a few hundred
 //! clients that send half an append each could fill the memory.
+//!
+//! With accounts, the bytes also count towards the caller's share ([`crate::limits::shares`]). Appends
+//! that each hold a part of a share could wait for each other for ever. So one append of an account at a
+//! time has the *overdraft*: it leaves the share, and may grow to the largest size. The first bytes of
+//! each append have a share of their own, so that small appends do not wait for large ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +15,15 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::config::Config;
+use crate::limits::shares::AccountShare;
 use crate::status::Failure;
 
 /// Memory for appends that are being received, in appends of the largest size. A few of those must
 /// not keep all others out.
 pub(crate) const APPENDS_RECEIVED_AT_ONCE: usize = 4;
+
+/// The bytes of an append that count as those of a small one.
+const SMALL_BYTES: usize = 64 * 1024;
 
 /// Bytes that all appends of one service may hold at a time.
 #[derive(Clone)]
@@ -25,7 +34,57 @@ pub(crate) struct Budget {
 
 /// Bytes that one append holds; given back when dropped.
 #[derive(Default)]
-pub(crate) struct Held(Option<OwnedSemaphorePermit>);
+pub(crate) struct Held {
+    of_node: Option<OwnedSemaphorePermit>,
+    share: Option<Arc<AccountShare>>,
+    /// The permits from the two parts of the share. Both are none while the append has the overdraft.
+    as_small: Option<OwnedSemaphorePermit>,
+    as_large: Option<OwnedSemaphorePermit>,
+    overdraft: Option<OwnedSemaphorePermit>,
+}
+
+impl Held {
+    /// Begins an append that counts towards this share.
+    pub(crate) fn within(share: Option<Arc<AccountShare>>) -> Held {
+        Held { share, ..Held::default() }
+    }
+
+    /// Takes bytes from the account's share, or else the overdraft.
+    async fn take_from_share(&mut self, bytes: u32, patience: Duration) -> Result<(), Failure> {
+        let Some(share) = &self.share else { return Ok(()) };
+        if self.overdraft.is_some() {
+            return Ok(());
+        }
+        let total = self.of_node.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) + bytes as usize;
+        let (free, taken) = if total <= SMALL_BYTES {
+            (&share.small_appends, &mut self.as_small)
+        } else {
+            (&share.large_appends, &mut self.as_large)
+        };
+        if let Ok(permit) = free.clone().try_acquire_many_owned(bytes) {
+            merge(taken, permit);
+            return Ok(());
+        }
+        tokio::select! {
+            biased; // the overdraft frees the share for others
+            Ok(overdraft) = share.overdraft.clone().acquire_owned() => self.overdraft = Some(overdraft),
+            Ok(permit) = free.clone().acquire_many_owned(bytes) => merge(taken, permit),
+            () = tokio::time::sleep(patience) => return Err(Failure::Overloaded),
+        }
+        if self.overdraft.is_some() {
+            self.as_small = None;
+            self.as_large = None;
+        }
+        Ok(())
+    }
+}
+
+fn merge(all: &mut Option<OwnedSemaphorePermit>, permit: OwnedSemaphorePermit) {
+    match all {
+        Some(all) => all.merge(permit),
+        None => *all = Some(permit),
+    }
+}
 
 impl Budget {
     /// Returns the budget for the appends that a service receives.
@@ -46,6 +105,7 @@ impl Budget {
     /// [`Failure::Overloaded`] when they do not come free in time.
     pub(crate) async fn take(&self, held: &mut Held, bytes: usize) -> Result<(), Failure> {
         let count = u32::try_from(bytes).map_err(|_| Failure::Overloaded)?;
+        held.take_from_share(count, self.patience).await?;
         let permit = match self.free.clone().try_acquire_many_owned(count) {
             Ok(permit) => permit,
             Err(_) => match tokio::time::timeout(self.patience, self.free.clone().acquire_many_owned(count)).await {
@@ -53,10 +113,7 @@ impl Budget {
                 Ok(Err(_)) | Err(_) => return Err(Failure::Overloaded),
             },
         };
-        match &mut held.0 {
-            Some(all) => all.merge(permit),
-            none @ None => *none = Some(permit),
-        }
+        merge(&mut held.of_node, permit);
         Ok(())
     }
 }

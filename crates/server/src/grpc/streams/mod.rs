@@ -26,6 +26,7 @@ pub(crate) mod page_budget;
 mod pages;
 pub(crate) mod query;
 mod read;
+mod read_memory;
 pub(crate) mod slow_readers;
 pub(crate) mod span;
 pub(crate) mod subscribe;

@@ -14,12 +14,14 @@ use tonic::{Request, Response, Status};
 use super::body::Handed;
 use super::pages::Opened;
 use super::query::{Amount, Query};
+use super::read_memory::ReadMemory;
 use super::span::partial_append;
 use super::{read, subscribe};
 use crate::blocking::blocking;
 use crate::consistency::{self, Freshness, Stamp};
 use crate::context::Context;
 use crate::status::Failure;
+use crate::web::ViaConsole;
 
 /// The position up to which scavenges may have removed events, in answers about the past.
 const SCAVENGED: &str = "annals-scavenged";
@@ -51,7 +53,7 @@ pub(crate) async fn answer<T>(
     parse: impl FnOnce(T, ReadScope) -> Result<Query, Failure>,
 ) -> Result<Response<Messages>, Status> {
     let opened = open(context, request, parse).await;
-    let (stamp, opened, caveats) = opened.map_err(|failure| consistency::refuse_v1(context, &failure))?;
+    let (stamp, opened, caveats, memory) = opened.map_err(|failure| consistency::refuse_v1(context, &failure))?;
     let mut response = stamp.answer(stream::empty());
     if let Some(events) = opened.since_snapshot {
         response.metadata_mut().insert(SINCE_SNAPSHOT, MetadataValue::from(events));
@@ -65,7 +67,7 @@ pub(crate) async fn answer<T>(
     if let Some(bound) = caveats.partial_append {
         response.metadata_mut().insert(PARTIAL_APPEND, MetadataValue::from(bound.get()));
     }
-    response.extensions_mut().insert(Handed::new(context.slow_readers.reader(opened)));
+    response.extensions_mut().insert(Handed::new(context.slow_readers.reader(opened, Some(memory))));
     Ok(response)
 }
 
@@ -73,10 +75,15 @@ async fn open<T>(
     context: &Arc<Context>,
     request: Request<T>,
     parse: impl FnOnce(T, ReadScope) -> Result<Query, Failure>,
-) -> Result<(Stamp, Opened, Caveats), Failure> {
+) -> Result<(Stamp, Opened, Caveats, ReadMemory), Failure> {
     let wanted = Freshness::from_headers(request.metadata())?;
     let caller = context.caller(&request).await?;
     let quota = context.quota(&caller, request.extensions());
+    let is_via_console = request.extensions().get::<ViaConsole>().is_some();
+    // Before the request is parsed: a compiled filter is larger than its text.
+    let share = context.shares.of(&caller);
+    let patience = context.config.request_timeout();
+    let memory = ReadMemory::open(&caller, share, &context.room, &context.large_events, patience).await?;
     let mut query = parse(request.into_inner(), context.read_scope(&caller)?)?;
     let wanted = wanted.with_at_least(query.span.needs());
     let guarded = query.source.guarded();
@@ -104,7 +111,7 @@ async fn open<T>(
     }
     let (stamp, opened) = match query.amount {
         Amount::Count { direction, count } => {
-            read::open(context, &caller, stamp, query, span, direction, count).await?
+            read::open(context, &memory, stamp, query, span, direction, count).await?
         }
         Amount::Subscription => {
             let seat = context.seat(quota.as_ref())?;
@@ -112,7 +119,7 @@ async fn open<T>(
                 let store = context.node.store().clone();
                 query.source = blocking(move || Source::after(query.source, &store, after)).await?;
             }
-            let watched = subscribe::Watched { caller: caller.clone(), stream: guarded.clone() };
+            let watched = subscribe::Watched { memory: memory.clone(), stream: guarded.clone(), is_via_console };
             (stamp, subscribe::open(context, watched, query.source, query.options, query.ids, seat).await?)
         }
     };
@@ -122,7 +129,7 @@ async fn open<T>(
     if seeded::is(Bug::S6) {
         wanted.reach(context).await?;
     }
-    Ok((stamp, opened, caveats))
+    Ok((stamp, opened, caveats, memory))
 }
 
 /// Returns the position up to which scavenges may have removed events; none if there was no scavenge.

@@ -22,6 +22,8 @@ pub(crate) struct Space {
     least: usize,
     /// None for a page of the least size, which is not counted.
     permit: Option<OwnedSemaphorePermit>,
+    /// The same bytes from the share of the reader's account.
+    of_account: Option<OwnedSemaphorePermit>,
 }
 
 impl PageBudget {
@@ -35,20 +37,24 @@ impl PageBudget {
     }
 
     /// Takes memory for a page of this many bytes, or of [`PageBudget::LEAST`] if the budget has too
-    /// little left.
-    pub(crate) fn take(&self, wanted: usize) -> Space {
-        self.take_or(wanted, Self::LEAST)
+    /// little left, or the share of the reader's account has.
+    pub(crate) fn take_within(&self, wanted: usize, share: Option<&Arc<Semaphore>>) -> Space {
+        let Some(share) = share.filter(|_| wanted > Self::LEAST) else { return self.take_or(wanted, Self::LEAST) };
+        let Ok(of_account) = share.clone().try_acquire_many_owned(u32::try_from(wanted).unwrap_or(u32::MAX)) else {
+            return self.take_or(Self::LEAST, Self::LEAST);
+        };
+        Space { of_account: Some(of_account), ..self.take_or(wanted, Self::LEAST) }
     }
 
-    /// As [`PageBudget::take`], with another least size.
+    /// As [`PageBudget::take_within`] without a share, with another least size.
     pub(super) fn take_or(&self, wanted: usize, least: usize) -> Space {
         if wanted <= least {
-            return Space { bytes: wanted, least, permit: None };
+            return Space { bytes: wanted, least, permit: None, of_account: None };
         }
         let count = u32::try_from(wanted).unwrap_or(u32::MAX);
         match self.0.clone().try_acquire_many_owned(count) {
-            Ok(permit) => Space { bytes: wanted, least, permit: Some(permit) },
-            Err(_) => Space { bytes: least, least, permit: None },
+            Ok(permit) => Space { bytes: wanted, least, permit: Some(permit), of_account: None },
+            Err(_) => Space { bytes: least, least, permit: None, of_account: None },
         }
     }
 }
@@ -63,8 +69,13 @@ impl Space {
     /// slice of the page is dropped, also by the connection.
     pub(crate) fn hold(self, page: Bytes) -> Bytes {
         let Some(mut permit) = self.permit.filter(|_| page.len() > self.least) else { return page };
-        drop(permit.split(self.bytes.saturating_sub(page.len())));
-        Bytes::from_owner(Held { page, permit })
+        let unused = self.bytes.saturating_sub(page.len());
+        drop(permit.split(unused));
+        let mut of_account = self.of_account;
+        if let Some(of_account) = &mut of_account {
+            drop(of_account.split(unused));
+        }
+        Bytes::from_owner(Held { page, permit, _of_account: of_account })
     }
 }
 
@@ -72,6 +83,7 @@ struct Held {
     page: Bytes,
     #[expect(dead_code, reason = "held for its drop")]
     permit: OwnedSemaphorePermit,
+    _of_account: Option<OwnedSemaphorePermit>,
 }
 
 impl AsRef<[u8]> for Held {
@@ -87,9 +99,9 @@ mod tests {
     #[test]
     fn room_comes_back_with_the_last_piece_of_a_page() {
         let room = PageBudget::new(1_000_000);
-        let space = room.take(800_000);
+        let space = room.take_within(800_000, None);
         assert_eq!(space.bytes(), 800_000);
-        assert_eq!(room.take(800_000).bytes(), PageBudget::LEAST, "used up: a small one");
+        assert_eq!(room.take_within(800_000, None).bytes(), PageBudget::LEAST, "used up: a small one");
         let mut page = space.hold(Bytes::from(vec![7; 500_000]));
         assert_eq!(room.0.available_permits(), 500_000, "what the page does not need is given back");
         let piece = page.split_to(10);
@@ -102,8 +114,8 @@ mod tests {
     #[test]
     fn a_small_page_holds_nothing() {
         let room = PageBudget::new(1_000_000);
-        let _page = room.take(800_000).hold(Bytes::from_static(b"small"));
+        let _page = room.take_within(800_000, None).hold(Bytes::from_static(b"small"));
         assert_eq!(room.0.available_permits(), 1_000_000);
-        assert_eq!(room.take(10).bytes(), 10);
+        assert_eq!(room.take_within(10, None).bytes(), 10);
     }
 }

@@ -20,15 +20,16 @@ use annals_proto::event_store::client::streams::read_resp::{Content as Answer, S
 use annals_reading::{Cursor, Page, ReadOptions, Source, Span, Step};
 use annals_store::{Direction, PageLimit, Store};
 use bytes::Bytes;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use super::answers::{self, Answers};
+use super::answers::{self, Allowance, Answers};
 use super::convert::Ids;
 use super::page_budget::PageBudget;
 use super::pages::{Dropped, Opened, Pages};
 use super::query::Query;
-use crate::access::{Caller, register};
+use super::read_memory::{LargeEventCharge, ReadMemory};
+use crate::access::register;
 use crate::blocking::blocking;
 use crate::consistency::Stamp;
 use crate::context::Shared;
@@ -53,7 +54,7 @@ const FIRST_PAGE: u64 = 32;
 /// it shows. Errors that keep it from starting are returned before the first answer.
 pub(super) async fn open(
     context: &Shared,
-    caller: &Caller,
+    memory: &ReadMemory,
     stamp: Stamp,
     Query { source, options, ids, compatibility, .. }: Query,
     span: Span,
@@ -64,14 +65,16 @@ pub(super) async fn open(
     let style = Style { ids, positions: compatibility >= 1 };
     let is_loaded = matches!(source, Source::Loaded { .. });
     let at_hand = match span == Span::default() {
-        true => Reading::try_begin(context, &options, style, &source, direction, count),
+        true => Reading::try_begin(context, memory, &options, style, &source, direction, count),
         false => None,
     };
     let begun = match at_hand {
         Some(begun) => Ok(begun),
         None => {
-            let (context, caller) = (context.clone(), caller.clone());
-            blocking(move || Reading::begin(&context, &caller, options, style, source, &span, (direction, count))).await
+            let context = context.clone();
+            let reader = memory.clone();
+            let begin = move || Reading::begin(&context, &reader, options, style, source, &span, (direction, count));
+            memory.in_turn(begin).await
         }
     };
     let (reading, first) = begun.inspect_err(|failure| measured.result = failure.label())?;
@@ -103,7 +106,7 @@ struct Following {
 }
 
 /// A page being made, with the state of the read after it.
-type Ahead = JoinHandle<(Reading, Result<Made, Failure>)>;
+type Ahead = AbortOnDropHandle<(Reading, Result<Made, Failure>)>;
 
 impl Pages for Following {
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
@@ -130,6 +133,7 @@ impl Pages for Following {
         if let Some(Dropped { events, .. }) = dropped {
             self.measured.events = self.measured.events.saturating_sub(events);
             (self.reading.dropped, self.reading.is_over) = (dropped, false);
+            self.reading.lacking = None;
         }
     }
 }
@@ -160,8 +164,9 @@ struct Reading {
     is_over: bool,
     /// Events that were freed before they were sent, and have to be read again.
     dropped: Option<Dropped>,
-    /// The memory budget for pages.
-    room: PageBudget,
+    memory: ReadMemory,
+    /// The bytes of the next event, if the last page has ended because there was no memory for it.
+    lacking: Option<usize>,
     /// The bytes of the next page, if the budget allows.
     page_bytes: usize,
 }
@@ -170,7 +175,14 @@ struct Reading {
 type Begun = (Reading, Result<Made, Failure>);
 
 impl Reading {
-    fn new(context: &Shared, options: ReadOptions, style: Style, cursor: Cursor, looked_at: Option<u64>) -> Self {
+    fn new(
+        context: &Shared,
+        memory: &ReadMemory,
+        options: ReadOptions,
+        style: Style,
+        cursor: Cursor,
+        looked_at: Option<u64>,
+    ) -> Self {
         Reading {
             store: context.node.store().clone(),
             options,
@@ -180,7 +192,8 @@ impl Reading {
             looked_at,
             is_over: false,
             dropped: None,
-            room: context.room.clone(),
+            memory: memory.clone(),
+            lacking: None,
             page_bytes: PAGE_BYTES_FIRST,
         }
     }
@@ -188,7 +201,7 @@ impl Reading {
     /// Begins and makes the first page. Blocking.
     fn begin(
         context: &Shared,
-        caller: &Caller,
+        memory: &ReadMemory,
         options: ReadOptions,
         style: Style,
         source: Source,
@@ -202,12 +215,12 @@ impl Reading {
             if let Some(as_of) = as_of { failure.decided(as_of) } else { failure }
         })?;
         let looked_at = looked_at(&cursor, direction, count).filter(|_| is_stream && style.positions);
-        let mut reading = Reading::new(context, options, style, cursor, looked_at);
-        let first = context.read_scope(caller).and_then(|scope| {
+        let mut reading = Reading::new(context, memory, options, style, cursor, looked_at);
+        let first = context.read_scope(memory.caller()).and_then(|scope| {
             // It is settled now what is shown. A caller that lost its right to a link's target
             // before must not see the target.
             reading.options.scope = scope;
-            reading.page()
+            reading.page(None)
         });
         Ok((reading, first))
     }
@@ -215,6 +228,7 @@ impl Reading {
     /// As [`Reading::begin`], for a stream and without waiting. None if it would have to wait.
     fn try_begin(
         context: &Shared,
+        memory: &ReadMemory,
         options: &ReadOptions,
         style: Style,
         source: &Source,
@@ -227,12 +241,16 @@ impl Reading {
         }
         let cursor = Cursor::try_counted(context.node.store(), source, direction, count)?;
         let looked_at = looked_at(&cursor, direction, count).filter(|_| style.positions);
-        let mut reading = Reading::new(context, options.clone(), style, cursor, looked_at);
+        let mut reading = Reading::new(context, memory, options.clone(), style, cursor, looked_at);
         let limit = PageLimit { records: answers::EVENTS_MAX, bytes: answers::BYTES_MAX };
-        let answers = Answers::new(style.ids).beginning(reading.looked_at.take());
+        let allowance = Allowance::new(memory, AT_HAND.bytes, None);
+        let answers = Answers::within(style.ids, allowance).beginning(reading.looked_at.take());
         let mut page = Page::new(&reading.store, &reading.options, None, limit, answers);
         let read = reading.cursor.try_read(&mut page, AT_HAND)?;
         let (events, answers) = (page.events(), page.into_sink());
+        if answers.lacking().is_some() {
+            return None;
+        }
         let last = reading.cursor.last();
         let first = read.map(|step| (reading.finish(&step, last, answers), events));
         Some((reading, first))
@@ -244,27 +262,40 @@ impl Reading {
             return None;
         }
         let mut reading = self.clone();
-        Some(tokio::spawn(blocking(move || {
-            let made = reading.page();
-            (reading, made)
+        Some(AbortOnDropHandle::new(tokio::spawn(async move {
+            let memory = reading.memory.clone();
+            let prepaid = memory.wait_for(reading.lacking).await;
+            let make = move || {
+                let made = reading.page(prepaid);
+                (reading, made)
+            };
+            memory.in_turn(make).await
         })))
     }
 
     /// Returns the next page. An empty page is not the end: a filter may have found nothing yet,
     /// and the loop must notice when the client goes away. Blocking.
-    fn page(&mut self) -> Result<Made, Failure> {
+    fn page(&mut self, prepaid: Option<LargeEventCharge>) -> Result<Made, Failure> {
         if let Some(Dropped { revision, position, events }) = self.dropped.take() {
             self.cursor.go_back(&self.store, revision, Position::new(position), events as u64)?;
             // Its client is slow.
             self.page_bytes = PageBudget::LEAST;
         }
-        let space = self.room.take(self.page_bytes);
+        let space = self.memory.space(self.page_bytes);
         self.page_bytes = (self.page_bytes * PAGE_GROWTH).min(answers::BYTES_MAX);
         let limit = PageLimit { records: answers::EVENTS_MAX, bytes: space.bytes() };
-        let answers = Answers::new(self.style.ids).beginning(self.looked_at.take());
+        let allowance = Allowance::new(&self.memory, space.bytes(), prepaid);
+        let answers = Answers::within(self.style.ids, allowance).beginning(self.looked_at.take());
         let mut page = Page::new(&self.store, &self.options, None, limit, answers);
-        let step = self.cursor.read(&mut page)?;
+        let step = self.cursor.read(&mut page);
         let (events, answers) = (page.events(), page.into_sink());
+        self.lacking = answers.lacking();
+        if self.lacking.is_some() {
+            // The page has counted the event that it could not take.
+            self.looked_at = answers.pending_beginning();
+            return Ok((space.hold(answers.into_bytes()), events - 1));
+        }
+        let step = step?;
         let reports_last = step.at_end && self.style.positions;
         let last = if reports_last { self.cursor.last_visible(&self.store, &self.options.scope)? } else { None };
         Ok((space.hold(self.finish(&step, last, answers)), events))

@@ -12,6 +12,9 @@
 //! while the budget of all readers allows. It ends with its connection. Pings find out whether that
 //! is alive ([`crate::listener`]).
 //!
+//! A reader with a large event is parked much sooner while others wait for that memory, also if it is
+//! only slow. A reader whose account is disabled or removed is ended, and holds nothing any more.
+//!
 //! The connection asks a body for more only when the client has taken the last piece, so a body
 //! cannot notice that time passes. Instead, bodies share their state with [`SlowReaders`], which looks
 //! at it once a second.
@@ -19,6 +22,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use annals_proto::event_store::client::streams::ReadResp;
@@ -31,6 +35,8 @@ use tonic::Status;
 use super::frames::{EVENT, PREFIX};
 use super::page_budget::PageBudget;
 use super::pages::{Dropped, Opened, Pages};
+use super::read_memory::ReadMemory;
+use crate::access::Caller;
 use crate::status::Failure;
 
 /// The largest piece that the connection is given at a time, in bytes: small enough that calls
@@ -45,6 +51,13 @@ const SLOW: Duration = Duration::from_millis(250);
 /// The largest rest of an answer that is kept for a parked reader, in bytes. Larger ones are read
 /// again.
 const KEPT_BYTES_MAX: usize = 16 * 1024;
+
+/// The time without progress after which a reader gives up a large event that others wait for, or is
+/// ended if its account is disabled.
+const SHORT_STALL: Duration = Duration::from_secs(1);
+
+/// The same for a reader that does make progress, counted from the beginning of its page.
+const SLOW_PAGE: Duration = Duration::from_secs(10);
 
 /// All readers of a node.
 #[derive(Clone)]
@@ -84,6 +97,23 @@ pub(super) struct Sending {
     parked: bool,
     /// True if it was parked before.
     counted: bool,
+    /// The time at which `page` was begun.
+    begun_at: Instant,
+    /// None once the reader has been ended.
+    memory: Option<ReadMemory>,
+    /// Wakes the connection while it waits for a page.
+    pub(super) waker: Option<Waker>,
+}
+
+/// The pages of a reader whose account is disabled or removed.
+struct RevokedPages;
+
+impl Pages for RevokedPages {
+    fn poll_next(&mut self, _: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
+        Poll::Ready(Some(Err(Failure::Unauthenticated.v1())))
+    }
+
+    fn park(&mut self, _: Option<Dropped>) {}
 }
 
 /// An answer of which a part was sent before it was freed.
@@ -110,28 +140,50 @@ impl SlowReaders {
     }
 
     /// Registers a reader, so that it is parked when it stalls.
-    pub(super) fn reader(&self, opened: Opened) -> Arc<Reader> {
+    pub(super) fn reader(&self, opened: Opened, memory: Option<ReadMemory>) -> Arc<Reader> {
         let id = self.0.next.fetch_add(1, Ordering::Relaxed);
-        let reader =
-            Arc::new(Reader { id, of: self.clone(), sending: Mutex::new(Sending::new(opened, self.0.room.clone())) });
+        let sending = Sending { memory, ..Sending::new(opened, self.0.room.clone()) };
+        let reader = Arc::new(Reader { id, of: self.clone(), sending: Mutex::new(sending) });
         self.0.readers.lock().insert(id, Arc::downgrade(&reader));
         reader
     }
 
-    /// Parks readers that took nothing for too long. Returns the number of those that were never
-    /// parked before.
-    pub(crate) fn sweep(&self) -> usize {
+    /// Ends the readers of revoked accounts, and parks those that took nothing for too long. Returns the
+    /// number of readers that are parked for the first time.
+    pub(crate) fn sweep(&self, mut is_revoked: impl FnMut(&Caller) -> bool) -> usize {
         let readers: Vec<Arc<Reader>> = self.0.readers.lock().values().filter_map(Weak::upgrade).collect();
+        for reader in &readers {
+            reader.end_if_revoked(&mut is_revoked);
+        }
         readers.iter().filter(|reader| reader.park_if_stalled(self.0.timeout)).count()
     }
 }
 
 impl Reader {
+    /// Ends the reader if its account is revoked, unless its client is in the middle of taking a page:
+    /// the error would then cut a message in two.
+    fn end_if_revoked(&self, is_revoked: &mut impl FnMut(&Caller) -> bool) {
+        let Some(mut sending) = self.sending.try_lock() else { return };
+        let is_taking = sending.since.is_some() && !sending.is_sluggish();
+        if is_taking || !sending.memory.as_ref().is_some_and(|memory| is_revoked(memory.caller())) {
+            return;
+        }
+        sending.pages = Box::new(RevokedPages);
+        sending.page = Bytes::new();
+        sending.memory = None;
+        sending.parked = true;
+        if let Some(waker) = sending.waker.take() {
+            waker.wake();
+        }
+    }
+
     /// Parks the reader if it has stalled. Returns true if that is its first time.
     fn park_if_stalled(&self, timeout: Duration) -> bool {
         // If the lock is held, the reader is being sent something.
         let Some(mut sending) = self.sending.try_lock() else { return false };
-        if sending.parked || sending.since.is_none_or(|since| since.elapsed() < timeout) {
+        let is_stalled = sending.since.is_some_and(|since| since.elapsed() >= timeout);
+        let blocks_others = sending.is_sluggish() && sending.memory.as_ref().is_some_and(ReadMemory::blocks_others);
+        if sending.parked || !(is_stalled || blocks_others) {
             return false;
         }
         sending.park();
@@ -157,7 +209,15 @@ impl Sending {
             since: Some(Instant::now()),
             parked: false,
             counted: false,
+            begun_at: Instant::now(),
+            memory: None,
+            waker: None,
         }
+    }
+
+    /// Returns true if the client has stalled briefly, or takes its page very slowly.
+    fn is_sluggish(&self) -> bool {
+        self.since.is_some_and(|since| since.elapsed() >= SHORT_STALL || self.begun_at.elapsed() >= SLOW_PAGE)
     }
 
     /// Begins to send a page.
@@ -169,6 +229,7 @@ impl Sending {
         if self.page.is_empty() {
             return Ok(());
         }
+        self.begun_at = Instant::now();
         if let Some(interrupted) = self.interrupted.take() {
             let again = answers(&self.page).next().filter(|answer| answer.end - answer.begin == interrupted.length);
             if again.and_then(|answer| answer.place(&self.page)) != Some(interrupted.event) {
@@ -268,8 +329,6 @@ fn answers(page: &[u8]) -> impl Iterator<Item = Span> {
 
 #[cfg(test)]
 mod tests {
-    use std::task::{Context, Poll, Waker};
-
     use annals_proto::event_store::client::streams::read_resp::read_event::RecordedEvent;
     use annals_proto::event_store::client::streams::read_resp::{CaughtUp, Checkpoint, ReadEvent};
     use proptest::prelude::*;
@@ -412,14 +471,14 @@ mod tests {
             first_missing: None,
             rest: sending(&[1], 1).pages,
         };
-        let (stalled, waits) = (slow_readers.reader(opened()), slow_readers.reader(opened()));
+        let (stalled, waits) = (slow_readers.reader(opened(), None), slow_readers.reader(opened(), None));
         waits.sending.lock().since = None;
-        assert_eq!(slow_readers.sweep(), 1);
+        assert_eq!(slow_readers.sweep(|_| false), 1);
         assert!(stalled.sending.lock().parked && !waits.sending.lock().parked);
-        assert_eq!(slow_readers.sweep(), 0, "nothing is left to free");
+        assert_eq!(slow_readers.sweep(|_| false), 0, "nothing is left to free");
         stalled.sending.lock().next_piece().expect("it takes something");
         assert!(!stalled.sending.lock().parked);
-        assert_eq!(slow_readers.sweep(), 0, "it was counted");
+        assert_eq!(slow_readers.sweep(|_| false), 0, "it was counted");
         assert!(stalled.sending.lock().parked);
         drop((stalled, waits));
         assert!(slow_readers.0.readers.lock().is_empty());

@@ -33,11 +33,12 @@ use tokio_util::sync::{CancellationToken, ReusableBoxFuture};
 use tonic::Status;
 use uuid::Uuid;
 
-use super::answers::{Answers, EVENTS_MAX, checkpoint};
+use super::answers::{Allowance, Answers, EVENTS_MAX, checkpoint};
 use super::convert::Ids;
 use super::page_budget::PageBudget;
 use super::pages::{Dropped, Opened, Pages};
 use super::read::api;
+use super::read_memory::{LargeEventCharge, ReadMemory};
 use crate::access::Caller;
 use crate::blocking::blocking;
 use crate::consistency;
@@ -87,6 +88,7 @@ pub(super) async fn open(
         seen: Position::START,
         ended: None,
         dropped: None,
+        lacking: None,
         counted: context.metrics.subscription(kind),
         seat,
         leaving: context.leaving.token(),
@@ -137,8 +139,11 @@ fn said(answer: Answer) -> Bytes {
 
 /// The subscriber, and the stream that it must be able to read as long as the subscription lasts.
 pub(super) struct Watched {
-    pub(super) caller: Caller,
+    /// Its memory, which also names it.
+    pub(super) memory: ReadMemory,
     pub(super) stream: StreamName,
+    /// True if it is the console or the HTTP API.
+    pub(super) is_via_console: bool,
 }
 
 struct Subscription {
@@ -159,6 +164,8 @@ struct Subscription {
     ended: Option<Failure>,
     /// Events that were freed before they were sent, and have to be read again.
     dropped: Option<Dropped>,
+    /// The bytes of the next event, if the last page has ended because there was no memory for it.
+    lacking: Option<usize>,
     #[expect(dead_code, reason = "held for its drop")]
     counted: Counted,
     #[expect(dead_code, reason = "held for its drop")]
@@ -228,29 +235,38 @@ impl Subscription {
             if self.leaving.is_cancelled() {
                 return Err(self.context.leaving.failure());
             }
+            let prepaid = self.wait_for_memory().await?;
             // Marked as seen before the page is read: see the module.
             let tail = self.wakeup.mark_seen();
             let as_of = self.look_again()?;
             let few = tail.get().saturating_sub(self.seen.get()) <= IN_MEMORY;
             #[cfg(feature = "seeded-bugs")]
             self.skip(tail)?;
-            let space = self.context.room.take(room);
+            let space = self.watched.memory.space(room);
             let room = space.bytes();
-            let read = if self.live && few && self.cursor.stays_in_memory(self.options.resolve_links) {
-                read(&mut self.cursor, &self.store, &self.options, self.ids, as_of, room)?
+            let is_quick = self.live && few && prepaid.is_none();
+            let allowance =
+                Allowance::new(&self.watched.memory, room, prepaid).omitting_content(self.watched.is_via_console);
+            let answers = Answers::within(self.ids, allowance);
+            let read = if is_quick && self.cursor.stays_in_memory(self.options.resolve_links) {
+                read(&mut self.cursor, &self.store, &self.options, answers, as_of, room)?
             } else {
-                let (store, options, ids) = (self.store.clone(), self.options.clone(), self.ids);
+                let (store, options) = (self.store.clone(), self.options.clone());
                 let mut cursor = self.cursor;
-                let (cursor, read) = blocking(move || {
-                    let read = read(&mut cursor, &store, &options, ids, as_of, room);
+                let make = move || {
+                    let read = read(&mut cursor, &store, &options, answers, as_of, room);
                     (cursor, read)
-                })
-                .await;
+                };
+                let (cursor, read) = self.watched.memory.in_turn(make).await;
                 self.cursor = cursor;
                 read?
             };
-            self.seen = tail;
             let (mut answers, events, Step { at_end, deleted }) = read;
+            self.lacking = answers.lacking();
+            if self.lacking.is_some() && answers.is_empty() {
+                continue;
+            }
+            self.seen = tail;
             self.context.metrics.events_sent(events);
             self.ended = deleted.map(|stream| Failure::StreamDeleted { stream, tombstoned: true });
             if at_end && !self.live && self.ended.is_none() {
@@ -269,13 +285,22 @@ impl Subscription {
                 return Ok((self, space.hold(page)));
             }
             // A subscription that waits holds no memory.
-            drop(space);
+            drop((space, answers));
             if at_end
                 && self.ended.is_none()
                 && let Some(at) = self.wait().await?
             {
                 return Ok((self, said(checkpoint(at))));
             }
+        }
+    }
+
+    /// Waits for the memory that the last page lacked, if it lacked any.
+    async fn wait_for_memory(&mut self) -> Result<Option<LargeEventCharge>, Failure> {
+        let Some(bytes) = self.lacking.take() else { return Ok(None) };
+        tokio::select! {
+            () = self.leaving.cancelled() => Err(self.context.leaving.failure()),
+            prepaid = self.watched.memory.wait_for(Some(bytes)) => Ok(prepaid),
         }
     }
 
@@ -289,6 +314,7 @@ impl Subscription {
         })
         .await?;
         (self.live, self.ended) = (false, None);
+        self.lacking = None;
         Ok(self)
     }
 
@@ -296,12 +322,13 @@ impl Subscription {
     /// before the next delivery. Returns the position up to which the check holds, because later
     /// events may have been written after the right was lost. None: without bound.
     fn look_again(&mut self) -> Result<Option<Position>, Failure> {
-        if let Caller::Trusted = self.watched.caller {
+        let caller = self.watched.memory.caller();
+        if let Caller::Trusted = caller {
             return Ok(None);
         }
         let as_of = self.store.tail();
-        self.options.scope = self.context.read_scope(&self.watched.caller)?;
-        self.context.permit(&self.watched.caller, Right::Read, &self.watched.stream)?;
+        self.options.scope = self.context.read_scope(caller)?;
+        self.context.permit(caller, Right::Read, &self.watched.stream)?;
         Ok(Some(as_of))
     }
 
@@ -327,15 +354,20 @@ fn read(
     cursor: &mut Cursor,
     store: &Store,
     options: &ReadOptions,
-    ids: Ids,
+    answers: Answers,
     as_of: Option<Position>,
     room: usize,
 ) -> Result<(Answers, usize, Step), Failure> {
     let limit = PageLimit { records: EVENTS_MAX, bytes: room };
-    let mut page = Page::new(store, options, as_of, limit, Answers::new(ids));
-    let step = cursor.read(&mut page)?;
+    let mut page = Page::new(store, options, as_of, limit, answers);
+    let step = cursor.read(&mut page);
     let events = page.events();
-    Ok((page.into_sink(), events, step))
+    let answers = page.into_sink();
+    if answers.lacking().is_some() {
+        // The page has counted the event that it could not take.
+        return Ok((answers, events - 1, Step { at_end: false, deleted: None }));
+    }
+    Ok((answers, events, step?))
 }
 
 /// Says up to where the client is served.
