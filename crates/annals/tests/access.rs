@@ -3,6 +3,12 @@
 
 mod support;
 
+#[allow(dead_code, reason = "the hostile tests use the rest")]
+#[path = "hostile/raw.rs"]
+mod raw;
+#[path = "access/web.rs"]
+mod web;
+
 use std::fs;
 use std::path::Path;
 use std::process::Child;
