@@ -121,6 +121,11 @@ def test_a_url_that_is_a_secret_is_used_and_never_repeated():
     assert secret not in stored_and_logged(worker)
 
 
+def test_the_host_of_a_secret_url_is_not_repeated_and_the_error_is_kept():
+    (SECRETS / "private-url").write_text("http://localhost/hook?key=1")
+    assert "*** has a private address" in refusal(HEAD + "kind = 'http'\nurl.file = 'private-url'")
+
+
 def test_a_token_that_the_receiver_repeats_in_any_form_is_not_kept():
     marker = uuid.uuid4().hex
     token = os.environ["CONNECTOR_ECHOED"] = f"a/b+{marker}"

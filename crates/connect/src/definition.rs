@@ -354,7 +354,12 @@ impl ConnectorDefinition {
             ConnectorRoute::FromWebhook(webhook, _) => webhook.secrets.0.iter().collect(),
             ConnectorRoute::Out(_, TargetSettings::Files(_)) => Vec::new(),
         };
-        let values: Vec<String> = secrets.into_iter().flat_map(SecretPlace::values_read).collect();
+        let mut values: Vec<String> = secrets.into_iter().flat_map(SecretPlace::values_read).collect();
+
+        // Errors of DNS and TLS name the host of a secret URL. It may hold a key too, and is replaced on its own.
+        let host = |value: &String| Some(reqwest::Url::parse(value).ok()?.host_str()?.to_owned());
+        let hosts: Vec<String> = values.iter().filter_map(host).collect();
+        values.extend(hosts);
         redaction::redact(error, &values)
     }
 }
