@@ -18,6 +18,7 @@ mod node;
 mod pages;
 mod parameters;
 mod problem;
+mod routes;
 mod selection;
 mod session;
 mod site;
@@ -27,5 +28,6 @@ mod visit;
 
 pub use api::openapi::openapi;
 pub use node::{BrowserSession, Complaint, ConsoleOptions, OptionValue, ServingNode};
+pub use routes::routes;
 pub use visit::Console;
 pub use {http::HeaderMap, tonic::transport::Channel};

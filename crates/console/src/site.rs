@@ -19,7 +19,7 @@ use crate::problem::{HttpProblem, Result};
 use crate::session::{SESSION, TOKEN, basic_authorization, cookie, set_cookie};
 use crate::view::layout;
 use crate::visit::{Console, Visit};
-use crate::{acts, api, pages};
+use crate::{acts, api, pages, routes};
 
 /// Bytes of a form, and of that of a visitor who has not signed in.
 const FORM_BYTES_MAX: usize = 1024 * 1024;
@@ -56,7 +56,12 @@ impl Console {
         let names = segments(request.uri.path())?;
         let path: Vec<&str> = names.iter().map(String::as_str).collect();
         let nothing = || HttpProblem::not_found(format!("there is nothing at {}", request.uri.path()));
-        let asset = |kind, text: &'static str| Ok(([(header::CONTENT_TYPE, kind)], text).into_response());
+        let asset = |kind, text: &'static str| {
+            if !routes::exists(&path) {
+                return Err(nothing());
+            }
+            Ok(([(header::CONTENT_TYPE, kind)], text).into_response())
+        };
         match path[..] {
             ["openapi.json"] if self.options.api => Ok(axum::Json(crate::openapi()).into_response()),
             ["api", ..] if self.options.api => api::answer(&self, &path[1..], &request, body, channel).await,
@@ -113,6 +118,13 @@ impl Console {
 }
 
 async fn visiting(visit: &mut Visit, path: &[&str], request: &Parts, body: Body) -> Result<Response> {
+    if !routes::exists(path) {
+        visit.admit().await?;
+        return Err(HttpProblem::not_found("there is no such page"));
+    }
+    if !routes::takes(path, &request.method) {
+        return Err(HttpProblem::wrong_method());
+    }
     match (&request.method, path) {
         (&Method::POST, ["sign-in"]) => {
             receive_form(visit, request, body, SIGN_IN_BYTES_MAX).await?;

@@ -268,25 +268,34 @@ impl PendingAnswer {
     }
 }
 
+/// Returns the HTTP routes of the node itself. The test of the permission matrix needs a row for each.
+pub(crate) fn node_routes() -> Vec<(&'static str, axum::routing::MethodRouter<Arc<Context>>)> {
+    vec![
+        ("/", get(root)),
+        ("/info", get(info)),
+        ("/ping", get(ping)),
+        ("/gossip", get(gossip)),
+        ("/health/live", get(health_live)),
+        ("/livez", get(livez)),
+        ("/readyz", get(readyz)),
+        ("/readyz/{check}", get(readyz_check)),
+        ("/metrics", get(metrics)),
+        ("/stats", get(stats)),
+        ("/stats/replication", get(empty_list)),
+        ("/stats/tcp", get(empty_list)),
+        ("/stats/{*path}", get(stats_part)),
+    ]
+}
+
 fn router(context: &Arc<Context>, streams: streams::Server) -> Router {
     // Web pages of any origin may read these two, if the browser can reach the port.
     let cors = CorsLayer::new().allow_origin(Any).allow_methods([Method::GET, Method::OPTIONS]).allow_headers(Any);
-    let pages = Router::new()
-        .route("/info", get(info))
-        .route("/ping", get(ping))
-        .layer(cors)
-        .route("/gossip", get(gossip))
-        .route("/health/live", get(health_live))
-        .route("/livez", get(livez))
-        .route("/readyz", get(readyz))
-        .route("/readyz/{check}", get(readyz_check))
-        .route("/metrics", get(metrics))
-        .route("/stats", get(stats))
-        .route("/stats/replication", get(empty_list))
-        .route("/stats/tcp", get(empty_list))
-        .route("/stats/{*path}", get(stats_part))
-        .route("/", get(root))
-        .with_state(context.clone());
+    let mut pages = Router::new();
+    for (path, handler) in node_routes() {
+        let allows_any_origin = ["/info", "/ping"].contains(&path);
+        pages = pages.route(path, if allows_any_origin { handler.layer(cors.clone()) } else { handler });
+    }
+    let pages = pages.with_state(context.clone());
     pages
         .merge(routes::all(context, streams))
         .fallback(unknown)

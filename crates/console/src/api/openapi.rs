@@ -124,6 +124,18 @@ const CALLS: [ApiCall; 7] = [
     },
 ];
 
+/// Returns the method and the path pattern of every call.
+pub(crate) fn routes() -> impl Iterator<Item = (&'static str, String)> {
+    CALLS.iter().map(|call| {
+        let method = match call.method {
+            "get" => "GET",
+            "post" => "POST",
+            other => unreachable!("no call has the method {other}"),
+        };
+        (method, format!("/api/{}", call.path))
+    })
+}
+
 /// Refuses calls and parameters that are not in the table. A misspelt filter must not be ignored.
 pub(super) fn check(method: &Method, path: &[&str], given: &Parameters) -> Result<()> {
     let is_here = |call: &&ApiCall| {

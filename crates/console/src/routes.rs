@@ -1,0 +1,112 @@
+//! The table of the console's routes.
+//!
+//! A path that is not listed here is not served, whatever the handlers match. So [`routes`] is complete,
+//! and the test of the permission matrix notices each new page and action.
+
+use http::Method;
+
+use crate::api::openapi;
+
+/// The paths for `GET`. `{name}` stands for one segment, `{*name}` for all remaining ones.
+const PAGES: &[&str] = &[
+    "/",
+    "/all",
+    "/audit",
+    "/connectors",
+    "/connectors/{name}",
+    "/console.css",
+    "/console.js",
+    "/correlations/{id}",
+    "/correlations/{id}/flow.svg",
+    "/events/{id}",
+    "/events/{id}/{part}",
+    "/explain/{code}",
+    "/groups",
+    "/groups/{source}/{name}",
+    "/icon.svg",
+    "/openapi.json",
+    "/operations",
+    "/operations/configuration",
+    "/operations/limits",
+    "/operations/log",
+    "/projections",
+    "/projections/{name}",
+    "/projections/{name}/state",
+    "/search",
+    "/streams",
+    "/streams/{name}",
+    "/streams/{name}/{revision}",
+    "/users",
+    "/web",
+    "/web/{*rest}",
+];
+
+/// The paths for `POST`. A `GET` shows their form.
+const FORMS: &[&str] = &[
+    "/sign-in",
+    "/sign-out",
+    "/acts/add-member",
+    "/acts/append",
+    "/acts/cancel-rebuild",
+    "/acts/confirm-rebuild",
+    "/acts/create-projection",
+    "/acts/create-user",
+    "/acts/delete",
+    "/acts/delete-projection",
+    "/acts/disable-projection",
+    "/acts/disable-user",
+    "/acts/drain",
+    "/acts/drop",
+    "/acts/drop-connector",
+    "/acts/edit-projection",
+    "/acts/enable-projection",
+    "/acts/enable-user",
+    "/acts/group-settings",
+    "/acts/hand-over",
+    "/acts/log-level",
+    "/acts/metadata",
+    "/acts/password",
+    "/acts/pause-connector",
+    "/acts/remove-member",
+    "/acts/replay",
+    "/acts/replay-connector",
+    "/acts/reset-projection",
+    "/acts/resume",
+    "/acts/resume-connector",
+    "/acts/retry",
+    "/acts/skip",
+    "/acts/start-scavenge",
+    "/acts/stop-scavenge",
+    "/acts/tombstone",
+    "/acts/truncate",
+];
+
+/// Returns the method and the path pattern of every route of the console and of the HTTP API.
+pub fn routes() -> Vec<(&'static str, String)> {
+    let pages = PAGES.iter().map(|path| ("GET", (*path).to_owned()));
+    let forms = FORMS.iter().map(|path| ("POST", (*path).to_owned()));
+    pages.chain(forms).chain(openapi::routes()).collect()
+}
+
+/// Returns true if the console has a route with these segments.
+pub(crate) fn exists(path: &[&str]) -> bool {
+    PAGES.iter().chain(FORMS).any(|pattern| matches(pattern, path))
+}
+
+/// Returns true if an existing route takes this method.
+pub(crate) fn takes(path: &[&str], method: &Method) -> bool {
+    let is_form = FORMS.iter().any(|pattern| matches(pattern, path));
+    method == Method::GET || method == Method::HEAD || method == Method::POST && is_form
+}
+
+fn matches(pattern: &str, path: &[&str]) -> bool {
+    let mut segments = path.iter();
+    for expected in pattern.split('/').filter(|segment| !segment.is_empty()) {
+        match segments.next() {
+            Some(_) if expected.starts_with("{*") => return true,
+            Some(segment) if expected.starts_with('{') || *segment == expected => {}
+            Some(_) | None => return false,
+        }
+    }
+    segments.next().is_none()
+}
