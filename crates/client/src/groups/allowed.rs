@@ -1,5 +1,6 @@
 //! The list of accounts that may consume from a group. It is the `$r` in the `$acl` of a system stream.
 
+use annals_system_streams::names::GROUP;
 use serde_json::{Value, json};
 
 use super::{Group, Groups};
@@ -39,6 +40,6 @@ impl Groups {
 impl Group {
     fn consumers_stream(&self) -> String {
         let escaped = self.name.replace('%', "%25").replace(':', "%3A");
-        format!("$persistentsubscription-{}::{escaped}-consumers", self.source)
+        format!("{GROUP}{}::{escaped}-consumers", self.source)
     }
 }

@@ -13,6 +13,8 @@
 
 use annals_core::access::{self, OPS};
 use annals_core::group::GroupName;
+use annals_core::system_streams::CONNECTOR_WORKERS;
+use annals_core::system_streams::names::{CONNECTOR_OWNERS, GROUP};
 use annals_core::{Principal, Right, StreamName};
 use annals_reading::{RecordedEvent, ResolvedEvent, link_target, permits};
 use annals_store::{IndexName, Record, Store};
@@ -20,13 +22,6 @@ use annals_store::{IndexName, Record, Store};
 use crate::access::Caller;
 use crate::context::Context;
 use crate::status::Failure;
-
-/// The source of the groups that elect the owner of each connector.
-const CONNECTOR_OWNERS: &str = "$connectors-owners";
-/// The group of accounts that may run connector workers.
-const CONNECTOR_WORKERS: &str = "$connectors";
-/// The stream with the list for all groups that have none of their own.
-const DEFAULT_CONSUMERS: &str = "$persistentsubscription-default-consumers";
 
 impl Context {
     /// Checks that a caller may consume from a group, as of what is applied here now. The result does not
@@ -66,7 +61,8 @@ fn is_consumer(store: &Store, principal: &Principal, group: &GroupName, source: 
     if source.as_str() == CONNECTOR_OWNERS {
         return Ok(principal.is_in(CONNECTOR_WORKERS));
     }
-    if principal.is_in(OPS) || is_listed(store, principal, DEFAULT_CONSUMERS)? == Some(true) {
+    let default_list = format!("{GROUP}default-consumers");
+    if principal.is_in(OPS) || is_listed(store, principal, &default_list)? == Some(true) {
         return Ok(true);
     }
     Ok(!source.is_system() && permits(store, principal, Right::Delete, source)?)
@@ -76,7 +72,7 @@ fn is_consumer(store: &Store, principal: &Principal, group: &GroupName, source: 
 /// `c` on `a::b` and `b::c` on `a` have different lists.
 fn consumers_stream(group: &GroupName) -> String {
     let escaped = group.group.replace('%', "%25").replace(':', "%3A");
-    format!("$persistentsubscription-{}::{escaped}-consumers", group.source)
+    format!("{GROUP}{}::{escaped}-consumers", group.source)
 }
 
 /// Looks a principal up in the list of a stream. Returns `None` if it has no list: the defaults in
