@@ -1,6 +1,6 @@
 //! The part of the server's state that projections have: engine processes, and numbers of what runs.
 //!
-//! Every engine process belongs to a slot of a pool or to a [`Turn`], so a node has at most
+//! Every engine process belongs to a slot of a pool or to a [`EngineTurn`], so a node has at most
 //! [`PROCESSES_MAX`] of them. No account can take all turns.
 
 use std::collections::HashMap;
@@ -80,7 +80,7 @@ impl Engines {
 
     /// Waits for a turn to check a script. An account has one place in the queue, however many scripts it
     /// has sent.
-    pub(super) async fn check_turn(&self, account: Option<&str>) -> Turn {
+    pub(super) async fn check_turn(&self, account: Option<&str>) -> EngineTurn {
         let of_account = self.checks.of_account(account).acquire_owned().await.expect("it is never closed");
         let of_node = self.checks.of_node.clone().acquire_owned().await.expect("it is never closed");
         self.turn([of_account, of_node])
@@ -90,7 +90,7 @@ impl Engines {
     ///
     /// # Errors
     /// [`Failure::ProjectionLimit`]: the account or the node runs too many queries.
-    pub(super) fn query_turn(&self, account: Option<&str>) -> Result<Turn, Failure> {
+    pub(super) fn query_turn(&self, account: Option<&str>) -> Result<EngineTurn, Failure> {
         let exhausted = |who: &str, limit: usize| {
             Failure::ProjectionLimit(format!("{who} runs {limit} queries already. Try again, or use another node."))
         };
@@ -101,8 +101,8 @@ impl Engines {
         Ok(self.turn([of_account, of_node]))
     }
 
-    fn turn(&self, permits: [OwnedSemaphorePermit; 2]) -> Turn {
-        Turn { supervisor: self.supervisor.clone(), _permits: permits }
+    fn turn(&self, permits: [OwnedSemaphorePermit; 2]) -> EngineTurn {
+        EngineTurn { supervisor: self.supervisor.clone(), _permits: permits }
     }
 
     /// Returns the numbers of a projection if this node runs it.
@@ -112,12 +112,12 @@ impl Engines {
 }
 
 /// The permission to run one engine process that nobody else uses.
-pub(super) struct Turn {
+pub(super) struct EngineTurn {
     supervisor: Arc<Supervisor>,
     _permits: [OwnedSemaphorePermit; 2],
 }
 
-impl Turn {
+impl EngineTurn {
     /// Returns the engine for this turn. It must not outlive the turn.
     pub(super) fn engine(&self) -> Vec<Arc<EngineHost>> {
         vec![Arc::new(EngineHost::new(self.supervisor.clone(), None))]

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::blame::EventFailure;
 use super::changes::{check_length, refusal};
 use super::definition::Definition;
-use super::engines::Turn;
+use super::engines::EngineTurn;
 use super::feed::Feed;
 use super::folder::{Folder, NotFolded};
 use super::states::{StateSource, bytes_of, view_of};
@@ -39,7 +39,7 @@ pub(crate) struct LiveQuery {
     views: BTreeMap<String, View>,
     bytes: usize,
     begun: Instant,
-    _turn: Turn,
+    _turn: EngineTurn,
 }
 
 impl LiveQuery {
