@@ -6,12 +6,13 @@
 
 use std::sync::LazyLock;
 
+use annals_core::group::GroupName;
 use prometheus::proto::{Metric, MetricFamily};
 use ring::hmac;
 use ring::rand::SystemRandom;
 
 /// Labels whose values come from the program or its configuration, never from a client.
-const PUBLIC_LABELS: [&str; 20] = [
+const PUBLIC_LABELS: [&str; 21] = [
     "address",
     "api",
     "cf",
@@ -22,6 +23,7 @@ const PUBLIC_LABELS: [&str; 20] = [
     "grpc_method",
     "grpc_service",
     "kind",
+    "layer",
     "level",
     "node",
     "peer",
@@ -42,13 +44,12 @@ static KEY: LazyLock<hmac::Key> = LazyLock::new(|| {
     hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).expect("the system has random numbers")
 });
 
-/// Replaces names by pseudonyms, except in the series of consumer groups whose source passes `may_read`.
-pub(super) fn redact(families: &mut Vec<MetricFamily>, mut may_read: impl FnMut(&str) -> bool) {
+/// Replaces names by pseudonyms, except in the series of consumer groups that pass `may_see`.
+pub(super) fn redact(families: &mut Vec<MetricFamily>, mut may_see: impl FnMut(&GroupName) -> bool) {
     for family in families.iter_mut() {
         let shows_length = STREAM_LENGTHS.contains(&family.name());
         family.mut_metric().retain_mut(|series| {
-            let source = series.get_label().iter().find(|label| label.name() == "source");
-            if source.is_some_and(|source| may_read(source.value())) {
+            if group_of(series).is_some_and(|group| may_see(&group)) {
                 return true;
             }
             hide_names(series);
@@ -59,6 +60,12 @@ pub(super) fn redact(families: &mut Vec<MetricFamily>, mut may_read: impl FnMut(
     }
     // The text format has no families without series.
     families.retain(|family| !family.get_metric().is_empty());
+}
+
+/// Returns the consumer group that a series is about.
+fn group_of(series: &Metric) -> Option<GroupName> {
+    let label = |name| Some(series.get_label().iter().find(|label| label.name() == name)?.value().to_owned());
+    Some(GroupName { source: label("source")?, group: label("group")? })
 }
 
 fn hide_names(series: &mut Metric) {

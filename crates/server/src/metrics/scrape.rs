@@ -1,6 +1,5 @@
 //! Gauges that mirror the state of the node, read from it at each scrape.
 
-use annals_core::{Right, StreamName};
 use prometheus::proto::MetricFamily;
 
 use super::declare::gauge;
@@ -21,7 +20,9 @@ impl Metrics {
     pub(crate) fn scrape(&self, context: &Context, caller: Option<&Caller>) -> Vec<u8> {
         let mut gathered = self.gather(context);
         if !caller.is_some_and(|caller| sees_all_names(context, caller)) {
-            redact(&mut gathered, |source| caller.is_some_and(|caller| may_read(context, caller, source)));
+            redact(&mut gathered, |group| {
+                caller.is_some_and(|caller| context.may_consume(caller, group).unwrap_or(false))
+            });
         }
         let mut text = encode(&gathered);
         if !context.config.metrics_compat.is_empty() {
@@ -65,12 +66,6 @@ impl Metrics {
 fn sees_all_names(context: &Context, caller: &Caller) -> bool {
     let is_monitor = matches!(context.principal(caller), Ok(Some(principal)) if principal.is_in(MONITORING));
     is_monitor || context.is_operator(caller).unwrap_or(false)
-}
-
-/// Returns true if the caller may read a group's source. It then also sees the group in a list of groups.
-fn may_read(context: &Context, caller: &Caller, source: &str) -> bool {
-    let Ok(source) = StreamName::new(source.to_owned()) else { return false };
-    !caller.name().is_empty() && context.has_permission(caller, Right::Read, &source).unwrap_or(false)
 }
 
 /// Returns the statuses of the node, its index and its scavenge, as other products call them.
