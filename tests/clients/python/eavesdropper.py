@@ -169,7 +169,11 @@ def contains_marker(received: list[bytes], marker: str) -> bool:
 
 
 def contains_count(received: list[bytes], count: int) -> bool:
-    """Looks for a count from 1,001 to 9,999, or the last revision that it implies, as text and as a varint."""
+    """Looks for a count from 1,001 to 9,999, or the last revision that it implies, as text and as a varint.
+
+    A metric under a pseudonym does not count. Alerts need its value, and it does not say which stream it is about.
+    """
+    received = [re.sub(rb'(?m)^annals_\w+\{[^}\n]*"hidden-[0-9a-f]+"[^}\n]*\} .*$', b"", chunk) for chunk in received]
     for number in (count, count - 1):
         text = re.compile(rb"(?<![\w.])%d(?:,|[\x80-\xff]{2,3})?%03d(?!\d)" % divmod(number, 1_000))
         if any(text.search(chunk) or varint(number) in chunk for chunk in received):

@@ -41,7 +41,7 @@ VISIBLE_TO_ADMINISTRATOR = {
     "HTTP API": EVENT_MARKERS | {"state", "connector", "count"},
     "console": EVENT_MARKERS | {"state", "failure", "script", "group", "connector", "full_name", "count"},
     "command line": {"data", "stream", "snapshot", "deleted", "state", "failure", "group", "full_name", "count"},
-    "metrics": {"group"},
+    "metrics": {"group", "count"},
 }
 
 
@@ -405,6 +405,13 @@ def command_line_probes(scene: Scene) -> dict:
 
 def metrics_probes(scene: Scene) -> dict:
     """Also without credentials, and on every node, because only one has the metrics of a group."""
+
+    # A group learns of new events a moment later. Until then its metrics could not show the count.
+    def shows_count(host):
+        scene.admin.api("/metrics", host=host)
+        return f'source="$ce-{scene.word}vault"}} {scene.count}\n'.encode() in scene.admin.received[-1]
+
+    wait_until("the metrics have the count", lambda: any(map(shows_count, scene.admin.hosts)))
     probes = {}
     for host in scene.admin.hosts:
         for path in ("/metrics", "/info", "/gossip", "/readyz"):
