@@ -201,3 +201,46 @@ fn no_decision_is_made_from_the_text_of_an_error() {
     }
     assert!(found.is_empty(), "use ErrorCode, a structured detail or find_cause: {found:#?}");
 }
+
+/// A system stream whose name is spelled out elsewhere could be missing from the table, or differ from it.
+#[test]
+fn names_of_system_streams_come_from_their_table() {
+    use annals_client::system_streams::{NamePattern, TABLE, names};
+
+    // `$all` is also the name of a group, and of the log in the protocol.
+    let rows = TABLE.iter().filter(|row| row.pattern.as_str() != names::ALL);
+    let literals: Vec<String> = rows
+        .map(|row| match row.pattern {
+            NamePattern::Exact(name) => format!("\"{name}\""),
+            NamePattern::Prefix(prefix) => format!("\"{prefix}"),
+        })
+        .collect();
+
+    let mut directories: Vec<PathBuf> = Vec::new();
+    for entry in std::fs::read_dir(root().join("crates")).expect("the crates are there") {
+        let directory = entry.expect("an entry").path();
+        if !directory.ends_with("system-streams") {
+            directories.push(directory.join("src"));
+        }
+    }
+    let mut files = 0;
+    let mut found = Vec::new();
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(directory).expect("a directory") {
+            let path = entry.expect("an entry").path();
+            if path.is_dir() {
+                directories.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "rs") && !path.ends_with("tests.rs") {
+                files += 1;
+                let source = std::fs::read_to_string(&path).expect("source code");
+                let without_tests = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+                let code = without_tests.lines().filter(|line| !line.trim_start().starts_with("//"));
+                for line in code.filter(|line| literals.iter().any(|literal| line.contains(literal))) {
+                    found.push(format!("{}: {}", path.display(), line.trim()));
+                }
+            }
+        }
+    }
+    assert!(files > 100, "only {files} files were searched");
+    assert!(found.is_empty(), "use annals_system_streams::names in: {found:#?}");
+}

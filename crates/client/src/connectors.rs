@@ -13,6 +13,7 @@ mod dead_letters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use annals_system_streams::names;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -22,10 +23,10 @@ pub use self::dead_letters::{ParkedEvents, ParkedRecord, SingleReplay};
 use crate::{Client, Direction, Error, Expected, Group, Kind, NewEvent, NewGroup, Query, Recorded};
 
 /// The stream with the definitions. Also the group of accounts that may run workers.
-pub const DEFINITIONS: &str = "$connectors";
+pub const DEFINITIONS: &str = names::CONNECTOR_DEFINITIONS;
 /// The type of the record that a sink writes for a parked event. Its data are `revision@stream`.
 pub const PARKED_EVENT: &str = "ParkedEvent";
-const OWNERS: &str = "$connectors-owners";
+const OWNERS: &str = names::CONNECTOR_OWNERS;
 /// Connectors of a cluster. Each takes two of the subscriptions that a worker may have.
 const CONNECTORS_MAX: usize = 200;
 
@@ -191,17 +192,17 @@ impl ConnectorState {
 
 /// Returns the stream with a connector's reports.
 pub fn reports(name: &str) -> String {
-    format!("$connector-{name}")
+    format!("{}{name}", names::CONNECTOR)
 }
 
 /// Returns the stream with a connector's parked events. Their metadata have `origin` and `reason`.
 pub fn parked(name: &str) -> String {
-    format!("$connector-{name}-parked")
+    format!("{}{name}-parked", names::CONNECTOR)
 }
 
 /// Returns the stream with a source's offsets.
 pub fn offsets(name: &str) -> String {
-    format!("$connector-{name}-offsets")
+    format!("{}{name}-offsets", names::CONNECTOR)
 }
 
 /// Returns the group whose only consumer owns a connector.

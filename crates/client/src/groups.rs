@@ -11,6 +11,7 @@ use annals_proto::event_store::client::persistent_subscriptions::{
     CreateReq, DeleteReq, GetInfoReq, ListReq, ReplayParkedReq, SubscriptionInfo, TruncateParkedReq, create_req,
     delete_req, get_info_req, list_req, replay_parked_req, truncate_parked_req,
 };
+use annals_system_streams::names;
 use tonic::transport::Channel;
 
 use crate::client::{Deadline, identifier};
@@ -187,7 +188,7 @@ impl Group {
     /// groups can have the same name there, `b::c` on `a` and `c` on `a::b`. It then belongs to the
     /// one that was defined first: [`Groups::parked_stream`] knows that of the other.
     pub fn parked(&self) -> String {
-        format!("$persistentsubscription-{}::{}-parked", self.source, self.name)
+        format!("{}{}::{}-parked", names::GROUP, self.source, self.name)
     }
 }
 

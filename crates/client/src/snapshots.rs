@@ -1,5 +1,6 @@
 //! Snapshots: states that an application keeps, so that it need not read long streams whole.
 
+use annals_system_streams::names;
 use bytes::Bytes;
 
 use crate::client::Appended;
@@ -72,7 +73,7 @@ impl Snapshots {
             metadata: format!(r#"{{"$through":{through}}}"#).into(),
             ..NewEvent::new(self.name.clone(), true, state)
         };
-        self.client.append(&format!("$snapshot-{}@{stream}", self.name), Expected::Any, vec![event]).await
+        self.client.append(&format!("{}{}@{stream}", names::SNAPSHOT, self.name), Expected::Any, vec![event]).await
     }
 }
 

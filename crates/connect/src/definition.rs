@@ -5,6 +5,7 @@ use std::num::NonZero;
 use std::str::FromStr;
 use std::time::SystemTime;
 
+use annals_client::system_streams;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -368,9 +369,7 @@ impl LogSource {
     fn parse(table: toml::Table) -> Result<Self, InvalidConnector> {
         let mut source: LogSource = section("source", table)?;
         source.streams.extend(source.categories.drain(..).map(|category| category + "-"));
-        let is_stream = |name: &String| {
-            !name.is_empty() && !["$ce-", "$et-", "$bc-", "$all"].iter().any(|index| name.starts_with(index))
-        };
+        let is_stream = |name: &String| !name.is_empty() && !system_streams::is_derived(name);
         demand(
             source.streams.iter().chain(&source.stream).all(is_stream),
             "name streams, `categories` or `types`, and no index",

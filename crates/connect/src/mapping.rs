@@ -4,6 +4,7 @@ use std::cell::LazyCell;
 use std::fmt::Write as _;
 
 use annals_client::connectors::ConnectorMark;
+use annals_client::system_streams::{Kind as StreamKind, kind_of};
 use annals_client::{Filter, Recorded};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -60,7 +61,7 @@ impl LogSource {
         let takes_all = self.stream.is_none() && self.streams.is_empty();
         // Its own reports would keep a connector busy for ever.
         (is_named || (takes_all && !stream.starts_with('$')))
-            && !stream.starts_with("$connector")
+            && !matches!(kind_of(stream), Some(StreamKind::Connector | StreamKind::ConnectorDefinitions))
             && (self.types.is_empty() || self.types.contains(event_type))
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use annals_client::system_streams::names;
 use annals_client::{Client, Direction, Error, Filter, Item, Place, Query, Recorded, Resolved, Subscription};
 use bytes::Bytes;
 use tokio_util::task::AbortOnDropHandle;
@@ -274,6 +275,7 @@ pub(crate) async fn find(client: &Client, name: &str, from: Option<u64>) -> Resu
 
 /// Returns true for the entry of an index that reports a deleted stream (docs/protocol.md#deleted-streams).
 fn reports_deletion(link: &Recorded) -> bool {
-    let is_index_entry = link.stream.starts_with("$ce-") || link.stream == "$et-$deleted";
+    let is_index_entry =
+        link.stream.starts_with(names::CATEGORY) || link.stream.strip_prefix(names::EVENT_TYPE) == Some("$deleted");
     is_index_entry && member(&link.metadata, "$deleted").is_some()
 }

@@ -24,6 +24,7 @@ use std::time::Duration;
 use annals_core::filter::{self, TooCostly};
 use annals_core::group::GroupName;
 use annals_core::rules::Level;
+use annals_core::system_streams::names;
 use annals_core::{Actual, EventId, Expected, Position, StreamName, UnexpectedOutcome, Violation, event, stream_name};
 use annals_proto::{ErrorCode, ErrorTrailers};
 use annals_raft::{AppendError, BarrierError};
@@ -557,7 +558,7 @@ impl From<annals_reading::Error> for Failure {
         match error {
             annals_reading::Error::Deleted { stream, .. } => Failure::StreamDeleted { stream, tombstoned: true },
             annals_reading::Error::EmptyIndex { index, .. } => {
-                Failure::IndexNotFound(index.name().to_string().replacen('$', "$idx-", 1))
+                Failure::IndexNotFound(index.name().to_string().replacen('$', names::INDEX_FILTER, 1))
             }
             annals_reading::Error::Undecided(costly) => costly.into(),
             annals_reading::Error::Store(error) => broken(&error),

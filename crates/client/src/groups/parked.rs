@@ -1,11 +1,12 @@
 //! The stream with a group's parked messages, which is not always the one that its name suggests.
 
+use annals_system_streams::names;
 use serde::Deserialize;
 
 use super::{Group, Groups};
 use crate::{Direction, Error, Query};
 
-const DEFINITIONS: &str = "$persistentSubscriptionConfig";
+const DEFINITIONS: &str = names::GROUP_DEFINITIONS;
 
 #[derive(Deserialize)]
 struct GroupDefinitions {
@@ -37,6 +38,6 @@ impl Groups {
         let definitions = newest.and_then(|event| serde_json::from_slice::<GroupDefinitions>(&event.data).ok());
         let mut all = definitions.into_iter().flat_map(|definitions| definitions.entries);
         let called = all.find(|own| own.source == group.source && own.group == group.name).and_then(|own| own.called);
-        Ok(called.map_or_else(|| group.parked(), |called| format!("$persistentsubscription-{called}-parked")))
+        Ok(called.map_or_else(|| group.parked(), |called| format!("{}{called}-parked", names::GROUP)))
     }
 }

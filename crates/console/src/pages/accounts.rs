@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use annals_client::Direction;
+use annals_client::system_streams::names;
 use chrono::DateTime;
 use maud::{Markup, html};
 
@@ -18,7 +19,7 @@ use crate::visit::Visit;
 
 pub(super) async fn users(visit: &Visit) -> Result<WebPage> {
     let users = visit.client.users().list(None).await?;
-    let settings = stream::end(visit, "$settings", true).await?.map(|event| event.data).unwrap_or_default();
+    let settings = stream::end(visit, names::SETTINGS, true).await?.map(|event| event.data).unwrap_or_default();
     let (shown, pager) = paged(visit, &users);
     let rows = html! {
         @for user in shown {
@@ -56,7 +57,7 @@ pub(super) async fn users(visit: &Visit) -> Result<WebPage> {
                 (stream::rights(raw_member(&settings, "$systemStreamAcl"), "Only administrators have rights."))
             }
             p.quiet {
-                "The defaults are the last event of " (links::stream("$settings"))
+                "The defaults are the last event of " (links::stream(names::SETTINGS))
                 ". The metadata of a stream override them."
             }
         }
@@ -66,7 +67,8 @@ pub(super) async fn users(visit: &Visit) -> Result<WebPage> {
 
 pub(super) async fn audit(visit: &Visit) -> Result<WebPage> {
     let page =
-        stream::read(visit, &EventSelection::parse(Some("$audit"), &visit.given, Direction::Backwards)?, ROWS).await?;
+        stream::read(visit, &EventSelection::parse(Some(names::AUDIT), &visit.given, Direction::Backwards)?, ROWS)
+            .await?;
     let rows = html! {
         @for (_, event) in &page.events {
             @let text = |name| clip(&member(&event.data, name).unwrap_or_default(), 200);

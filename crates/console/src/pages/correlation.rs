@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant, SystemTime};
 
+use annals_client::system_streams::names;
 use annals_client::{Error, Item, Place, Query};
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
@@ -58,7 +59,7 @@ struct Flow {
 }
 
 pub(super) async fn page(visit: &Visit, id: &str) -> Result<WebPage> {
-    let (flow, index) = (Flow::read(visit, id).await?, format!("$bc-{id}"));
+    let (flow, index) = (Flow::read(visit, id).await?, format!("{}{id}", names::CORRELATION));
     let last = visit.client.events().locate(Place::Position(visit.status.tail), Some(&index)).await?.revision;
     let gaps = flow.events.iter().filter(|event| event.is_orphan).count();
     let body = html! {
@@ -113,7 +114,12 @@ pub(super) async fn export(visit: &Visit, id: &str) -> Result<Response> {
 impl Flow {
     async fn read(visit: &Visit, id: &str) -> Result<Flow> {
         let after = visit.given.number::<u64>("from")?.and_then(|from| from.checked_sub(1)).map(Place::Revision);
-        let query = Query { stream: Some(format!("$bc-{id}")), after, resolve_links: true, ..Query::default() };
+        let query = Query {
+            stream: Some(format!("{}{id}", names::CORRELATION)),
+            after,
+            resolve_links: true,
+            ..Query::default()
+        };
         let mut reading = visit.client.events().read(&query).await?;
         let (mut flow, mut ids, mut origin, begun) = (Flow::default(), HashMap::new(), None, Instant::now());
         loop {

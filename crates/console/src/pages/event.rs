@@ -1,5 +1,6 @@
 //! `/events/<id>`: one event, and the ways from it to others.
 
+use annals_client::system_streams::names;
 use annals_client::{Direction, Filter, Item, Place, Query, Recorded};
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
@@ -111,9 +112,9 @@ async fn lists(visit: &Visit, event: &Recorded, correlation: Option<&str>) -> Ma
     let category = event.stream.split_once('-').map(|(category, _)| category).filter(|name| !name.starts_with('$'));
     let lists = [
         ("stream", Some(event.stream.clone())),
-        ("category", category.filter(|name| !name.is_empty()).map(|name| format!("$ce-{name}"))),
-        ("type", (event.event_type != LINK).then(|| format!("$et-{}", event.event_type))),
-        ("correlation", correlation.map(|id| format!("$bc-{id}"))),
+        ("category", category.filter(|name| !name.is_empty()).map(|name| format!("{}{name}", names::CATEGORY))),
+        ("type", (event.event_type != LINK).then(|| format!("{}{}", names::EVENT_TYPE, event.event_type))),
+        ("correlation", correlation.map(|id| format!("{}{id}", names::CORRELATION))),
     ];
     let mut rows = html! {};
     for (kind, name) in lists {

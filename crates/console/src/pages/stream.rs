@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use annals_client::system_streams::{self, names};
 use annals_client::{Direction, Place, Recorded};
 use chrono::NaiveDateTime;
 use futures::TryFutureExt as _;
@@ -25,7 +26,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
     let mut selection = EventSelection::parse(Some(name), &visit.given, Direction::Backwards)?;
     selection.at = moment(visit)?.map(Place::Time).or(selection.at);
     let page = read(visit, &selection, ROWS).await?;
-    let is_index = ["$ce-", "$et-", "$bc-"].iter().any(|prefix| name.starts_with(prefix)) || name == "$streams";
+    let is_index = system_streams::kind_of(name) == Some(system_streams::Kind::Index);
     let metadata = visit.client.metadata(name).await.map(|found| found.unwrap_or_default().1);
     // A stream of one event has no past to move through, and that event may be large.
     let is_single =
@@ -75,7 +76,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
         }
     };
     let acts = html! {
-        @if let Some(id) = name.strip_prefix("$bc-") {
+        @if let Some(id) = name.strip_prefix(names::CORRELATION) {
             a.button href=(links::path("correlations", id)) { "Show the flow" }
         }
         @if !is_index {

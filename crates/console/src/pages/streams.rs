@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use annals_client::Place;
+use annals_client::system_streams::names;
 use annals_proto::annals::v1::SearchRequest;
 use maud::{Markup, html};
 
@@ -84,7 +85,7 @@ async fn categories(visit: &Visit) -> Result<Markup> {
                     }
                 }
                 td.number {
-                    a href=(links::path("streams", &format!("$ce-{}", category.name))) { (count(category.events)) }
+                    a href=(links::path("streams", &format!("{}{}", names::CATEGORY, category.name))) { (count(category.events)) }
                 }
             }
         }
@@ -114,11 +115,15 @@ async fn recent(visit: &Visit) -> Markup {
 /// Returns the page that fits what was typed into the search box.
 pub(super) async fn best_page(visit: &Visit) -> String {
     let text = visit.given.text("q").trim();
-    for index in ["", "$bc-", "$et-"] {
+    for index in ["", names::CORRELATION, names::EVENT_TYPE] {
         let name = format!("{index}{text}");
         let found = visit.client.events().locate(Place::Position(visit.status.tail), Some(&name)).await;
         if found.is_ok_and(|found| found.revision.is_some()) {
-            return if index == "$bc-" { links::path("correlations", text) } else { links::path("streams", &name) };
+            return if index == names::CORRELATION {
+                links::path("correlations", text)
+            } else {
+                links::path("streams", &name)
+            };
         }
     }
     match text.replace(',', "").parse::<u64>() {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use annals_core::StreamName;
 use annals_core::group::{GroupName, Settings};
 use annals_core::seeded::{self, Bug};
+use annals_core::system_streams::names;
 use serde::{Deserialize, Serialize};
 
 /// The stream that holds the definitions.
@@ -29,7 +30,7 @@ impl Written {
     /// Returns the streams of a group with this name in them. None if their names would be too
     /// long.
     pub(crate) fn by(name: &str) -> Option<Written> {
-        let stream = |kind| StreamName::new(format!("$persistentsubscription-{name}-{kind}")).ok();
+        let stream = |kind| StreamName::new(format!("{}{name}-{kind}", names::GROUP)).ok();
         Some(Written { checkpoints: stream("checkpoint")?, parked: stream("parked")? })
     }
 }

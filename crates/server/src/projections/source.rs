@@ -10,6 +10,7 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use annals_core::system_streams::names;
 use annals_core::{EventType, Metadata, Position, Principal, Revision, Right, StreamName, Timestamp};
 use annals_projector::messages::{Event, EventKind, Source};
 use annals_reading::{
@@ -76,17 +77,17 @@ impl SourceFilter {
             names.iter().map(|name| Ok(StreamName::new(format!("{prefix}{name}"))?)).collect()
         };
         let mut lists = match source.all {
-            false => [named("$ce-", &source.categories)?, named("", &source.streams)?].concat(),
+            false => [named(names::CATEGORY, &source.categories)?, named("", &source.streams)?].concat(),
             true if source.all_events => Vec::new(),
             // A type that is too long for an index is found in the log only.
-            true => named("$et-", &source.event_types).unwrap_or_default(),
+            true => named(names::EVENT_TYPE, &source.event_types).unwrap_or_default(),
         };
         if let Some(stream) = lists.iter().find(|list| is_off_limits(list)) {
             let why = format!("no projection reads {stream}, because it holds credentials or permissions");
             return Err(Failure::invalid("query", why));
         }
         if source.handles_deletions && !lists.is_empty() {
-            lists.extend(named("$et-", &[EventType::METADATA.to_owned(), DELETED.to_owned()])?);
+            lists.extend(named(names::EVENT_TYPE, &[EventType::METADATA.to_owned(), DELETED.to_owned()])?);
         }
         // Only its own list tells what is in an index that is named as a stream.
         let are_few = lists.len() <= LISTS_MAX || !source.streams.is_empty();
@@ -133,7 +134,7 @@ impl SourceFilter {
     /// True if the script reads this stream through its category, by `fromCategory` or by naming `$ce-…`.
     fn reads_through_category(&self, stream: &StreamName) -> bool {
         let Some(category) = stream.category() else { return false };
-        let names_index = self.source.streams.iter().any(|name| name.strip_prefix("$ce-") == Some(category));
+        let names_index = self.source.streams.iter().any(|name| name.strip_prefix(names::CATEGORY) == Some(category));
         names_index || self.has_category_of(stream)
     }
 

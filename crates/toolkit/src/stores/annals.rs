@@ -1,5 +1,6 @@
 //! A store that uses what Annals adds to the protocol.
 
+use annals_client::system_streams::names;
 use annals_client::{Client, InvalidConnectionString};
 use serde_json::Value;
 
@@ -77,7 +78,7 @@ impl Store for Annals {
         name: &str,
         max: usize,
     ) -> Result<(Option<SavedState>, Vec<Recorded>), StoreError> {
-        let mut events = self.read(&format!("$load-{name}@{stream}"), 0, max.saturating_add(1)).await?;
+        let mut events = self.read(&format!("{}{name}@{stream}", names::LOAD), 0, max.saturating_add(1)).await?;
         if events.first().is_none_or(|first| first.stream == stream) {
             events.truncate(max);
             return Ok((None, events));

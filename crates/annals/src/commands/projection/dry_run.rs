@@ -4,6 +4,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 
 use annals_client::Client;
+use annals_client::system_streams::names;
 use annals_projector::messages::{Emitted, Event, EventKind, Source, StoredState};
 use annals_projector::plain_json;
 use anyhow::Context as _;
@@ -121,7 +122,7 @@ pub(super) async fn run(command: DryRun, client: &Client, format: Format) -> Res
             events
         }
         None => {
-            let stream = stream.or_else(|| category.map(|category| format!("$ce-{category}")));
+            let stream = stream.or_else(|| category.map(|category| format!("{}{category}", names::CATEGORY)));
             let lists = match &stream {
                 Some(stream) => vec![stream.clone()],
                 None => selection::data_lists(&source),

@@ -7,6 +7,7 @@ use std::time::UNIX_EPOCH;
 use annals_backup::history::{TOMBSTONE, TOMBSTONE_TYPE};
 use annals_backup::line;
 use annals_client::system_streams::is_hidden_from_projections;
+use annals_client::system_streams::names;
 use annals_client::{Client, Cursor, Direction, Error, Item, ReadOptions, Recorded, Resolved, Source as ReadSource};
 use annals_projector::messages::{Event, EventKind, Source};
 use serde::Deserialize;
@@ -19,8 +20,8 @@ const LINK: &str = "$>";
 const METADATA: &str = "$metadata";
 
 /// The first part of the name of an index: events by category, and by type.
-const BY_CATEGORY: &str = "$ce-";
-const BY_TYPE: &str = "$et-";
+const BY_CATEGORY: &str = names::CATEGORY;
+const BY_TYPE: &str = names::EVENT_TYPE;
 
 /// Reads at most `limit` events that a script selects, in the order of the log. `stream` replaces what
 /// the script itself reads.

@@ -1,6 +1,7 @@
 //! `Statistics`: status and progress of projections, in the words that official clients look for.
 
 use annals_core::projection::{Mode, Projection, Rebuild, RunStatus};
+use annals_core::system_streams::names;
 use annals_core::{Position, Principal};
 use annals_proto::HISTORY_WARNING;
 use annals_proto::event_store::client::projections::statistics_req::options::Mode as Asked;
@@ -16,7 +17,7 @@ use crate::status::Failure;
 
 /// The projections that indexes replace: `$ce-…`, `$et-…`, `$bc-…` and `$streams`.
 pub(super) const BUILT_IN: [&str; 5] =
-    ["$streams", "$stream_by_category", "$by_category", "$by_event_type", "$by_correlation_id"];
+    [names::STREAMS, "$stream_by_category", "$by_category", "$by_event_type", "$by_correlation_id"];
 
 pub(super) fn mode_name(mode: Mode) -> &'static str {
     match mode {

@@ -4,6 +4,7 @@
 //! invalid argument, and so is every number that cannot be a revision or a position.
 
 use annals_core::filter::{Filter, Subject};
+use annals_core::system_streams::names;
 use annals_core::{Position, Revision, StreamName, snapshot};
 use annals_proto::event_store::client::streams::ReadReq;
 use annals_proto::event_store::client::streams::read_req::Options;
@@ -217,7 +218,7 @@ fn filter(subject: Subject, expression: Expression) -> Result<Filter, Failure> {
 /// Returns the secondary index that an expression names. It does if its single prefix begins with
 /// `$idx-`.
 fn index_name(expression: &Expression) -> Result<Option<SelectedBy>, Failure> {
-    const INDEX: &str = "$idx-";
+    const INDEX: &str = names::INDEX_FILTER;
     if !expression.regex.is_empty() || !expression.prefix.iter().any(|prefix| prefix.starts_with(INDEX)) {
         return Ok(None);
     }
@@ -230,8 +231,10 @@ fn index_name(expression: &Expression) -> Result<Option<SelectedBy>, Failure> {
     let known = match &name[INDEX.len()..] {
         "all" => Some(SelectedBy::NotSystem),
         rest => match (rest.strip_prefix("ce-"), rest.strip_prefix("et-")) {
-            (Some(category), _) => IndexName::parse(&stream("$ce-", category)?).map(SelectedBy::Index),
-            (None, Some(event_type)) => IndexName::parse(&stream("$et-", event_type)?).map(SelectedBy::Index),
+            (Some(category), _) => IndexName::parse(&stream(names::CATEGORY, category)?).map(SelectedBy::Index),
+            (None, Some(event_type)) => {
+                IndexName::parse(&stream(names::EVENT_TYPE, event_type)?).map(SelectedBy::Index)
+            }
             (None, None) => None,
         },
     };
