@@ -226,3 +226,13 @@ def test_changes_of_connectors_are_audited_by_name(client, url, tmp_path):
         assert done.returncode == 0, done.stderr
     expected = [("admin", f"connectors:{action}", "allowed") for action in ("create", "reset", "delete")]
     eventually(lambda: audited(client, name), expected)
+
+
+def test_changes_of_projections_and_queries_are_audited(p, client, url):
+    p.create("fromStream('<S>').when({})")
+    client.disable_projection(p.name)
+    command = [os.environ["ANNALS_BINARY"], "projection", "query", p.name, "--server", url]
+    done = subprocess.run(command, text=True, capture_output=True)
+    assert done.returncode == 0, done.stderr
+    expected = [("admin", f"projections:{action}", "allowed") for action in ("create", "disable", "query")]
+    eventually(lambda: sorted(audited(client, p.name)), expected)

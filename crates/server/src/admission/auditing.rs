@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use annals_core::access::ACCOUNT_PREFIX;
+use annals_core::projection::{Answer, Change};
 use annals_core::system_streams::{Kind, SystemStream};
 use annals_core::{Append, Command, Expected, Housekeeping, Outcome, Right, Role, StreamName};
 use annals_store::Store;
@@ -60,13 +61,14 @@ impl<'a> PendingAudit<'a> {
             Ok(
                 Outcome::Appended(_)
                 | Outcome::Scavenge(_)
-                | Outcome::Projection(_)
+                | Outcome::Projection(Answer::Changed(_))
                 | Outcome::Node(_)
                 | Outcome::Lease(_)
                 | Outcome::Level(_),
             ) => Decision::Allowed,
             Err(Failure::TimedOut(_)) => Decision::Unknown,
-            Ok(Outcome::Refused(_) | Outcome::Denied(_) | Outcome::TimeConflict(_)) | Err(_) => {
+            Ok(Outcome::Refused(_) | Outcome::Projection(_) | Outcome::Denied(_) | Outcome::TimeConflict(_))
+            | Err(_) => {
                 self.0 = None;
                 return;
             }
@@ -128,9 +130,9 @@ async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec
                 let object = id.map(|id| id.to_string()).unwrap_or_default();
                 vec![Action::new("operations:stopScavenge", object)]
             }
+            Housekeeping::ChangeProjection(change) => projection_action(change).into_iter().collect(),
             // No caller requests these through the gate.
-            Housekeeping::ChangeProjection(_)
-            | Housekeeping::Reclaim(_)
+            Housekeeping::Reclaim(_)
             | Housekeeping::AllocateNode { .. }
             | Housekeeping::AcquireLease(_)
             | Housekeeping::ReleaseLease { .. }
@@ -138,6 +140,26 @@ async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec
         },
         Command::Project(_) | Command::For { .. } => Vec::new(),
     }
+}
+
+/// Returns the entry for a change of a projection; none for the changes that runners and the leader make.
+fn projection_action(change: &Change) -> Option<Action> {
+    let action = match change {
+        Change::IfDefined { change, .. } => return projection_action(change),
+        Change::Create { .. } => "projections:create",
+        Change::Update { .. } => "projections:update",
+        Change::Enable { .. } => "projections:enable",
+        Change::Disable { .. } => "projections:disable",
+        Change::Reset { .. } => "projections:reset",
+        Change::Delete { .. } => "projections:delete",
+        Change::Rebuild { .. } => "projections:rebuild",
+        Change::CancelRebuild { .. } => "projections:cancelRebuild",
+        Change::ConfirmRebuild { .. } => "projections:confirmRebuild",
+        Change::Retry { .. } => "projections:retry",
+        Change::Skip { .. } => "projections:skip",
+        Change::Switch { .. } | Change::Assign(_) | Change::End { .. } => return None,
+    };
+    Some(Action::new(action, change.name()?.as_str()))
 }
 
 /// Returns the entry for an append to a stream, if that is audited.

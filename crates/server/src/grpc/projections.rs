@@ -30,7 +30,6 @@ use self::encoded::SendsEncoded;
 use self::states::{AT_LEAST, ViewPart};
 use self::statistics::{BUILT_IN, mode_name, statistics};
 use crate::access::Caller;
-use crate::access::audit::Decision;
 use crate::consistency::refuse_v1;
 use crate::context::{Context, Shared};
 use crate::deadline::Deadline;
@@ -72,8 +71,7 @@ impl Service {
             if matches!(change, Change::Update { .. } | Change::Disable { .. }) {
                 changes::checkpoint(context, &name, patience).await?;
             }
-            let changed = changes::apply(context, permit.guard(change), patience).await?;
-            context.access.audit.administered(&caller, act, &name, Decision::Allowed);
+            let changed = changes::apply(context, &caller, permit.guard(change), patience).await?;
             if let Some(projection) = changed {
                 changes::fault_if_empty(context, projection, patience).await?;
             }

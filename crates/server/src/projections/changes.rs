@@ -21,6 +21,7 @@ use super::permissions::ChangePermit;
 use super::waiting::named;
 use super::{emitted, failures, progress, step};
 use crate::access::Caller;
+use crate::access::audit::Decision;
 use crate::admission::{Author, Component};
 use crate::blocking::blocking;
 use crate::context::{Context, Shared};
@@ -110,12 +111,13 @@ pub(crate) async fn current(context: &Context, name: &str) -> Result<(Arc<Projec
 /// that the projection does not have any more.
 pub(crate) async fn apply(
     context: &Context,
+    caller: &Caller,
     change: Change,
     patience: Patience,
 ) -> Result<Option<Arc<Projection>>, Failure> {
     let name = change.name().map(ToString::to_string).unwrap_or_default();
     let is_conditional = matches!(change, Change::IfDefined { .. });
-    let author = Author::Component(Component::Projections);
+    let author = Author::ComponentFor(Component::Projections, caller);
     let outcome =
         context.propose(author, Housekeeping::ChangeProjection(change).into(), Route::Forward, patience).await?;
     match outcome.into_projection()?.map_err(|refusal| Failure::Inconsistent(refusal.violations))? {
@@ -171,7 +173,7 @@ pub(crate) async fn fault_if_empty(
         after: projection.live.checkpoint.position,
         ending: Ending::Faulted(Reason::new(EMPTY_SCRIPT)),
     };
-    match apply(context, end, patience).await {
+    match apply(context, &Caller::Trusted, end, patience).await {
         // The runner was faster. Wait until this node shows that.
         Ok(None) => Ok(context.node.read_barrier(patience.outcome).await.map(|_| ())?),
         Ok(Some(_)) | Err(Failure::ProjectionNotFound(_)) => Ok(()),
@@ -205,6 +207,7 @@ fn still_runs() -> Failure {
 /// `skips`, each leaves out the event that failed. Returns the positions of these events.
 pub(crate) async fn retry(
     context: &Context,
+    caller: &Caller,
     permit: ChangePermit,
     name: &str,
     partition: Option<&str>,
@@ -242,7 +245,17 @@ pub(crate) async fn retry(
             let failures = failed.into_iter().map(|(partition, failure)| (partition, retried(failure))).collect();
             (Change::Retry { name, version, failures }, positions)
         };
-        if apply(context, permit.guard(change), patience).await?.is_some() {
+        let skips_in_partitions = skips && matches!(change, Change::Retry { .. });
+        if apply(context, caller, permit.guard(change), patience).await?.is_some() {
+            if skips_in_partitions {
+                // The command looks like any retry, so the gate cannot tell that events were left out.
+                context.access.audit.administered(
+                    caller,
+                    "projections:skip",
+                    projection.name.as_str(),
+                    Decision::Allowed,
+                );
+            }
             return Ok(positions);
         }
     }

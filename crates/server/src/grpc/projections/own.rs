@@ -222,6 +222,10 @@ async fn query(context: &Shared, request: Request<QueryRequest>) -> Result<Query
     let caller = permissions::deployer(context, &request, "projections:query").await?;
     let wanted = Freshness::from_headers(request.metadata())?;
     let QueryRequest { of, partition, as_of, last } = request.into_inner();
+    let audited_name = match &of {
+        Some(query_request::Of::Name(name)) => name.clone(),
+        Some(query_request::Of::Script(_)) | None => String::new(),
+    };
     let query = match of {
         Some(query_request::Of::Script(script)) => script,
         Some(query_request::Of::Name(name)) => {
@@ -250,6 +254,8 @@ async fn query(context: &Shared, request: Request<QueryRequest>) -> Result<Query
     };
     let definition = Definition { query, run_as: run_as(&caller), ..Definition::default() };
     let query = LiveQuery::begin(context, definition, partition, as_of, last as usize).await?;
+    // A query writes nothing, so the admission gate does not see it. It can read the whole log.
+    context.access.audit.administered(&caller, "projections:query", &audited_name, Decision::Allowed);
     let ((replies, receiver), context) = (mpsc::channel(1), context.clone());
     tokio::spawn(async move {
         let failure = tokio::select! {
@@ -322,8 +328,7 @@ async fn rebuild(context: &Shared, request: Request<RebuildRequest>) -> Result<R
     let definition = Definition { rebuild_rate: NonZero::new(events_per_second), ..definition };
     let definition = changes::check(context, &name, definition, before.emits).await?;
     let change = permit.guard(Change::Rebuild { name: before.name.clone(), definition });
-    let changed = changes::apply(context, change, deadline.patience(&context.config)).await?;
-    context.access.audit.administered(&caller, ACT, &name, Decision::Allowed);
+    let changed = changes::apply(context, &caller, change, deadline.patience(&context.config)).await?;
     Ok(RebuildReply { generation: changed.map_or(0, |projection| projection.last_generation) })
 }
 
@@ -335,7 +340,7 @@ async fn confirm_rebuild(context: &Shared, request: Request<ConfirmRebuildReques
     let permit = permissions::permit_change(context, &caller, ACT, &name, ChangeKind::Modify).await?;
     let (projection, _) = changes::current(context, &name).await?;
     let change = permit.guard(Change::ConfirmRebuild { name: projection.name.clone(), generation });
-    let confirmed = changes::apply(context, change, deadline.patience(&context.config)).await?;
+    let confirmed = changes::apply(context, &caller, change, deadline.patience(&context.config)).await?;
 
     // A rebuild that needed no confirmation, or had one already, may have switched meanwhile.
     if confirmed.is_none() && changes::current(context, &name).await?.0.live.number != generation {
@@ -343,7 +348,6 @@ async fn confirm_rebuild(context: &Shared, request: Request<ConfirmRebuildReques
             "Projection '{name}' is not building generation {generation}: the rebuild was cancelled or replaced."
         )));
     }
-    context.access.audit.administered(&caller, ACT, &name, Decision::Allowed);
     Ok(RebuildReply { generation })
 }
 
@@ -353,8 +357,8 @@ async fn cancel_rebuild(context: &Shared, request: Request<ProjectionRequest>) -
     let deadline = Deadline::of(request.metadata());
     let permit = permissions::permit_change(context, &caller, ACT, &request.get_ref().name, ChangeKind::Modify).await?;
     let name = changes::current(context, &request.get_ref().name).await?.0.name.clone();
-    changes::apply(context, permit.guard(Change::CancelRebuild { name }), deadline.patience(&context.config)).await?;
-    context.access.audit.administered(&caller, ACT, &request.get_ref().name, Decision::Allowed);
+    changes::apply(context, &caller, permit.guard(Change::CancelRebuild { name }), deadline.patience(&context.config))
+        .await?;
     Ok(RebuildReply::default())
 }
 
@@ -364,9 +368,16 @@ async fn retry(context: &Shared, request: Request<RetryRequest>, skips: bool) ->
     let deadline = Deadline::of(request.metadata());
     let RetryRequest { name, partition } = request.into_inner();
     let permit = permissions::permit_change(context, &caller, act, &name, ChangeKind::Modify).await?;
-    let positions =
-        changes::retry(context, permit, &name, partition.as_deref(), skips, deadline.patience(&context.config)).await?;
-    context.access.audit.administered(&caller, act, &name, Decision::Allowed);
+    let positions = changes::retry(
+        context,
+        &caller,
+        permit,
+        &name,
+        partition.as_deref(),
+        skips,
+        deadline.patience(&context.config),
+    )
+    .await?;
     Ok(RetryReply { positions: positions.into_iter().map(Position::get).collect() })
 }
 
