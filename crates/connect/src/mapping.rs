@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::fmt::Write as _;
 
 use annals_client::connectors::ConnectorMark;
-use annals_client::system_streams::{Kind as StreamKind, kind_of};
+use annals_client::system_streams::{StreamKind, kind_of};
 use annals_client::{Filter, Recorded};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

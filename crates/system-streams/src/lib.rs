@@ -10,10 +10,10 @@
 //!   consults it, so a later release can change a row without changing how an old log is decided.
 //!
 //! ```
-//! use annals_system_streams::{Kind, SystemStream, Writers};
+//! use annals_system_streams::{StreamKind, SystemStream, Writers};
 //!
 //! let account = SystemStream::of("$user-ann").expect("the name begins with $");
-//! assert_eq!(account.kind, Kind::Account);
+//! assert_eq!(account.kind, StreamKind::Account);
 //! assert_eq!(SystemStream::of("$mine").map(|row| row.writers), Some(Writers::Admins));
 //! assert!(SystemStream::of("order-1").is_none());
 //! ```
@@ -32,7 +32,7 @@ pub struct SystemStream {
     /// The names that the row covers.
     pub pattern: NamePattern,
     /// The feature to which the streams belong.
-    pub kind: Kind,
+    pub kind: StreamKind,
     /// The accounts that may read the streams, besides administrators.
     pub readers: Readers,
     /// The callers that may append to the streams.
@@ -55,7 +55,7 @@ pub enum NamePattern {
 
 /// The feature to which a system stream belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum StreamKind {
     /// The whole log.
     Log,
     /// An index: links to the events of other streams.
@@ -143,47 +143,47 @@ mod rows {
     use crate::NamePattern::{Exact, Prefix};
     use crate::Sensitivity::{Credentials, Ordinary, Permissions};
     use crate::names::*;
-    use crate::{CONNECTOR_WORKERS, Kind, NamePattern, Readers, Sensitivity, SystemStream, Writers};
+    use crate::{CONNECTOR_WORKERS, StreamKind, NamePattern, Readers, Sensitivity, SystemStream, Writers};
 
     const AUDITED: bool = true;
     const NOT_AUDITED: bool = false;
     const WORKERS: Writers = Writers::Group(CONNECTOR_WORKERS);
 
     pub(crate) const TABLE: [SystemStream; 28] = [
-        row(Exact(ALL),                   Kind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(CATEGORY),             Kind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(EVENT_TYPE),           Kind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(CORRELATION),          Kind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Exact(STREAMS),               Kind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(INDEX_FILTER),         Kind::Index,                Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(AT),                   Kind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(LOAD),                 Kind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(SNAPSHOT),             Kind::Snapshot,             Readers::OfSubject,     Writers::OfSubject, Ordinary,    NOT_AUDITED),
-        row(Exact(SETTINGS),              Kind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
-        row(Prefix(ACCOUNT),              Kind::Account,              Readers::Admins,        Writers::Admins,    Credentials, AUDITED),
-        row(Exact(ACCOUNTS),              Kind::Account,              Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
-        row(Prefix(SESSION),              Kind::Session,              Readers::Admins,        Writers::Server,    Credentials, NOT_AUDITED),
-        row(Exact(AUDIT),                 Kind::Audit,                Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(BACKUPS),               Kind::Backup,               Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(RECOVERIES),            Kind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(RULES),                 Kind::Cluster,              Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Exact(SCAVENGES),             Kind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Prefix(SCAVENGE),             Kind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(GROUP_DEFINITIONS),     Kind::Group,                Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
-        row(Prefix(GROUP),                Kind::Group,                Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(PROJECTION_REGISTRY),   Kind::Projection,           Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(PROJECTION),           Kind::Projection,           Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(CONNECTOR_DEFINITIONS), Kind::ConnectorDefinitions, Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
-        row(Exact(CONNECTOR_OWNERS),      Kind::Connector,            Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Prefix(CONNECTOR),            Kind::Connector,            Readers::Acl,           WORKERS,            Ordinary,    NOT_AUDITED),
-        row(Prefix(IN_MEMORY),            Kind::Reserved,             Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Exact(EPOCHS),                Kind::Reserved,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(CORRELATION),          StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Exact(STREAMS),               StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(INDEX_FILTER),         StreamKind::Index,                Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(AT),                   StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(LOAD),                 StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(SNAPSHOT),             StreamKind::Snapshot,             Readers::OfSubject,     Writers::OfSubject, Ordinary,    NOT_AUDITED),
+        row(Exact(SETTINGS),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
+        row(Prefix(ACCOUNT),              StreamKind::Account,              Readers::Admins,        Writers::Admins,    Credentials, AUDITED),
+        row(Exact(ACCOUNTS),              StreamKind::Account,              Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
+        row(Prefix(SESSION),              StreamKind::Session,              Readers::Admins,        Writers::Server,    Credentials, NOT_AUDITED),
+        row(Exact(AUDIT),                 StreamKind::Audit,                Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(BACKUPS),               StreamKind::Backup,               Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(RECOVERIES),            StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(RULES),                 StreamKind::Cluster,              Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Exact(SCAVENGES),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Prefix(SCAVENGE),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(GROUP_DEFINITIONS),     StreamKind::Group,                Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
+        row(Prefix(GROUP),                StreamKind::Group,                Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(PROJECTION_REGISTRY),   StreamKind::Projection,           Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(PROJECTION),           StreamKind::Projection,           Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(CONNECTOR_DEFINITIONS), StreamKind::ConnectorDefinitions, Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
+        row(Exact(CONNECTOR_OWNERS),      StreamKind::Connector,            Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Prefix(CONNECTOR),            StreamKind::Connector,            Readers::Acl,           WORKERS,            Ordinary,    NOT_AUDITED),
+        row(Prefix(IN_MEMORY),            StreamKind::Reserved,             Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Exact(EPOCHS),                StreamKind::Reserved,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED),
     ];
 
     pub(crate) const UNLISTED: SystemStream =
-        row(Prefix("$"),                  Kind::Unlisted,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED);
+        row(Prefix("$"),                  StreamKind::Unlisted,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED);
 
-    const fn row(pattern: NamePattern, kind: Kind, readers: Readers, writers: Writers, sensitivity: Sensitivity, audited: bool) -> SystemStream {
+    const fn row(pattern: NamePattern, kind: StreamKind, readers: Readers, writers: Writers, sensitivity: Sensitivity, audited: bool) -> SystemStream {
         SystemStream { pattern, kind, readers, writers, sensitivity, audited }
     }
 }
@@ -221,16 +221,16 @@ impl SystemStream {
 }
 
 /// Returns the kind of a system stream; none if the name does not begin with `$`.
-pub fn kind_of(name: &str) -> Option<Kind> {
+pub fn kind_of(name: &str) -> Option<StreamKind> {
     SystemStream::of(name).map(|row| row.kind)
 }
 
 /// True if nobody appends to the stream, because its events are derived from other streams or written
-/// by `apply`. The metadata stream of a [`Kind::View`] counts too, because a view has no metadata.
+/// by `apply`. The metadata stream of a [`StreamKind::View`] counts too, because a view has no metadata.
 #[inline]
 pub fn is_derived(name: &str) -> bool {
     match name.strip_prefix(METADATA) {
-        Some(described) => kind_of(described) == Some(Kind::View),
+        Some(described) => kind_of(described) == Some(StreamKind::View),
         None => SystemStream::of(name).is_some_and(|row| row.writers == Writers::Derived),
     }
 }
@@ -248,7 +248,7 @@ pub fn is_hidden_from_projections(name: &str) -> bool {
         return SystemStream::of(described).is_some();
     }
     SystemStream::of(name).is_some_and(|row| {
-        row.sensitivity != Sensitivity::Ordinary || matches!(row.kind, Kind::Audit | Kind::Connector)
+        row.sensitivity != Sensitivity::Ordinary || matches!(row.kind, StreamKind::Audit | StreamKind::Connector)
     })
 }
 
@@ -267,7 +267,7 @@ mod tests {
     fn a_name_without_a_row_is_for_administrators_only() {
         for name in ["$mine", "$", "$settings2", "$user", "$connectors-x", "$$order-1"] {
             let row = SystemStream::of(name).expect("a system stream");
-            assert_eq!((row.kind, row.readers, row.writers), (Kind::Unlisted, Readers::Admins, Writers::Admins));
+            assert_eq!((row.kind, row.readers, row.writers), (StreamKind::Unlisted, Readers::Admins, Writers::Admins));
         }
         assert_eq!(SystemStream::of("settings"), None);
         assert_eq!(SystemStream::of(""), None);

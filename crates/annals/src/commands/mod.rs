@@ -144,9 +144,9 @@ fn warn_scavenged(through: u64) {
 
 /// Warns if a read of the past of an index or of the log may lack events. For a stream the server knows exactly.
 fn warn_if_scavenged(query: &annals_client::Query, reading: &Reading) {
-    use annals_client::system_streams::{Kind, kind_of};
+    use annals_client::system_streams::{StreamKind, kind_of};
 
-    let is_index_or_log = query.stream.as_ref().is_none_or(|name| kind_of(name) == Some(Kind::Index));
+    let is_index_or_log = query.stream.as_ref().is_none_or(|name| kind_of(name) == Some(StreamKind::Index));
     let Some(through) = reading.caveats().scavenged else { return };
     let begins_later = matches!(query.after, Some(annals_client::Place::Position(after)) if after >= through);
     if is_index_or_log && !begins_later {

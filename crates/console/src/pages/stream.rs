@@ -26,7 +26,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<WebPage> {
     let mut selection = EventSelection::parse(Some(name), &visit.given, Direction::Backwards)?;
     selection.at = moment(visit)?.map(Place::Time).or(selection.at);
     let page = read(visit, &selection, ROWS).await?;
-    let is_index = system_streams::kind_of(name) == Some(system_streams::Kind::Index);
+    let is_index = system_streams::kind_of(name) == Some(system_streams::StreamKind::Index);
     let metadata = visit.client.metadata(name).await.map(|found| found.unwrap_or_default().1);
     // A stream of one event has no past to move through, and that event may be large.
     let is_single =

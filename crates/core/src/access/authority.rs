@@ -56,7 +56,7 @@ pub fn holds_secrets(stream: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use annals_system_streams::{CONNECTOR_WORKERS, Kind, TABLE};
+    use annals_system_streams::{CONNECTOR_WORKERS, StreamKind, TABLE};
 
     use super::*;
     use crate::Revision;
@@ -90,7 +90,7 @@ mod tests {
         for row in TABLE {
             let name = row.pattern.as_str();
             let is_writable = grant_for(CONNECTOR_WORKERS, name, Right::Write) != Grant::Never;
-            assert_eq!(is_writable, row.kind == Kind::Connector && name.ends_with('-'), "{name}");
+            assert_eq!(is_writable, row.kind == StreamKind::Connector && name.ends_with('-'), "{name}");
         }
     }
 

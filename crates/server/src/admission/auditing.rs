@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use annals_core::access::ACCOUNT_PREFIX;
 use annals_core::projection::{Answer, Change};
-use annals_core::system_streams::{Kind, SystemStream};
+use annals_core::system_streams::{StreamKind, SystemStream};
 use annals_core::{Append, Command, Expected, Housekeeping, Outcome, Right, Role, StreamName};
 use annals_store::Store;
 use serde_json::Value;
@@ -24,9 +24,9 @@ use crate::status::Failure;
 
 /// The entries of a command that is being proposed. If this is dropped before [`PendingAudit::finish`],
 /// they are recorded with [`Decision::Unknown`].
-pub(super) struct PendingAudit<'a>(Option<Box<Entries<'a>>>);
+pub(super) struct PendingAudit<'a>(Option<Box<AuditEntries<'a>>>);
 
-struct Entries<'a> {
+struct AuditEntries<'a> {
     audit: &'a Audit,
     caller: &'a Caller,
     actions: Vec<Action>,
@@ -52,7 +52,7 @@ impl<'a> PendingAudit<'a> {
         let audit = &context.access.audit;
         let reserved = tokio::time::timeout_at(wait.patience.outcome.into(), audit.reserve(actions.len())).await;
         let reservation = reserved.map_err(|_elapsed| Failure::Overloaded)?;
-        Ok(PendingAudit(Some(Box::new(Entries { audit, caller, actions, reservation }))))
+        Ok(PendingAudit(Some(Box::new(AuditEntries { audit, caller, actions, reservation }))))
     }
 
     /// Records the entries, unless the command certainly had no effect. A denial has its own entry.
@@ -116,7 +116,7 @@ async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec
         Command::Import(import) => {
             let mut actions: Vec<Action> = Vec::new();
             for imported in &import.events {
-                if SystemStream::of(imported.stream.as_str()).is_some_and(|row| row.kind != Kind::Unlisted) {
+                if SystemStream::of(imported.stream.as_str()).is_some_and(|row| row.kind != StreamKind::Unlisted) {
                     actions.extend(write_action(&imported.stream));
                 }
             }
@@ -165,7 +165,7 @@ fn projection_action(change: &Change) -> Option<Action> {
 /// Returns the entry for an append to a stream, if that is audited.
 fn write_action(stream: &StreamName) -> Option<Action> {
     let row = SystemStream::of(stream.as_str())?;
-    let changes_permissions = stream.is_metastream() || row.kind == Kind::Settings;
+    let changes_permissions = stream.is_metastream() || row.kind == StreamKind::Settings;
     if changes_permissions {
         Some(Action::new(Right::WriteMetadata.operation(), stream.as_str()))
     } else if row.audited {
@@ -181,7 +181,7 @@ fn write_action(stream: &StreamName) -> Option<Action> {
 /// expects. The result is empty for other streams, and if that event is not known.
 async fn connector_actions(store: &Store, append: &Append, index: u32) -> Vec<Action> {
     let target = &append.targets[index as usize];
-    if SystemStream::of(target.stream.as_str()).is_none_or(|row| row.kind != Kind::ConnectorDefinitions) {
+    if SystemStream::of(target.stream.as_str()).is_none_or(|row| row.kind != StreamKind::ConnectorDefinitions) {
         return Vec::new();
     }
     let mut events = append.events.iter().filter(|(target, _)| *target == index);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_core::system_streams::{self, Kind};
+use annals_core::system_streams::{self, StreamKind};
 use annals_core::{Command, Housekeeping, Principal, StreamName};
 
 use crate::access::Caller;
@@ -73,12 +73,12 @@ impl Component {
 
     /// True for the component's streams and for their metadata.
     fn owns_stream(self, stream: &StreamName) -> bool {
-        let kinds: &[Kind] = match self {
-            Component::Accounts => &[Kind::Account, Kind::Audit],
-            Component::Audit => &[Kind::Audit],
-            Component::Backups => &[Kind::Backup],
-            Component::Groups => &[Kind::Group],
-            Component::Sessions => &[Kind::Session],
+        let kinds: &[StreamKind] = match self {
+            Component::Accounts => &[StreamKind::Account, StreamKind::Audit],
+            Component::Audit => &[StreamKind::Audit],
+            Component::Backups => &[StreamKind::Backup],
+            Component::Groups => &[StreamKind::Group],
+            Component::Sessions => &[StreamKind::Session],
             Component::Projections | Component::Scavenger => &[],
         };
         let described = stream.described();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use annals_core::access::{self, Grant, STRICT_ACL_LEVEL, account_stream, asked};
 use annals_core::projection::Step;
-use annals_core::system_streams::{Kind, SystemStream, Writers};
+use annals_core::system_streams::{StreamKind, SystemStream, Writers};
 use annals_core::{Command, Principal, Proof, Right, Role, StreamName};
 
 use super::author::{Author, Component};
@@ -70,7 +70,7 @@ fn check_caller(context: &Context, caller: &Caller, command: &Command) -> Result
         }
         Command::Tombstone { stream, .. } => {
             check(stream, Right::Delete)?;
-            if SystemStream::of(stream.as_str()).is_some_and(|row| row.kind == Kind::Audit) {
+            if SystemStream::of(stream.as_str()).is_some_and(|row| row.kind == StreamKind::Audit) {
                 // Nothing could be audited afterwards, and no account could be changed.
                 return Err(denied_to_all(context, caller, stream, Right::Delete));
             }
