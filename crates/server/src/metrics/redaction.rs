@@ -7,7 +7,7 @@
 use std::sync::LazyLock;
 
 use annals_core::group::GroupName;
-use prometheus::proto::{Metric, MetricFamily};
+use prometheus::proto::{Counter, Gauge, Metric, MetricFamily};
 use ring::hmac;
 use ring::rand::SystemRandom;
 
@@ -72,6 +72,9 @@ fn hide_names(series: &mut Metric) {
     // A pseudonym depends on all labels of its series, so it does not show which groups share a source.
     let identity = label_values(series).join("\n");
     let mut labels = series.take_label();
+    if labels.iter().any(|label| !PUBLIC_LABELS.contains(&label.name())) {
+        round_value(series);
+    }
     for label in &mut labels {
         if !PUBLIC_LABELS.contains(&label.name()) {
             let tag = hmac::sign(&KEY, identity.as_bytes());
@@ -80,6 +83,25 @@ fn hide_names(series: &mut Metric) {
         }
     }
     series.set_label(labels);
+}
+
+/// Rounds a gauge or a counter down to two significant digits. The exact lag of a new group, or the number
+/// of events that a projection has folded, is the length of a stream.
+fn round_value(series: &mut Metric) {
+    let mut gauge = Gauge::default();
+    gauge.set_value(two_digits(series.get_gauge().get_value()));
+    series.set_gauge(gauge);
+    let mut counter = Counter::default();
+    counter.set_value(two_digits(series.get_counter().get_value()));
+    series.set_counter(counter);
+}
+
+fn two_digits(value: f64) -> f64 {
+    if value < 100.0 {
+        return value;
+    }
+    let step = 10_f64.powf(value.log10().floor() - 1.0);
+    (value / step).floor() * step
 }
 
 fn label_values(series: &Metric) -> Vec<String> {
