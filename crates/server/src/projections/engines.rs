@@ -12,7 +12,7 @@ use annals_core::projection::Id;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::host::EngineHost;
+use super::host::{EngineHost, HostPool};
 use super::source::SourceFilter;
 use super::stats::Stats;
 use super::supervisor::Supervisor;
@@ -144,39 +144,6 @@ impl Turns {
         let semaphore = entry.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(self.per_account)));
         *entry = Arc::downgrade(&semaphore);
         semaphore
-    }
-}
-
-/// A fixed number of engines. Each lives as long as a projection uses it.
-pub(super) struct HostPool {
-    slots: Mutex<Vec<Weak<EngineHost>>>,
-    supervisor: Arc<Supervisor>,
-    quarantine: Option<Arc<HostPool>>,
-}
-
-impl HostPool {
-    fn new(size: usize, supervisor: Arc<Supervisor>, quarantine: Option<Arc<HostPool>>) -> HostPool {
-        HostPool { slots: Mutex::new(vec![Weak::new(); size]), supervisor, quarantine }
-    }
-
-    /// Returns the engines with the fewest users.
-    pub(super) fn least_used(&self, count: usize) -> Vec<Arc<EngineHost>> {
-        let mut hosts = self.all();
-        assert!(count <= hosts.len(), "no script uses more engines than a pool has");
-        hosts.sort_by_cached_key(Arc::strong_count);
-        hosts.truncate(count);
-        hosts
-    }
-
-    fn all(&self) -> Vec<Arc<EngineHost>> {
-        let new_host = || Arc::new(EngineHost::new(self.supervisor.clone(), self.quarantine.clone()));
-        let mut hosts = Vec::new();
-        for slot in self.slots.lock().iter_mut() {
-            let host = slot.upgrade().unwrap_or_else(new_host);
-            *slot = Arc::downgrade(&host);
-            hosts.push(host);
-        }
-        hosts
     }
 }
 

@@ -6,7 +6,7 @@
 //! effect: nothing of it was proposed.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use annals_projector::frames::{self, FrameError};
@@ -16,7 +16,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, ChildStdin, ChildStdout};
 use tokio::sync::Mutex;
 
-use super::engines::HostPool;
 use super::states::StateSource;
 use super::supervisor::{Supervision, Supervisor, Unconfined};
 use crate::status::Failure;
@@ -194,6 +193,39 @@ fn cpu_time_of(process: u32) -> Option<Duration> {
     let mut ticks = || fields.next()?.parse::<u64>().ok();
     let used = ticks()? + ticks()?;
     Some(Duration::from_millis(used * 1_000 / TICKS_PER_SECOND))
+}
+
+/// A fixed number of engines. Each lives as long as a projection uses it.
+pub(super) struct HostPool {
+    slots: parking_lot::Mutex<Vec<Weak<EngineHost>>>,
+    supervisor: Arc<Supervisor>,
+    quarantine: Option<Arc<HostPool>>,
+}
+
+impl HostPool {
+    pub(super) fn new(size: usize, supervisor: Arc<Supervisor>, quarantine: Option<Arc<HostPool>>) -> HostPool {
+        HostPool { slots: parking_lot::Mutex::new(vec![Weak::new(); size]), supervisor, quarantine }
+    }
+
+    /// Returns the engines with the fewest users.
+    pub(super) fn least_used(&self, count: usize) -> Vec<Arc<EngineHost>> {
+        let mut hosts = self.all();
+        assert!(count <= hosts.len(), "no script uses more engines than a pool has");
+        hosts.sort_by_cached_key(Arc::strong_count);
+        hosts.truncate(count);
+        hosts
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<EngineHost>> {
+        let new_host = || Arc::new(EngineHost::new(self.supervisor.clone(), self.quarantine.clone()));
+        let mut hosts = Vec::new();
+        for slot in self.slots.lock().iter_mut() {
+            let host = slot.upgrade().unwrap_or_else(new_host);
+            *slot = Arc::downgrade(&host);
+            hosts.push(host);
+        }
+        hosts
+    }
 }
 
 #[cfg(test)]
