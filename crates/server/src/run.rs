@@ -403,6 +403,12 @@ async fn follow_contact(context: Arc<Context>) {
     }
 }
 
+/// Returns the path patterns of the HTTP routes that the node serves itself. All others go to its
+/// [`crate::web::Site`].
+pub fn node_paths() -> Vec<&'static str> {
+    crate::http::node_routes().into_iter().map(|(path, _)| path).collect()
+}
+
 /// Writes the audit trail until the process stops.
 async fn audit(context: Arc<Context>) {
     let author = Author::Component(Component::Audit);

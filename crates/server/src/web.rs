@@ -41,11 +41,6 @@ pub(crate) struct ViaConsole;
 /// Makes the [`Site`] of a node, before the node listens.
 pub type MakeSite = Box<dyn FnOnce(&Shared) -> Site + Send>;
 
-/// Returns the path patterns of the HTTP routes that the node serves itself. All others go to its [`Site`].
-pub fn node_paths() -> Vec<&'static str> {
-    crate::http::node_routes().into_iter().map(|(path, _)| path).collect()
-}
-
 /// Returns a connection to a member. It has this node's certificate: use it only for what needs no rights.
 pub fn member(context: &Context, address: &str) -> Option<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;

@@ -37,7 +37,7 @@ fn every_rpc_has_a_row() {
 #[test]
 fn every_http_route_has_a_row() {
     let mut routes: Vec<_> =
-        annals_server::web::node_paths().into_iter().map(|path| ("GET", path.to_owned())).collect();
+        annals_server::run::node_paths().into_iter().map(|path| ("GET", path.to_owned())).collect();
     routes.extend(annals_console::routes());
 
     // A row counts for the most specific route that it matches.
