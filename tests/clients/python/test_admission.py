@@ -220,7 +220,7 @@ def test_changes_of_connectors_are_audited_by_name(client, url, tmp_path):
     name = fresh("c")
     definition = tmp_path / "connector.toml"
     definition.write_text(f'name = "{name}"\n[source]\ncategories = ["none"]\nfrom = "end"\n[target]\nkind = "http"\nurl = "https://example.invalid/"\n')
-    for arguments in (["apply", str(definition)], ["reset", name, "--to", "end", "--yes"], ["delete", name, "--yes"]):
+    for arguments in (["apply", str(definition), "--no-check"], ["reset", name, "--to", "end", "--yes"], ["delete", name, "--yes"]):
         command = [os.environ["ANNALS_BINARY"], "connector", *arguments, "--server", url]
         done = subprocess.run(command, text=True, capture_output=True)
         assert done.returncode == 0, done.stderr
