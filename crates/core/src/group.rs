@@ -17,7 +17,8 @@
 //!   members come and go.
 //! - A consumer never has more in flight than it has slots.
 //! - A consumer that may not receive a message has no effect on it. The message is *diverted*: it waits
-//!   for a consumer that may, or is *withheld* if there is none. It is not retried, parked or skipped.
+//!   for a consumer that may, or is *withheld* if there is none. It is not retried or skipped, and only
+//!   [`Group::park_withheld`] parks it.
 
 mod done;
 mod name;
@@ -401,6 +402,26 @@ impl Group {
             self.wait(message);
             self.free(message.key);
         }
+    }
+
+    /// Parks a message if it is withheld, or if it waits for its key. Returns `None` for any other message.
+    ///
+    /// One that waits for its key gets a key of its own, as in [`Group::set_aside`].
+    pub fn park_withheld(&mut self, place: Origin, reason: &str) -> Option<Park> {
+        if self.consumers.values().any(|consumer| consumer.reserved.contains(&place)) {
+            return None;
+        }
+        if let Some(message) = self.diverted.remove(&place) {
+            self.withheld -= 1;
+            return Some(self.park(message, reason.to_owned()));
+        }
+        let message = *self.waiting.get(&place)?;
+        if !self.pinned.as_mut()?.remove_if_busy(place, message.key) {
+            return None;
+        }
+        self.waiting.remove(&place);
+        let (Origin::Source(at) | Origin::Parked(at)) = place;
+        Some(self.park(Message { key: key(&at.to_be_bytes()), ..message }, reason.to_owned()))
     }
 
     /// Returns a consumer with a free slot, and the next message for it.

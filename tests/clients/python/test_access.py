@@ -256,6 +256,50 @@ def test_what_a_consumer_may_not_read_waits_for_another_and_holds_up_nothing(cli
     assert client.get_subscription_info(group, source).parked_message_count == 0
 
 
+def group_behind_private_events(client, writer, count, strategy, *consumers):
+    """Makes a group whose source has `count` events that only `writer` may read, and then a public one."""
+    category, group = f"py{uuid.uuid4().hex}", uuid.uuid4().hex
+    private, source = f"{category}-private", f"$ce-{category}"
+    acl = {"$acl": {"$r": writer.account.login}}
+    client.set_stream_metadata(private, metadata=acl, current_version=StreamState.ANY)
+    for done in range(0, count, 1000):
+        writer.append_to_stream(private, current_version=StreamState.ANY, events=events(min(1000, count - done)))
+    client.append_to_stream(f"{category}-public", current_version=StreamState.ANY, events=events(1, "Public"))
+    client.create_subscription_to_stream(group, source, from_end=False, resolve_links=True, consumer_strategy=strategy)
+    allow_consumers(client, source, group, *[consumer.account.login for consumer in consumers])
+    return group, source, private
+
+
+@pytest.mark.parametrize("strategy", ["RoundRobin", "Pinned"])
+def test_private_events_of_a_stranger_do_not_stop_a_group(client, ann, bob, strategy):
+    group, source, _ = group_behind_private_events(client, ann, 12_000, strategy, bob)
+    with bob.read_subscription_to_stream(group, source, timeout=30) as consumer:
+        assert next(consumer).type == "Public"
+    assert client.get_subscription_info(group, source).parked_message_count > 0
+
+
+def test_a_full_group_parks_nothing_that_an_absent_consumer_may_read(client, ann, bob):
+    group, source, _ = group_behind_private_events(client, ann, 12_000, "RoundRobin", ann, bob)
+    with bob.read_subscription_to_stream(group, source, timeout=30):
+        time.sleep(4)
+        info = client.get_subscription_info(group, source)
+    assert "WaitingForPermission" in info.status
+    assert info.parked_message_count == 0
+
+
+def test_an_event_that_is_deleted_while_it_is_withheld_is_not_delivered(client, ann, bob):
+    group, source, private = group_behind_private_events(client, ann, 1, "RoundRobin", bob)
+    with bob.read_subscription_to_stream(group, source, timeout=30) as limited:
+        assert next(limited).type == "Public"
+        client.tombstone_stream(private, current_version=StreamState.ANY)
+        client.append_to_stream(f"{private}2", current_version=StreamState.ANY, events=events(1, "Last"))
+    with client.read_subscription_to_stream(group, source, timeout=30) as consumer:
+        for event in consumer:
+            assert event.type != "T"
+            if event.type == "Last":
+                break
+
+
 def test_a_consumer_that_loses_its_permission_is_disconnected_and_its_events_go_to_the_others(client, ann, bob):
     stream, group = fresh(), uuid.uuid4().hex
     client.append_to_stream(stream, current_version=StreamState.NO_STREAM, events=events(2))

@@ -69,6 +69,19 @@ impl Pinned {
         Some(place)
     }
 
+    /// Removes a waiting message if its key is busy, which means that it is in no ready set. Returns true if it did.
+    pub(super) fn remove_if_busy(&mut self, place: Origin, key: u64) -> bool {
+        if !self.busy.contains(&key) {
+            return false;
+        }
+        let Some(places) = self.waiting.get_mut(&key) else { return false };
+        let is_removed = places.remove(&place);
+        if places.is_empty() {
+            self.waiting.remove(&key);
+        }
+        is_removed
+    }
+
     /// Records that no message of this key is in flight or being parked any more.
     pub(super) fn free(&mut self, key: u64) {
         self.busy.remove(&key);

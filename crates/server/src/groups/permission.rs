@@ -11,6 +11,8 @@
 //! A list is the `$r` in the `$acl` of a system stream without events. So only administrators change it,
 //! any client can, and it can be set before the group exists.
 
+use std::collections::HashSet;
+
 use annals_core::access::{self, OPS};
 use annals_core::group::GroupName;
 use annals_core::system_streams::CONNECTOR_WORKERS;
@@ -19,7 +21,7 @@ use annals_core::{Principal, Right, StreamName};
 use annals_reading::{RecordedEvent, ResolvedEvent, link_target, permits};
 use annals_store::{IndexName, Record, Store};
 
-use crate::access::Caller;
+use crate::access::{Caller, register};
 use crate::context::Context;
 use crate::status::Failure;
 
@@ -47,6 +49,49 @@ impl Context {
         let source = StreamName::new(group.source.clone())?;
         Ok(self.has_permission(caller, Right::Read, &source)?
             && is_consumer(self.node.store(), &principal, group, &source)?)
+    }
+
+    /// Returns those of `streams` that neither a connected consumer may read, nor any enabled account that
+    /// may consume from the group. Blocking.
+    ///
+    /// Administrators may read everything, so they count only if they are connected or on the group's list.
+    pub(crate) fn unreadable_for_group(
+        &self,
+        group: &GroupName,
+        connected: &[Caller],
+        streams: HashSet<StreamName>,
+    ) -> Result<HashSet<StreamName>, Failure> {
+        let store = self.node.store();
+        let source = StreamName::new(group.source.clone())?;
+        let list = consumers_stream(group);
+        let mut consumers = Vec::new();
+        for stored in register::list(store)? {
+            let principal: &Principal = &stored.principal;
+            let counts = if principal.is_admin() {
+                is_listed(store, principal, &list)? == Some(true)
+            } else {
+                is_consumer(store, principal, group, &source)? && permits(store, principal, Right::Read, &source)?
+            };
+            if counts && !stored.account.disabled {
+                consumers.push(stored.principal);
+            }
+        }
+
+        let mut unreadable = HashSet::new();
+        'streams: for stream in streams {
+            for caller in connected {
+                if self.has_permission(caller, Right::Read, &stream)? {
+                    continue 'streams;
+                }
+            }
+            for principal in &consumers {
+                if permits(store, principal, Right::Read, &stream)? {
+                    continue 'streams;
+                }
+            }
+            unreadable.insert(stream);
+        }
+        Ok(unreadable)
     }
 }
 

@@ -6,11 +6,12 @@
 //! most one read and one checkpoint at a time. Failed ones are tried again a little later.
 //!
 //! [`parked`] has what the task does with parked messages, [`statistics`] what it tells of itself, and
-//! [`permissions`] which consumer may get which message.
+//! [`permissions`] which consumer may get which message. [`withheld`] handles those that none may get.
 
 mod parked;
 mod permissions;
 mod statistics;
+mod withheld;
 
 use std::collections::{HashMap, HashSet};
 use std::pin::Pin;
@@ -66,6 +67,8 @@ enum Done {
     /// The replayed messages before this revision were removed from the parked ones.
     Replayed(u64, Result<(), Failure>),
     Backlog(Result<Backlog, Failure>),
+    /// The streams that no consumer may read, and the id of the next consumer when the search began.
+    Unreadable(ConsumerId, Result<HashSet<StreamName>, Failure>),
 }
 
 struct Runner {
@@ -82,6 +85,10 @@ struct Runner {
     permissions_as_of: Position,
     /// The time since which events are withheld without having been offered again.
     withheld_since: Option<Duration>,
+    /// The earliest time of the next search for events that no consumer may read. `None` during a search.
+    next_search: Option<Duration>,
+    /// True if loaded events may have waited for a permission, and so may have been deleted since.
+    may_be_stale: bool,
     /// The revision of the last checkpoint.
     checkpoint: Option<Revision>,
     /// True if a checkpoint was written. A group that begins in the middle has a place but no
@@ -149,6 +156,8 @@ async fn serve(
         consumers: Consumers::new(settings.extra_statistics),
         permissions_as_of: Position::START,
         withheld_since: None,
+        next_search: Some(Duration::ZERO),
+        may_be_stale: false,
         source: StreamName::new(definition.name.source.clone())?,
         definition,
         began,
@@ -205,17 +214,32 @@ impl Runner {
     }
 
     fn deliver(&mut self) {
-        for Delivery { consumer, message } in self.permitted_deliveries() {
+        let deliveries = self.permitted_deliveries();
+        self.may_be_stale = self.group.withheld() > 0 || (self.may_be_stale && !self.loaded.is_empty());
+        for Delivery { consumer, message } in deliveries {
+            if self.may_be_stale
+                && let Err(failure) = self.drop_deleted_target(message.place)
+            {
+                // The message is in flight, so it is retried after its timeout.
+                tracing::warn!(group = %self.definition.name, failure = failure.message(), "an event cannot be checked for deletion");
+                continue;
+            }
             if let Some(loaded) = self.loaded.get(&message.place) {
                 self.consumers.send(consumer, loaded, message.retries);
             }
         }
     }
 
-    fn read(&mut self) {
+    /// Returns true if the group can take another batch from its source.
+    fn has_room(&self) -> bool {
         let bytes_max = if self.group.withheld() > 0 { LOADED_BYTES_WITHHOLDING } else { LOADED_BYTES };
-        let has_room = self.group.room() >= self.definition.settings.read_batch && self.loaded_bytes < bytes_max;
-        if has_room && let Some(reading) = self.feed.read(self.context.node.store(), &self.definition) {
+        self.group.room() >= self.definition.settings.read_batch && self.loaded_bytes < bytes_max
+    }
+
+    fn read(&mut self) {
+        if self.has_room()
+            && let Some(reading) = self.feed.read(self.context.node.store(), &self.definition)
+        {
             self.beside.push(Box::pin(async move { Done::Read(reading.await) }));
         }
     }
@@ -287,6 +311,7 @@ impl Runner {
             Done::Park(park, written) => self.finish_parking(park, written),
             Done::Parked(end, read) => self.deliver_again(end, read),
             Done::Replayed(end, removed) => self.finish_round(end, &removed),
+            Done::Unreadable(next_consumer, streams) => self.park_unreadable(next_consumer, streams),
             Done::Backlog(read) => {
                 self.reading_backlog = false;
                 self.backlog = read.unwrap_or(self.backlog);
@@ -357,7 +382,8 @@ impl Runner {
         for gone in self.consumers.gone() {
             self.leave(gone);
         }
-        // First, so that the messages of a consumer without permission do not time out.
+        self.search_unreadable();
+        // Before the timeouts, so that the messages of a consumer without permission do not time out.
         self.recheck_permissions();
         for park in self.group.expire(now) {
             self.park(park);

@@ -669,7 +669,7 @@ fn projections(config: &Config) -> Vec<Limit> {
             ),
             None,
             "`server/groups/runner`",
-            "later events wait",
+            "the oldest are parked if no consumer of the group may read them; otherwise later events wait",
         ),
     ]
 }

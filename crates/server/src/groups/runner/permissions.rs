@@ -14,7 +14,7 @@ use crate::access::Caller;
 use crate::groups::permission::required_stream;
 
 /// The interval at which events that no consumer may read are offered again.
-const RECHECK_EVERY: Duration = Duration::from_secs(5);
+pub(super) const RECHECK_EVERY: Duration = Duration::from_secs(5);
 
 impl Runner {
     /// Returns the messages to deliver now, each for a consumer that may read it.

@@ -1,0 +1,111 @@
+//! Events that wait because no connected consumer may read them.
+//!
+//! Anybody who may create a stream in a category can add such events to a group on that category. They
+//! must not stop the group, so a group that is full of them parks the oldest.
+//!
+//! Invariants
+//! - Nothing is parked here while the group has room.
+//! - An event is not parked here if a connected consumer may read it, or an account that is a consumer of
+//!   the group and is not connected.
+
+use std::collections::HashSet;
+use std::time::SystemTime;
+
+use annals_core::group::{ConsumerId, Origin, WITHHELD_MAX};
+use annals_core::{StreamName, Timestamp};
+use annals_reading::{RecordedEvent, shows, view};
+
+use super::permissions::RECHECK_EVERY;
+use super::{Done, Runner};
+use crate::access::Caller;
+use crate::blocking::blocking;
+use crate::groups::permission::required_stream;
+use crate::status::Failure;
+
+/// The most events that are parked at once.
+const PARKED_AT_ONCE: usize = 1_000;
+
+const REASON: &str = "No consumer of the group may read this event, and too many such events were waiting.";
+
+impl Runner {
+    /// Starts a search for streams that no consumer may read, if withheld events have stopped the group.
+    pub(super) fn search_unreadable(&mut self) {
+        let now = self.now();
+        let is_due = self.next_search.is_some_and(|next| now >= next);
+        if !is_due || self.group.withheld() == 0 || self.has_room() || !self.parking.is_empty() {
+            return;
+        }
+        // A group that is full because its consumers are slow gets room when they answer.
+        let (_, _, in_flight) = self.group.sizes();
+        if in_flight > 0 && self.group.withheld() < WITHHELD_MAX {
+            return;
+        }
+
+        let streams: HashSet<StreamName> =
+            self.loaded.values().filter_map(|loaded| required_stream(&loaded.event, &self.source)).collect();
+        let connected: Vec<Caller> =
+            self.consumers.ids().into_iter().filter_map(|id| self.consumers.caller(id).cloned()).collect();
+        let context = self.context.clone();
+        let name = self.definition.name.clone();
+        let next_consumer = self.consumers.next();
+        self.next_search = None;
+        self.beside.push(Box::pin(async move {
+            let found = blocking(move || context.unreadable_for_group(&name, &connected, streams)).await;
+            Done::Unreadable(next_consumer, found)
+        }));
+    }
+
+    /// Parks the oldest events of the streams that a search has found.
+    pub(super) fn park_unreadable(&mut self, next_consumer: ConsumerId, found: Result<HashSet<StreamName>, Failure>) {
+        let now = self.now();
+        self.next_search = Some(now + RECHECK_EVERY);
+        let streams = match found {
+            Ok(streams) => streams,
+            Err(failure) => {
+                tracing::warn!(group = %self.definition.name, failure = failure.message(), "the permissions of consumers cannot be read");
+                return;
+            }
+        };
+        // A consumer that has joined during the search may be allowed to read them.
+        if next_consumer != self.consumers.next() {
+            self.next_search = Some(now);
+            return;
+        }
+
+        let mut places: Vec<Origin> = Vec::new();
+        for (place, loaded) in &self.loaded {
+            if required_stream(&loaded.event, &self.source).is_some_and(|stream| streams.contains(&stream)) {
+                places.push(*place);
+            }
+        }
+        places.sort_unstable();
+        let mut events: usize = 0;
+        for place in places {
+            if events == PARKED_AT_ONCE {
+                break;
+            }
+            if let Some(park) = self.group.park_withheld(place, REASON) {
+                self.park(park);
+                events += 1;
+            }
+        }
+        if events > 0 {
+            tracing::warn!(group = %self.definition.name, events, "events are parked because no consumer may read them");
+            self.next_search = Some(now);
+        }
+    }
+
+    /// Removes the event that a link leads to, if it was deleted after it was loaded. The consumer then
+    /// gets only the link, as a reader does.
+    pub(super) fn drop_deleted_target(&mut self, place: Origin) -> Result<(), Failure> {
+        let Some(loaded) = self.loaded.get_mut(&place) else { return Ok(()) };
+        let (Some(_), Some(RecordedEvent::Written(target))) = (&loaded.event.link, &loaded.event.event) else {
+            return Ok(());
+        };
+        let stream = view(self.context.node.store(), &target.stream_name(), Timestamp::from(SystemTime::now()))?;
+        if !shows(&stream, target) {
+            loaded.event.event = None;
+        }
+        Ok(())
+    }
+}
