@@ -122,7 +122,7 @@ pub fn is_projection_reader(store: &Store, principal: &Principal, name: &Name) -
     })
 }
 
-/// True if a principal supplied the script of a projection, and that of its rebuild if it has one. Blocking.
+/// True if a principal is the owner in the definition of a projection, and in that of its rebuild. Blocking.
 ///
 /// # Errors
 /// [`Error::Store`].

@@ -166,7 +166,7 @@ def test_a_deployer_folds_what_it_may_read_of_a_category(p, client, url):
 
 
 @with_users
-def test_the_owner_changes_only_with_another_script(p, client, url):
+def test_the_owner_never_changes(p, client, url):
     script = p.text("fromStream('<S>')\n" + COUNTING)
     account = Account(url, "$ops")
     with account.connect() as owner:
@@ -180,10 +180,18 @@ def test_the_owner_changes_only_with_another_script(p, client, url):
         p.restart()
         assert owner_of(url, p.name) == account.login
 
+        # A browser turns a lone carriage return into a line feed.
+        owner.update_projection(p.name, query=script.replace("\n", "\r"))
+        succeeds(url, "projection", "rebuild", p.name, "--file", "-", stdin=script)
+        assert owner_of(url, p.name) == account.login
         p.update(script + " // reviewed")
-        assert owner_of(url, p.name) == "admin"
-        with denied():
-            owner.get_projection_state(p.name)
+        assert owner_of(url, p.name) == account.login
+        owner.get_projection_state(p.name)
+
+    # Nor does the script of a disabled account pass to the administrator who saves it.
+    succeeds(url, "user", "disable", account.login)
+    assert annals(url, "projection", "edit", p.name, "--file", "-", stdin=script).returncode != 0
+    assert owner_of(url, p.name) == account.login
 
 
 @with_users

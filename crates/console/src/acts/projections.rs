@@ -59,8 +59,8 @@ pub(super) async fn edit<'a>(visit: &'a Visit, form: &mut ActForm) -> Planned<'a
         (dry_run(visit, &script, Some(name)).await?)
         @if is_foreign {
             p.notice.warning {
-                "This projection belongs to " b { (owner) } ". If you save a changed script, you become its owner, \
-                 and all of the script runs with your permissions."
+                "This projection belongs to " b { (owner) } ". The script runs with the permissions of that account, \
+                 which can also read it and change it."
             }
         }
     };

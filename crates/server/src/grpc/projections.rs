@@ -121,7 +121,7 @@ async fn create(context: &Shared, caller: &Caller, request: CreateReq) -> Result
     Ok(Change::Create { name, mode, emits, definition })
 }
 
-async fn update(context: &Shared, caller: &Caller, request: UpdateReq) -> Result<Change, Failure> {
+async fn update(context: &Shared, _: &Caller, request: UpdateReq) -> Result<Change, Failure> {
     use update_req::options::EmitOption;
     let options = request.options.ok_or_else(|| Failure::invalid("options", "options is missing"))?;
     let (name, query) = (name(options.name)?, options.query);
@@ -131,7 +131,7 @@ async fn update(context: &Shared, caller: &Caller, request: UpdateReq) -> Result
         None => return Err(Failure::invalid("emit_option", "emit_option is missing")),
     };
     let (before, definition) = changes::current(context, name.as_str()).await?;
-    let definition = changes::with_script(definition, caller, query);
+    let definition = changes::with_script(definition, query);
     let definition = changes::check(context, name.as_str(), definition, emits.unwrap_or(before.emits)).await?;
     Ok(Change::Update { name, definition, emits })
 }

@@ -88,15 +88,13 @@ pub(crate) fn run_as(caller: &Caller) -> Option<String> {
     Some(caller.name().to_owned()).filter(|name| !name.is_empty())
 }
 
-/// Returns a definition with the script that a caller has sent. The caller becomes the owner only if the script is
-/// another one: clients and the console send the present script back when they change an option or start a rebuild,
-/// and that must not give the script the sender's permissions.
-pub(crate) fn with_script(definition: Definition, caller: &Caller, script: String) -> Definition {
-    // Browsers and editors change the ends of lines.
-    let old_lines = definition.query.trim().lines().map(str::trim_end);
-    let is_same = old_lines.eq(script.trim().lines().map(str::trim_end));
-    let run_as = if is_same { definition.run_as.clone() } else { run_as(caller) };
-    Definition { query: script, run_as, ..definition }
+/// Returns a definition with another script and the same owner.
+///
+/// The sender never becomes the owner. Clients and the console send back a script that the owner wrote, and no
+/// comparison of texts can tell that from a script of the sender's own. Keeping the owner gives nobody more
+/// permissions, because only the owner and administrators may send a script.
+pub(crate) fn with_script(definition: Definition, script: String) -> Definition {
+    Definition { query: script, ..definition }
 }
 
 /// Returns a projection with every change that was acknowledged, and its definition.

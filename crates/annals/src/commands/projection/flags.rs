@@ -193,7 +193,7 @@ Examples:
     #[command(after_help = "\
 The new script folds the events that come next into the old states. To fold all events again,
 use `rebuild` instead. What has failed is tried again. If the script has an error, the old one stays.
-If the script differs from the present one, you become the owner: it runs with your permissions.
+The owner stays the same: the script runs with the owner's permissions.
 
 Examples:
   annals projection edit totals --file totals.js

@@ -322,7 +322,7 @@ async fn rebuild(context: &Shared, request: Request<RebuildRequest>) -> Result<R
         )));
     }
     let definition = match script {
-        Some(script) => changes::with_script(old, &caller, script),
+        Some(script) => changes::with_script(old, script),
         None => old,
     };
     let definition = Definition { rebuild_rate: NonZero::new(events_per_second), ..definition };
