@@ -38,7 +38,7 @@ use std::sync::Arc;
 use bytes::{BufMut, BytesMut};
 
 pub(crate) use self::change::decide_change;
-pub use self::change::{Change, Ending};
+pub use self::change::{Change, Ending, UPDATED};
 pub use self::emitted::{cause_of, emitted_id};
 pub use self::failed::{FAILED_PARTITIONS_MAX, FailedPartition};
 pub use self::inline::Inline;

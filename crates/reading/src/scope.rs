@@ -76,7 +76,8 @@ pub fn permits(store: &Store, principal: &Principal, right: Right, stream: &Stre
 }
 
 /// Decides a read of a stream by the projections to which it may belong: the reader needs the permission on
-/// all of them. None if there is no such projection, or if the stream has results and its own list of readers.
+/// all of them, including deleted ones. None if no deleted one forbids the read and there is no other such projection,
+/// or if the stream has results and its own list of readers.
 fn permits_through_projections(
     store: &Store,
     principal: &Principal,
@@ -84,6 +85,10 @@ fn permits_through_projections(
     own: Option<&Acl>,
 ) -> Result<Option<bool>, Error> {
     let has_own_readers = own.is_some_and(|acl| acl.names(Right::Read).is_some());
+    if !has_own_readers && is_closed_by_deleted_projection(store, principal, stream)? {
+        return Ok(Some(false));
+    }
+
     let mut permitted = None;
     for projection in store.projections().iter().filter(|projection| projection.name.has_stream(stream)) {
         if has_own_readers && *stream != projection.name.definitions() {
@@ -95,6 +100,37 @@ fn permits_through_projections(
         permitted = Some(true);
     }
     Ok(permitted)
+}
+
+/// True if a stream may have been left by a deleted projection that the principal neither owned nor may read.
+/// The stream of definitions outlives a projection, and has its last owner and its readers. Blocking.
+fn is_closed_by_deleted_projection(store: &Store, principal: &Principal, stream: &StreamName) -> Result<bool, Error> {
+    let Some(rest) = stream.as_str().strip_prefix(projection::STREAMS) else { return Ok(false) };
+    let registry = store.projections();
+
+    // The name of a projection ends at a hyphen, or with the name of the stream.
+    let name_ends = rest.match_indices('-').map(|(at, _)| at).chain(std::iter::once(rest.len()));
+    for end in name_ends {
+        let Ok(name) = Name::new(&rest[..end]) else { continue };
+        if !name.has_stream(stream) || registry.named(name.as_str()).is_some() {
+            continue;
+        }
+
+        // A stream with this name may also hold the results of another projection.
+        let definitions = name.definitions();
+        let Some(last) = store.head(&definitions)?.last else { continue };
+        let Some(record) = store.record_at(&definitions, last)? else { continue };
+        if record.event_type() != projection::UPDATED {
+            continue;
+        }
+
+        let owner = owner_in(record.data_slice());
+        let was_owner = principal.is_known() && owner.as_ref() == Some(&principal.name);
+        if !was_owner && !is_projection_reader(store, principal, &name)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// True if a principal may read the states, results, failure reasons and scripts of a projection. Blocking.

@@ -195,6 +195,25 @@ def test_the_owner_never_changes(p, client, url):
 
 
 @with_users
+def test_the_results_of_a_deleted_projection_stay_closed(p, client, url):
+    secret = p.name + "-secret"
+    results = f"$projections-{secret}-result"
+    p.append("A")
+    p.create(COUNT + ".outputState()")
+    client.create_projection(name=secret, query=p.text(COUNT + ".outputState()"))
+    client.get_projection_state(f"$atleast-{p.position}@{secret}")
+    succeeds(url, "projection", "delete", secret, "--yes")
+    assert len(p.read(results)) == 1
+    account = Account(url)
+    succeeds(url, "projection", "grant", p.name, account.login)
+    with account.connect() as reader:
+        eventually(lambda: p.name in names(reader), True)
+        assert len(reader.get_stream(f"$projections-{p.name}-result")) == 1
+        with denied():
+            reader.get_stream(results)
+
+
+@with_users
 def test_an_inline_projection_stops_when_its_owner_loses_the_permission(p, url):
     account = Account(url, "$admins")
     with account.connect() as owner:

@@ -18,7 +18,8 @@ use crate::seeded::{self, Bug};
 use crate::{Expected, Outcome, Position, Revision, StreamName};
 
 const CREATED: &str = "$ProjectionCreated";
-const UPDATED: &str = "$ProjectionUpdated";
+/// The type of the events that hold the definitions of a projection.
+pub const UPDATED: &str = "$ProjectionUpdated";
 const CHANGED: &str = "$ProjectionChanged";
 pub(super) const DELETED: &str = "$ProjectionDeleted";
 
