@@ -214,6 +214,25 @@ def test_the_results_of_a_deleted_projection_stay_closed(p, client, url):
 
 
 @with_users
+def test_a_reset_truncates_only_what_the_owner_could(p, client, url):
+    account = Account(url, "$deployers")
+    acl = {"$r": "$all", "$w": account.login, "$d": "$admins", "$mw": "$admins"}
+    client.set_stream_metadata(p.out, metadata={"$acl": acl})
+    p.append("A")
+    with account.connect() as owner:
+        script = p.text("fromStream('<S>').when({A: (s, e) => { emit('<OUT>', 'B', {}) }})")
+        owner.create_projection(name=p.name, query=script, emit_enabled=True)
+        assert [event.stream_position for event in p.read()] == [0]
+        owner.reset_projection(p.name)
+        assert "$d or $mw" in p.fault()
+        assert [event.stream_position for event in client.get_stream(p.out)] == [0]
+
+        client.set_stream_metadata(p.out, metadata={"$acl": {**acl, "$d": account.login}})
+        owner.enable_projection(p.name)
+        eventually(lambda: [event.stream_position for event in client.get_stream(p.out)], [1])
+
+
+@with_users
 def test_an_inline_projection_stops_when_its_owner_loses_the_permission(p, url):
     account = Account(url, "$admins")
     with account.connect() as owner:

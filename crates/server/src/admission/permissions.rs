@@ -34,7 +34,7 @@ pub(super) fn check(
         Author::Component(_) | Author::ComponentFor(..) => Ok(None),
         Author::Projection { owner } => match command {
             Command::Project(step) => {
-                check_step(context, author, step)?;
+                check_step(context, author, owner, step)?;
                 Ok(owner.cloned())
             }
             Command::Append(_)
@@ -173,14 +173,33 @@ fn check_account_change(
 ///
 /// A script can take the name of a stream from an event that any account has written. Metadata streams
 /// and snapshots are system streams too.
-fn check_step(context: &Context, author: Author<'_>, step: &Step) -> Result<(), Failure> {
-    let registry = context.node.store().projections();
+///
+/// Also rejects a step that truncates a stream other than the projection's own, unless the owner could hide the
+/// same events by deleting the stream or by writing its metadata. `apply` does not check that.
+fn check_step(
+    context: &Context,
+    author: Author<'_>,
+    owner: Option<&Arc<Principal>>,
+    step: &Step,
+) -> Result<(), Failure> {
+    let store = context.node.store();
+    let registry = store.projections();
     // Its name tells which streams are its own. The runner has the projection from this registry.
     let Some(projection) = registry.get(step.projection) else { return Err(Failure::NotReady) };
-    match step.foreign_streams(&projection.name).find(StreamName::is_system) {
-        Some(stream) => Err(denied(context, author, &stream, Right::Write, "projections write no system streams")),
-        None => Ok(()),
+    if let Some(stream) = step.foreign_streams(&projection.name).find(StreamName::is_system) {
+        return Err(denied(context, author, &stream, Right::Write, "projections write no system streams"));
     }
+
+    let Some(owner) = owner else { return Ok(()) };
+    for (stream, _) in &step.truncated {
+        let may_truncate = projection.name.has_stream(stream)
+            || annals_reading::permits(store, owner, Right::Delete, stream)?
+            || annals_reading::permits(store, owner, Right::WriteMetadata, stream)?;
+        if !may_truncate {
+            return Err(denied(context, author, stream, Right::Delete, "the owner may not truncate the stream"));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the failure for a missing permission. It is audited if the author is a caller.

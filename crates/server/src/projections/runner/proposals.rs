@@ -162,6 +162,10 @@ fn rejection_of_event(failure: Failure) -> Result<EventFailure, Interruption> {
             let why = format!("it links to the stream {stream}, which its owner may not read");
             Ok(EventFailure::new(FailureKind::Input, why))
         }
+        Failure::AccessDenied { operation, stream, .. } if operation == Right::Delete.operation() => {
+            let why = format!("its owner needs $d or $mw to truncate the stream {stream} after a reset");
+            Ok(EventFailure::target(&stream, why))
+        }
         Failure::AccessDenied { stream, .. } => {
             Ok(EventFailure::target(&stream, format!("its owner may not write to the stream {stream}")))
         }
