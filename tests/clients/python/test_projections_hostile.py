@@ -233,6 +233,13 @@ def test_a_reset_truncates_only_what_the_owner_could(p, client, url):
 
 
 @with_users
+def test_a_denied_deletion_leaves_the_projection_running(p, url):
+    p.create(COUNT)
+    assert is_denied(Account(url, "$ops").url, "projection", "delete", p.name, "--yes")
+    assert p.statistics().status == "Running"
+
+
+@with_users
 def test_an_inline_projection_stops_when_its_owner_loses_the_permission(p, url):
     account = Account(url, "$admins")
     with account.connect() as owner:

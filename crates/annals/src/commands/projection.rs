@@ -197,18 +197,26 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Delete { name, emitted_streams, consent } => {
             let more = if emitted_streams { " and the streams that it emitted to" } else { "" };
             consent.ask(&format!("this deletes the projection {name} with all its states{more}"), &name)?;
-            if projections.info(&name).await?.is_running() {
-                projections.disable(&name).await?;
-            }
-            if emitted_streams {
-                projections.delete_with_emitted(&name).await?;
-            } else {
-                projections.delete(&name).await?;
-            }
+            stop_and_delete(&projections, &name, emitted_streams).await?;
             changed(name, "is deleted", None, format)?;
         }
     }
     Ok(())
+}
+
+/// Deletes a projection, and disables it if that is needed. The deletion is tried first, because operators may
+/// disable projections that they may not delete.
+async fn stop_and_delete(projections: &Projections, name: &str, emitted_streams: bool) -> Result<(), Error> {
+    let Err(error) = delete(projections, name, emitted_streams).await else { return Ok(()) };
+    if matches!(error, Error::AccessDenied(_)) || !projections.info(name).await?.is_running() {
+        return Err(error);
+    }
+    projections.disable(name).await?;
+    delete(projections, name, emitted_streams).await
+}
+
+async fn delete(projections: &Projections, name: &str, emitted_streams: bool) -> Result<(), Error> {
+    if emitted_streams { projections.delete_with_emitted(name).await } else { projections.delete(name).await }
 }
 
 /// Reads a script from a file or from standard input.

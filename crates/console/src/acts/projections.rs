@@ -128,6 +128,11 @@ pub(super) async fn change<'a>(visit: &'a Visit, form: &mut ActForm, act: &str) 
             "delete-projection" => {
                 let effect = says("It is removed with all its states. Events that it has emitted stay.");
                 let work = async move {
+                    // The deletion is tried first: operators may disable projections that they may not delete.
+                    let first_attempt = projections.delete(name).await;
+                    if matches!(first_attempt, Ok(()) | Err(annals_client::Error::AccessDenied(_))) {
+                        return first_attempt;
+                    }
                     projections.disable(name).await?;
                     projections.delete(name).await
                 };

@@ -171,14 +171,14 @@ impl Lane {
             (OnError::Skip, _) => {}
             (OnError::Isolate, Some(partition)) if can_isolate => {
                 let (name, position) = (&projection.name, event.position);
-                tracing::warn!(projection = %name, position, reason = reason.as_str(), "a partition stands still");
+                tracing::warn!(projection = %name, position, reason = log.loggable(&reason), "a partition stands still");
                 let failure =
                     FailedPartition { through: self.feed.through(0), reason, failed_with: Some(projection.definition) };
                 step.failures.push((partition, Some(failure)));
             }
             (OnError::Isolate | OnError::Stop | OnError::Unset, _) if self.rejects(log, &event, failure) => {
                 let name = &projection.name;
-                tracing::warn!(projection = %name, position = event.position, reason = reason.as_str(), "an event is rejected");
+                tracing::warn!(projection = %name, position = event.position, reason = log.loggable(&reason), "an event is rejected");
                 self.feed.reject_next();
             }
             (OnError::Isolate | OnError::Stop | OnError::Unset, _) => {

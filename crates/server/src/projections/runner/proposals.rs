@@ -120,10 +120,16 @@ impl Proposals {
         Ok(Ok(()))
     }
 
+    /// Returns the text for the node's log in place of a failure reason. A reason may quote events, and operators
+    /// can read the log without the permission to read the projection.
+    pub(super) fn loggable<'a>(&self, reason: &'a Reason) -> &'a str {
+        if self.context.access.is_required() { "see `annals projection show`" } else { reason.as_str() }
+    }
+
     /// Stops a generation because it cannot go on.
     pub(super) async fn fault(&mut self, generation: u32, why: &str) -> Interruption {
         let (projection, reason) = (&self.projection.name, Reason::new(why));
-        tracing::warn!(%projection, generation, reason = reason.as_str(), "a projection stands still");
+        tracing::warn!(%projection, generation, reason = self.loggable(&reason), "a projection stands still");
         self.end(generation, Ending::Faulted(reason)).await
     }
 
