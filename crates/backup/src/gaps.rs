@@ -17,6 +17,7 @@ use crate::line::Traveller;
 
 /// For each `$tb` that is beyond the events before it, by its line or position in the source: the revision with which
 /// its stream continues. `None` if that event has no revision. There is no entry if the stream does not continue.
+/// The revision is raised by the size of later gaps below the `$tb`, so that its distance from the `$tb` counts events.
 pub type Continuations = HashMap<u64, Option<u64>>;
 
 /// Follows the revisions of every stream of a source. It needs some tens of bytes for each stream.
@@ -32,6 +33,8 @@ pub struct GapFinder<'a> {
     /// The continuations that an earlier pass over the source has found. `None` if there was no such pass.
     previewed: Option<Continuations>,
     continuations: Continuations,
+    /// With [`Placing::Next`], the first revision in the source of each stream that begins after revision 0.
+    late_starts: HashMap<String, u64>,
     incomplete: BTreeSet<String>,
 }
 
@@ -39,12 +42,16 @@ pub struct GapFinder<'a> {
 struct SourceStream {
     /// The revision that its next event has if none is missing.
     next: u64,
+    /// True if an event of it has come.
+    has_begun: bool,
     /// The number of events that it had in the target, if that was looked up.
     events_in_target: Option<u64>,
     /// True if it was deleted, or had metadata that can have hidden events.
     had_retention: bool,
     /// Each `$tb` beyond `next`, with its place in the source.
     open_truncations: Vec<(u64, u64)>,
+    /// Those that hide the event after them, so that they can span a later gap.
+    spanning_truncations: Vec<(u64, u64)>,
 }
 
 impl<'a> GapFinder<'a> {
@@ -59,6 +66,7 @@ impl<'a> GapFinder<'a> {
             is_preview: false,
             previewed: None,
             continuations: Continuations::new(),
+            late_starts: HashMap::new(),
             incomplete: BTreeSet::new(),
         }
     }
@@ -71,7 +79,8 @@ impl<'a> GapFinder<'a> {
     /// Returns a finder for a second pass over the same source, which knows what this one has found ahead.
     #[must_use]
     pub fn restart(self) -> Self {
-        GapFinder { previewed: Some(self.continuations), ..GapFinder::new(self.target, self.placing, self.allows_gaps) }
+        let fresh = GapFinder::new(self.target, self.placing, self.allows_gaps);
+        GapFinder { previewed: Some(self.continuations), late_starts: self.late_starts, ..fresh }
     }
 
     /// Returns the streams of applications that lack events, or may lack them, in alphabetical order.
@@ -103,9 +112,18 @@ impl<'a> GapFinder<'a> {
         let expected = stream.next;
         let revision = event.revision.unwrap_or(expected);
         stream.next = revision.saturating_add(1);
+        let is_first = !stream.has_begun;
+        stream.has_begun = true;
+        let truncations = std::mem::take(&mut stream.open_truncations);
+
+        if is_first && self.placing == Placing::Next && event.revision > Some(0) {
+            self.late_starts.insert(event.stream.clone(), revision);
+        }
+        if revision > expected {
+            self.discount_gap(&event.stream, expected, revision);
+        }
 
         // Without a preview, a `$tb` before this event was translated as if all events below it were gone.
-        let truncations = std::mem::take(&mut stream.open_truncations);
         let is_only_pass = !self.is_preview && self.previewed.is_none();
         let has_guessed = self.allows_gaps && is_only_pass && is_of_application(&event.stream);
         for (before, place) in truncations {
@@ -117,6 +135,9 @@ impl<'a> GapFinder<'a> {
                 )));
             }
             self.continuations.insert(place, event.revision);
+            if revision < before {
+                self.stream(&event.stream).spanning_truncations.push((before, place));
+            }
         }
 
         if revision > expected {
@@ -125,13 +146,26 @@ impl<'a> GapFinder<'a> {
         Ok(())
     }
 
+    /// Leaves the missing revisions `start..end` of a stream out of the events that each earlier `$tb` hides.
+    fn discount_gap(&mut self, name: &str, start: u64, end: u64) {
+        let mut truncations = std::mem::take(&mut self.stream(name).spanning_truncations);
+        for (before, place) in &truncations {
+            let missing = end.min(*before).saturating_sub(start);
+            if let Some(Some(continuation)) = self.continuations.get_mut(place) {
+                *continuation = continuation.saturating_add(missing);
+            }
+        }
+        truncations.retain(|(before, _)| *before > end);
+        self.stream(name).spanning_truncations = truncations;
+    }
+
     async fn observe_metadata(&mut self, described: &str, incoming: &Incoming) -> Result<(), Error> {
         let event = &incoming.event;
         if event.event_type != METADATA_TYPE {
             return Ok(());
         }
         let before = truncation(event);
-        if before.is_some() {
+        if truncation_or_deletion(event).is_some() {
             self.look_up(described).await?;
         }
 
@@ -175,6 +209,11 @@ impl<'a> GapFinder<'a> {
     /// Returns the number of events that a stream had in the target, if the finder had to look it up.
     pub(crate) fn events_in_target(&self, stream: &str) -> Option<u64> {
         self.streams.get(stream)?.events_in_target
+    }
+
+    /// Returns the first revision of a stream in the source, if it is known and above 0. Only for [`Placing::Next`].
+    pub(crate) fn late_start(&self, stream: &str) -> Option<u64> {
+        self.late_starts.get(stream).copied()
     }
 
     /// For a `$tb` that is beyond the events before it, returns the number of later events that it hides.
@@ -235,11 +274,15 @@ impl<'a> GapFinder<'a> {
 
 /// Returns the `$tb` of a metadata event, unless it is that of a deletion, which names no revision.
 pub(crate) fn truncation(event: &Traveller) -> Option<u64> {
+    truncation_or_deletion(event).filter(|before| *before < TOMBSTONE)
+}
+
+/// Returns the `$tb` of a metadata event, including that of a deletion.
+pub(crate) fn truncation_or_deletion(event: &Traveller) -> Option<u64> {
     if !event.stream.starts_with("$$") || event.event_type != METADATA_TYPE {
         return None;
     }
-    let before = Metadata::parse(&event.data).truncate_before?.get();
-    (before < TOMBSTONE).then_some(before)
+    Some(Metadata::parse(&event.data).truncate_before?.get())
 }
 
 fn is_of_application(stream: &str) -> bool {

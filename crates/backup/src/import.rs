@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 
 use crate::admission::link_target;
 use crate::error::Error;
-use crate::gaps::{GapFinder, truncation};
+use crate::gaps::{GapFinder, truncation, truncation_or_deletion};
 use crate::history::{EventSelection, Reader, TOMBSTONE, snapshot_parts};
 use crate::line::{Rolling, Traveller};
 use crate::moved::Moved;
@@ -131,6 +131,8 @@ pub struct Import<'a> {
     placing: Placing,
     /// True if events that cannot keep their times get other ones. Otherwise the cluster rejects them.
     allows_new_times: bool,
+    /// True if the streams of the target can have events from elsewhere than this source.
+    expects_other_events: bool,
     gaps: GapFinder<'a>,
     streams: HashMap<String, StreamProgress>,
     /// Streams whose events have other revisions here than where they come from.
@@ -157,6 +159,7 @@ impl<'a> Import<'a> {
             client,
             placing,
             allows_new_times: false,
+            expects_other_events: false,
             gaps,
             streams: HashMap::new(),
             moved,
@@ -177,6 +180,12 @@ impl<'a> Import<'a> {
     /// import, and nothing of its batch is written.
     pub fn allow_new_times(&mut self) {
         self.allows_new_times = true;
+    }
+
+    /// Declares that the streams of the target can have events from elsewhere. A `$tb` for a stream that has earlier
+    /// events then ends the import, unless the source continues that stream with exactly its next revision.
+    pub fn expect_other_events(&mut self) {
+        self.expects_other_events = true;
     }
 
     /// Streams whose events have other revisions here: to be kept for [`Import::new`].
@@ -327,17 +336,29 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// Returns an error for a `$tb` whose stream was appended to other events. It would hide those.
+    /// Returns an error for a `$tb` that could hide events which did not come from this source. All earlier events
+    /// must have been answered.
     fn hides_other_events(&self, event: &Traveller) -> Option<Error> {
-        let there = truncation(event)?;
+        let there = truncation_or_deletion(event)?;
         let described = event.stream.strip_prefix("$$")?;
-        if self.moved.get(described)?.first_from(there) <= there {
+        let has_moved_up = self.moved.get(described).is_some_and(|moved| moved.first_from(there) > there);
+        let hides_unrelated = self.expects_other_events && there > 0 && self.follows_unrelated_events(described);
+        if !has_moved_up && !hides_unrelated {
             return None;
         }
         Some(Error::Invalid(format!(
-            "stream {described:?}: its $tb would hide events that the stream had before this import; import it \
-             under another name with --rename"
+            "stream {described:?}: its $tb could hide events that the stream had before this import; import it \
+             under another name with --rename, or leave the $tb out and set it with `annals stream meta set`"
         )))
+    }
+
+    /// Returns true if a stream has earlier events here, and the source does not begin with the revision after them.
+    fn follows_unrelated_events(&self, stream: &str) -> bool {
+        let first_here = match self.streams.get(stream).and_then(|progress| progress.bounds) {
+            Some((first, _)) => first,
+            None => self.next_here(stream),
+        };
+        first_here > 0 && self.gaps.late_start(stream) != Some(first_here)
     }
 
     /// Makes a batch of events, in their order.
@@ -533,10 +554,10 @@ fn note(moved: &mut HashMap<String, Moved>, stream: &str, there: u64, here: u64)
     }
 }
 
-/// Returns true for a snapshot, and for metadata that truncates a stream. Both name a revision of the source,
-/// which can be translated only when the events before them have their revisions here.
+/// Returns true for a snapshot, and for metadata that truncates or deletes a stream. They refer to revisions of the
+/// source, which can be translated and checked only when the events before them have their revisions here.
 fn names_a_revision(event: &Traveller) -> bool {
-    truncation(event).is_some() || snapshot_parts(&event.stream).is_some()
+    truncation_or_deletion(event).is_some() || snapshot_parts(&event.stream).is_some()
 }
 
 #[cfg(test)]

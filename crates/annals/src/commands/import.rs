@@ -129,6 +129,9 @@ struct Kept {
     events: u64,
     /// The value of [`Import::moved`].
     moved: HashMap<String, Moved>,
+    /// True if a part of the import ran with `--append`.
+    #[serde(default)]
+    appends: bool,
 }
 
 /// Result of an import.
@@ -194,7 +197,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     if arguments.allow_new_times {
         import.allow_new_times();
     }
-    let mut keeper = Keeper { path: arguments.state.clone(), kept: Kept { source, ..kept }, written: Instant::now() };
+    let appends = arguments.append || kept.appends;
+    if appends {
+        import.expect_other_events();
+    }
+    let kept = Kept { source, appends, ..kept };
+    let mut keeper = Keeper { path: arguments.state.clone(), kept, written: Instant::now() };
     let (before, mut progress) = (keeper.kept.events, Progress::new());
     let report = import.run(incoming, !arguments.no_verify, |import, events, place| {
         keeper.note(import, before + events, place)?;

@@ -110,6 +110,46 @@ fn an_imported_truncation_does_not_hide_the_events_that_were_there_before() {
 }
 
 #[test]
+fn a_truncation_is_rejected_unless_the_source_continues_the_stream() {
+    let node = Node::start();
+    // The revisions before the `$tb`, the `$tb`, and the revisions after it. The last `$tb` is a deletion.
+    let cases: [(&[u64], u64, &[u64]); 5] =
+        [(&[], 102, &[]), (&[], 102, &[103]), (&[], 1, &[0, 1]), (&[5, 6, 7], 6, &[]), (&[0], u64::MAX / 2, &[])];
+    for (case, (earlier, before, later)) in cases.into_iter().enumerate() {
+        let stream = format!("s-{case}");
+        let existing = [100, 101, 102];
+        import(&node, &existing.map(|revision| event(&stream, revision)), &["--allow-incomplete"]).exits(0);
+
+        let mut events: Vec<Value> = earlier.iter().map(|revision| event(&stream, *revision)).collect();
+        events.push(truncation(&stream, before));
+        events.extend(later.iter().map(|revision| event(&stream, *revision)));
+        let state = node.path(&format!("state-{case}"));
+        let rejected = import(&node, &events, &["--append", "--allow-incomplete", "--state", &state]).exits(2);
+        assert!(rejected.err.contains("--rename"), "{rejected:#?}");
+
+        // The state remembers `--append`.
+        if !earlier.is_empty() {
+            import(&node, &events, &["--resume", "--allow-incomplete", "--state", &state]).exits(2);
+        }
+        assert_eq!(visible(&node, &stream), [&existing[..], earlier].concat(), "{stream}");
+    }
+}
+
+#[test]
+fn a_truncation_does_not_count_the_revisions_of_later_gaps() {
+    let node = Node::start();
+    let cases: [(u64, &[u64]); 3] = [(2, &[0, 4]), (6, &[1, 3, 5, 6, 9]), (2, &[0, 1, 2, 7])];
+    for (case, (before, revisions)) in cases.into_iter().enumerate() {
+        let stream = format!("s-{case}");
+        let mut events = vec![truncation(&stream, before)];
+        events.extend(revisions.iter().map(|revision| event(&stream, *revision)));
+        import(&node, &events, &["--allow-incomplete"]).exits(0);
+        let expected: Vec<u64> = revisions.iter().copied().filter(|revision| *revision >= before).collect();
+        assert_eq!(visible(&node, &stream), expected, "{stream}");
+    }
+}
+
+#[test]
 fn a_time_before_1970_is_reported_as_such() {
     let node = Node::start();
     for (created, reason) in [
