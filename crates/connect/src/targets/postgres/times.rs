@@ -1,32 +1,48 @@
 //! Finds the parts of a date, a time or an interval that PostgreSQL would drop or round without an error.
 //!
-//! PostgreSQL accepts many spellings. These checks do not validate them: it rejects the invalid ones itself.
+//! PostgreSQL accepts many spellings. A type that drops a part, such as the zone, is therefore limited to a list of
+//! ISO 8601 formats. These checks do not validate the fields: PostgreSQL rejects invalid ones itself.
+
+use std::sync::LazyLock;
+
+use regex_bites::bytes::Regex;
 
 use crate::json;
 
 /// PostgreSQL keeps microseconds.
 const SECOND_DIGITS_MAX: i32 = 6;
-/// The digits of `YYYYMMDD`, and of `HHMMSS`.
-const DATE_DIGITS: usize = 8;
+/// The digits of `HHMMSS`.
 const CLOCK_DIGITS: usize = 6;
 
-/// Returns true for a date with a time other than midnight.
-pub(super) fn has_time_of_day(text: &str) -> bool {
-    let is_nonzero = |digit: char| matches!(digit, '1'..='9');
-    let has_clock = numbers(text).any(|number| number.contains(':') && number.contains(is_nonzero));
-    has_clock || text.chars().filter(char::is_ascii_digit).skip(DATE_DIGITS).any(is_nonzero)
+/// The parts of the formats, as regular expressions over lowercase text.
+const DAY: &str = "[0-9]{4}-[0-9]{2}-[0-9]{2}";
+const CLOCK: &str = "([0-9]{1,2}:[0-9]{2}(:[0-5][0-9]([.][0-9]+)?)?|[0-9]{4}[0-5][0-9])";
+const MIDNIGHT: &str = "00:00(:00([.]0+)?)?";
+const UTC: &str = "( ?(z|utc|gmt|[-+]00(:?00)?))?";
+const OFFSET: &str = "( ?(z|utc|gmt|[-+][0-9]{2}(:?[0-9]{2})?))?";
+
+/// The formats of `date`.
+pub(super) static DATE: LazyLock<Regex> = LazyLock::new(|| formats(&format!("{DAY}([t ]{MIDNIGHT}{UTC})?|-?infinity")));
+/// The formats of `timestamp`.
+pub(super) static TIMESTAMP: LazyLock<Regex> =
+    LazyLock::new(|| formats(&format!("{DAY}([t ]{CLOCK}{UTC})?|-?infinity")));
+/// The formats of `time`.
+pub(super) static TIME: LazyLock<Regex> = LazyLock::new(|| formats(&format!("{CLOCK}{UTC}")));
+/// The formats of `timetz`.
+pub(super) static TIMETZ: LazyLock<Regex> = LazyLock::new(|| formats(&format!("{CLOCK}{OFFSET}")));
+
+/// The units of an interval that may have a fraction. PostgreSQL rounds or approximates months and longer units.
+const DIVISIBLE_UNITS: &str = "w week weeks d day days h hr hrs hour hours m min mins minute minutes \
+    s sec secs second seconds ms msec msecs millisecond milliseconds us usec usecs microsecond microseconds";
+
+/// Also accepts the other parts of the literal of an array or a range: nothing, `null` and `empty`.
+fn formats(alternatives: &str) -> Regex {
+    Regex::new(&format!("^({alternatives}|null|empty)?$")).expect("the formats are valid regular expressions")
 }
 
-/// Returns true for a time of day that follows a date.
-pub(super) fn has_date(text: &str) -> bool {
-    let mut numbers = numbers(text);
-    let Some(first) = numbers.next() else { return false };
-    let whole = first.split('.').next().unwrap_or_default();
-    if whole.contains(':') || whole.len() == CLOCK_DIGITS {
-        return false;
-    }
-    // A clock such as `0405` or `4` can be followed by a zone, but not by two numbers.
-    whole.len() >= DATE_DIGITS || first.matches('.').count() > 1 || numbers.count() > 1
+/// Returns true if the text has one of the formats.
+pub(super) fn has_format(text: &str, formats: &Regex) -> bool {
+    formats.is_match(text.trim().to_ascii_lowercase().as_bytes())
 }
 
 /// Returns true if the seconds of a time have more decimal places than `precision`, or than PostgreSQL keeps.
@@ -48,6 +64,11 @@ pub(super) fn rounds_interval(text: &str, precision: Option<i32>) -> bool {
         let number = &rest[start..start + length];
         rest = &rest[start + length..];
 
+        let preceding = &lowercase[..lowercase.len() - rest.len()];
+        if !is_exact_quantity(preceding, number, rest) {
+            return true;
+        }
+
         let has_unit = |units: [&str; 2]| units.iter().any(|unit| rest.trim_start().starts_with(unit));
         let is_rounded = if has_unit(["us", "micro"]) {
             exceeds(number, 6, precision)
@@ -63,27 +84,29 @@ pub(super) fn rounds_interval(text: &str, precision: Option<i32>) -> bool {
     false
 }
 
+/// Returns false for a number with an exponent, and for a fraction of a unit that cannot be divided exactly.
+/// `preceding` and `following` are the lowercase text of the interval around the end of the number.
+fn is_exact_quantity(preceding: &str, number: &str, following: &str) -> bool {
+    let unit = following.trim_start().split(|next: char| !next.is_ascii_alphabetic()).next().unwrap_or_default();
+    if unit == "e" || unit.starts_with('x') {
+        // ISO 8601 intervals are parsed as C's floating-point numbers, such as `1e-7` and `0x1p-4`.
+        return false;
+    }
+    if !number.contains('.') || number.contains(':') {
+        return true;
+    }
+    // Before the `T` of ISO 8601, `M` means months, and a number without a unit means years.
+    let is_iso_date = preceding.trim_start().starts_with('p') && !preceding.contains('t');
+    if is_iso_date {
+        return unit.starts_with(['w', 'd']);
+    }
+    unit.is_empty() || DIVISIBLE_UNITS.split(' ').any(|divisible| divisible == unit)
+}
+
 /// Returns true if `number` divided by 10 to the power of `shift` has more decimal places than are kept.
 fn exceeds(number: &str, shift: usize, precision: Option<i32>) -> bool {
     let kept = precision.unwrap_or(SECOND_DIGITS_MAX).min(SECOND_DIGITS_MAX);
     json::decimal_places(&format!("0{number}e-{shift}")).is_some_and(|places| places > i64::from(kept))
-}
-
-/// True if the time of day is followed by a time zone that is not UTC. Types without a time zone would ignore it.
-pub(super) fn has_other_zone_than_utc(text: &str) -> bool {
-    // The time of day has a colon, or follows the `T` of ISO 8601.
-    let is_time_marker = |pair: &[u8]| pair[0].is_ascii_digit() && matches!(pair[1], b':' | b'T' | b't');
-    let Some(marker_at) = text.as_bytes().windows(2).position(is_time_marker) else { return false };
-    let suffix =
-        text[marker_at + 2..].trim_start_matches(|next: char| next.is_ascii_digit() || matches!(next, ':' | '.'));
-
-    let is_neutral = |word: &str| {
-        let is_year = word.bytes().all(|byte| byte.is_ascii_digit());
-        let is_known = ["am", "pm", "ad", "bc"].contains(&word);
-        let zone = word.trim_end_matches(['+', '-', '0', ':']);
-        is_year || is_known || ["", "z", "utc", "gmt"].contains(&zone)
-    };
-    !suffix.to_ascii_lowercase().split_whitespace().all(is_neutral)
 }
 
 /// Returns the runs of digits, colons and points.

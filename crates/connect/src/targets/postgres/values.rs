@@ -144,12 +144,18 @@ impl ParameterType {
                 let amount = text.replace(|character: char| !character.is_ascii_digit() && character != '.', "");
                 is_rounded(&format!("0{amount}"))
             }
-            Type::DATE => times::has_time_of_day(text) || times::has_other_zone_than_utc(text),
-            Type::TIME | Type::TIMETZ if times::has_date(text) => true,
-            Type::TIMESTAMP | Type::TIME if times::has_other_zone_than_utc(text) => true,
+            Type::DATE => !times::has_format(text, &times::DATE),
+            Type::TIMESTAMP if !times::has_format(text, &times::TIMESTAMP) => true,
+            Type::TIME if !times::has_format(text, &times::TIME) => true,
+            Type::TIMETZ if !times::has_format(text, &times::TIMETZ) => true,
             Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::TIME | Type::TIMETZ => {
                 times::rounds_seconds(text, self.precision)
             }
+            Type::DATE_RANGE | Type::DATEMULTI_RANGE => changes_a_bound(text, Type::DATE),
+            Type::TS_RANGE | Type::TSMULTI_RANGE => changes_a_bound(text, Type::TIMESTAMP),
+            Type::TSTZ_RANGE | Type::TSTZMULTI_RANGE => changes_a_bound(text, Type::TIMESTAMPTZ),
+            // A negative number wraps around, and a leading zero can mean octal.
+            Type::OID => text.trim() != "0" && text.trim().starts_with(['-', '+', '0']),
             Type::INTERVAL => times::rounds_interval(text, self.precision),
             Type::NAME => text.len() > NAME_BYTES_MAX,
             Type::CHAR => text.len() > 1,
@@ -182,6 +188,13 @@ impl ParameterType {
         shape.insert(0, elements.len());
         Ok((format!("{{{}}}", literals.join(",")), shape))
     }
+}
+
+/// Returns true if PostgreSQL would change a bound in the literal of a range, or of a multirange, of `element`.
+fn changes_a_bound(literal: &str, element: Type) -> bool {
+    let bound_type = ParameterType { scalar: Some(element), is_array: false, precision: None };
+    let unquoted = literal.replace(['"', '\\'], "");
+    unquoted.split(['{', '}', '[', ']', '(', ')', ',']).any(|bound| bound_type.check_unchanged(bound).is_err())
 }
 
 fn inexact(text: &str, scalar: &Type) -> String {
