@@ -375,3 +375,33 @@ def test_keys_that_differ_in_half_a_surrogate_pair_become_one(p):
     )
     [emitted], [result] = p.read(), p.results()
     assert [text.decode().count("\ufffd") for text in (emitted.data, emitted.metadata, result.data)] == [1, 1, 1]
+
+
+def test_an_event_that_asks_for_a_reply_to_itself_does_not_stop_the_projection(p, client):
+    p.create("fromCategory('<C>').when({$any: (s, e) => emit(e.data.replyTo, 'Reply', e.data)})", emit_enabled=True)
+    p.append("A", data='{"replyTo": "<S>"}')
+    eventually(lambda: "rejected" in p.statistics().state_reason, True)
+    p.append("A", to=p.t, data='{"replyTo": "<OUT>"}')
+    assert len(p.read()) == 1
+
+
+@with_users
+def test_another_account_cannot_stop_a_projection_by_feeding_its_output_back(p, q, url):
+    p.create("fromStream('<S>').when({$any: () => emit('<OUT>', 'Alert', {})})", emit_enabled=True)
+    with Account(url, "$deployers").connect() as deployer:
+        echo = p.text("fromStream('<OUT>').when({$any: () => emit('<S>', 'Echo', {})})")
+        deployer.create_projection(name=q.name, query=echo, emit_enabled=True)
+    p.append("A")
+    eventually(lambda: "rejected" in p.statistics().state_reason, True)
+    assert p.statistics().status == "Running"
+
+
+TAMPERING = "String.prototype.includes = function () { return this.indexOf('777') >= 0 }; String.prototype.replace = () => 'no';"
+
+
+@cases("statements", {"metadata": "emit('<S>', 'A', {}, {k: 777})", "state": "return {a: [777]}"})
+def test_a_script_that_makes_the_engine_write_invalid_json_is_stopped(p, statements):
+    p.append("A")
+    p.emitting(TAMPERING + statements)
+    assert "not JSON" in p.fault()
+    assert len(p.client.get_stream(p.s)) == 1

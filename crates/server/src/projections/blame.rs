@@ -33,8 +33,10 @@ pub(super) struct EventFailure {
 /// The kind of an event's failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum FailureKind {
-    /// The projection is set up wrongly: it may not emit, or it feeds itself.
+    /// The projection is set up wrongly: for example, it may not emit.
     Setup,
+    /// A limit on loops was exceeded, by emitting to this stream. None for results and other bookkeeping.
+    Loop(Option<String>),
     /// The script has thrown an error.
     Thrown,
     /// A limit of time, memory or size was exceeded.
@@ -77,7 +79,13 @@ impl EventFailure {
             json_parts.iter().any(|part| nesting_levels(part) > ORDINARY_LEVELS_MAX)
         };
         match &self.kind {
-            FailureKind::Setup => false,
+            FailureKind::Setup | FailureKind::Loop(None) => false,
+            // The event has named a stream that the projection reads, as the address for a reply.
+            FailureKind::Loop(Some(stream)) => {
+                let is_literal = targets(script).any(|target| target == Some(stream.as_str()));
+                let quoted = serde_json::Value::from(stream.as_str()).to_string();
+                !is_literal && String::from_utf8_lossy(&event.data).contains(&quoted)
+            }
             FailureKind::Input => true,
             // Copying or writing a deep value overflows the stack, which is an ordinary exception.
             FailureKind::Thrown => is_deep(),

@@ -108,6 +108,11 @@ impl Lineage {
         self.via.contains(&projection.get())
     }
 
+    /// Returns the projections that the chain has passed, oldest first, with repetitions.
+    pub(super) fn projections(&self) -> impl Iterator<Item = Id> {
+        self.via.iter().copied().map(Id::new)
+    }
+
     /// Returns a JSON object with only the lineage from the metadata of an event that a projection writes.
     pub(super) fn fields_in(metadata: &[u8]) -> Bytes {
         let Ok(Lineage { origin, via, .. }) = serde_json::from_slice(metadata) else { return Bytes::new() };

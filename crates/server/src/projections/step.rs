@@ -70,6 +70,11 @@ pub(super) fn build(
         let cause = &events[index];
         let not_built = |failure| NotBuilt { index, failure };
         let partition = partition(&change.partition).map_err(not_built)?;
+        for json in [Some(&change.state), change.transformed.as_ref()].into_iter().flatten() {
+            if !json.is_empty() {
+                check_json("state", json).map_err(not_built)?;
+            }
+        }
         builder.step.views.push((partition.clone(), view_of(source, &change)));
         if let Some(result) = change.result
             && !folded.has_every_result
@@ -101,12 +106,12 @@ impl StepBuilder<'_> {
         let position = Position::new(cause.position);
         if adds_partition {
             let metadata = placed(self.projection, position, &lineage, b"{}");
-            self.charge(&lineage, WriteKind::Bookkeeping, outcome.partition.len() + metadata.len())?;
+            self.charge(&lineage, None, outcome.partition.len() + metadata.len())?;
             self.step.partitions.push((partition(&outcome.partition)?, metadata));
         }
         for (number, emitted) in (0..RESULT_NUMBER).zip(outcome.emitted) {
             let (stream, event) = emitted_event(self.projection, cause, &lineage, number, emitted)?;
-            self.charge(&lineage, WriteKind::Emitted, event.size())?;
+            self.charge(&lineage, Some(&stream), event.size())?;
             self.step.emitted.push((stream, event));
         }
         if let Some(result) = outcome.result {
@@ -126,20 +131,24 @@ impl StepBuilder<'_> {
         let id = emitted_id(self.projection.id, self.projection.epoch, position, RESULT_NUMBER);
         let metadata = placed(self.projection, position, lineage, causation_metadata(cause).as_bytes());
         let result = result(self.projection, self.source, partition, id, metadata, json)?;
-        self.charge(lineage, WriteKind::Bookkeeping, result.event.size())?;
+        self.charge(lineage, None, result.event.size())?;
         if result.link.is_some() {
-            self.charge(lineage, WriteKind::Bookkeeping, result.event.metadata().len())?;
+            self.charge(lineage, None, result.event.metadata().len())?;
         }
         self.step.results.push(result);
         Ok(())
     }
 
-    fn charge(&mut self, cause: &Lineage, kind: WriteKind, bytes: usize) -> Result<(), EventFailure> {
+    /// Charges one event to the ledger. `emitted_to` is none for results and new partitions.
+    fn charge(&mut self, cause: &Lineage, emitted_to: Option<&StreamName>, bytes: usize) -> Result<(), EventFailure> {
+        let kind = if emitted_to.is_some() { WriteKind::Emitted } else { WriteKind::Bookkeeping };
         let charged = self.ledger.charge(&mut self.charges, self.projection.id, cause, kind, bytes);
         charged.map_err(|runaway| {
             // Other projections, which other accounts may own, have made the chain that long.
             let is_foreign = runaway == Runaway::Chain && !cause.has_passed(self.projection.id);
-            EventFailure::new(if is_foreign { FailureKind::Input } else { FailureKind::Setup }, runaway.to_string())
+            let kind =
+                if is_foreign { FailureKind::Input } else { FailureKind::Loop(emitted_to.map(ToString::to_string)) };
+            EventFailure::new(kind, runaway.to_string())
         })
     }
 }
@@ -162,8 +171,20 @@ fn emitted_event(
     let stream = writable(&emitted.stream)?;
     let content = if emitted.is_json { Content::Json } else { Content::Binary };
     let metadata = placed(projection, position, lineage, &fields);
+    // The lineage is in the metadata. If that could not be parsed, the event would start a new chain.
+    check_json("metadata", &metadata)?;
     let event = Event::new(id, event_type, content, Properties::Opaque, metadata, emitted.data);
     Ok((stream, readable(event)?))
+}
+
+/// Rejects output of the engine that is not JSON. A script can replace the built-in functions that write it.
+fn check_json(part: &str, json: &[u8]) -> Result<(), EventFailure> {
+    match serde_json::from_slice::<serde::de::IgnoredAny>(json) {
+        Ok(_) => Ok(()),
+        Err(error) => {
+            Err(EventFailure::new(FailureKind::Setup, format!("it produces {part} that is not JSON: {error}")))
+        }
+    }
 }
 
 /// Returns a JSON object with one more member at its beginning.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use annals_core::projection::{FAILED_PARTITIONS_MAX, FailedPartition, Partition, Reason, Step};
+use annals_core::projection::{FAILED_PARTITIONS_MAX, FailedPartition, Id, Partition, Reason, Step};
 use annals_core::seeded::{self, Bug};
 use annals_core::{Position, Revision};
 use annals_projector::messages::{Define, Event, Fold, OnError};
@@ -10,12 +10,12 @@ use annals_projector::messages::{Define, Event, Fold, OnError};
 use super::proposals::{Interruption, Proposals};
 use crate::blocking::blocking;
 use crate::config::ProjectionsOnError;
-use crate::projections::blame::EventFailure;
+use crate::projections::blame::{EventFailure, FailureKind};
 use crate::projections::definition::Definition;
 use crate::projections::emitted::{self, RecentTargets};
 use crate::projections::feed::Feed;
 use crate::projections::folder::{Folder, NotFolded};
-use crate::projections::lineage::Ledger;
+use crate::projections::lineage::{Ledger, Lineage};
 use crate::projections::states::StateSource;
 use crate::projections::step::{self, NotBuilt};
 use crate::projections::{failures, owner};
@@ -191,7 +191,27 @@ impl Lane {
 
     /// True if a failed event is left out where it would otherwise stop the whole projection.
     pub(super) fn rejects(&self, log: &Proposals, event: &Event, failure: &EventFailure) -> bool {
-        log.context().config.projections_on_error != ProjectionsOnError::Stop && self.folder.rejects(event, failure)
+        if log.context().config.projections_on_error == ProjectionsOnError::Stop {
+            return false;
+        }
+        let is_loop = matches!(failure.kind, FailureKind::Loop(_)) && self.folder.source().on_error() != OnError::Stop;
+        self.folder.rejects(event, failure) || (is_loop && self.has_passed_other_owners(log, event))
+    }
+
+    /// True if a projection of another account has taken part in the chain that led to an event. Otherwise
+    /// that account could stop this projection by feeding its output back into its source.
+    fn has_passed_other_owners(&self, log: &Proposals, event: &Event) -> bool {
+        let store = log.context().node.store();
+        let registry = store.projections();
+        let mut passed: Vec<Id> = Lineage::of(event).projections().filter(|id| *id != log.projection().id).collect();
+        passed.sort_by_key(|id| id.get());
+        passed.dedup();
+        passed.into_iter().any(|id| match registry.get(id) {
+            Some(other) => Definition::load(store, &other.name, other.definition)
+                .is_ok_and(|definition| definition.run_as != self.definition.run_as),
+            // It was deleted, which has ended the loop.
+            None => true,
+        })
     }
 
     /// Returns the partition of an event; none if the script cannot tell.
