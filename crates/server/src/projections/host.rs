@@ -204,7 +204,8 @@ pub(super) struct HostPool {
 
 impl HostPool {
     pub(super) fn new(size: usize, supervisor: Arc<Supervisor>, quarantine: Option<Arc<HostPool>>) -> HostPool {
-        HostPool { slots: parking_lot::Mutex::new(vec![Weak::new(); size]), supervisor, quarantine }
+        let slots = std::iter::repeat_with(Weak::new).take(size).collect();
+        HostPool { slots: parking_lot::Mutex::new(slots), supervisor, quarantine }
     }
 
     /// Returns the engines with the fewest users.
