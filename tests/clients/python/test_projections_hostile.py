@@ -405,3 +405,10 @@ def test_a_script_that_makes_the_engine_write_invalid_json_is_stopped(p, stateme
     p.emitting(TAMPERING + statements)
     assert "not JSON" in p.fault()
     assert len(p.client.get_stream(p.s)) == 1
+
+
+def test_a_key_that_no_parser_accepts_does_not_hide_the_lineage(p):
+    tampering = TAMPERING.replace("'no'", r"""'{"\\ud800":1}'""")
+    p.append("A")
+    p.emitting(tampering + "emit('<S>', 'A', {}, {k: 777})")
+    assert "feeds itself" in p.fault()

@@ -84,7 +84,7 @@ impl EventFailure {
             FailureKind::Loop(Some(stream)) => {
                 let is_literal = targets(script).any(|target| target == Some(stream.as_str()));
                 let quoted = serde_json::Value::from(stream.as_str()).to_string();
-                !is_literal && String::from_utf8_lossy(&event.data).contains(&quoted)
+                !is_literal && parts[..2].iter().any(|part| String::from_utf8_lossy(part).contains(&quoted))
             }
             FailureKind::Input => true,
             // Copying or writing a deep value overflows the stack, which is an ordinary exception.

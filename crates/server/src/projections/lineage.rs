@@ -24,8 +24,8 @@ use std::fmt::{self, Write as _};
 use annals_core::projection::Id;
 use annals_projector::messages::Event;
 use bytes::Bytes;
+use serde::Deserializer as _;
 use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
-use serde::{Deserialize, Deserializer};
 
 /// The longest chain of events in which projections have caused each by the one before.
 pub(crate) const CHAIN_MAX: usize = 100;
@@ -94,13 +94,24 @@ impl Lineage {
             return Lineage::starting_at(event.position);
         }
         let metadata = event.link_metadata.as_ref().unwrap_or(&event.metadata);
-        match serde_json::from_slice::<Lineage>(metadata) {
-            Ok(mut lineage) => {
+        match Lineage::parse(metadata) {
+            Some(mut lineage) => {
                 lineage.via.truncate(CHAIN_MAX);
                 lineage
             }
-            Err(_) => Lineage::starting_at(event.position),
+            None => Lineage::starting_at(event.position),
         }
+    }
+
+    /// Reads `$origin`, `$via` and `$deadLetter` from the beginning of an event's metadata.
+    ///
+    /// The server writes its keys before those of the script, and nothing after them is read. So a script cannot
+    /// hide its lineage, whatever it makes the engine write: repeated keys, or text that no parser accepts.
+    fn parse(metadata: &[u8]) -> Option<Lineage> {
+        let mut lineage = None;
+        // The parser fails if it is stopped before the end of the object. That does not affect what was read.
+        let _ = serde_json::Deserializer::from_slice(metadata).deserialize_map(LineageVisitor(&mut lineage));
+        lineage
     }
 
     /// True if the chain has passed this projection before.
@@ -115,7 +126,7 @@ impl Lineage {
 
     /// Returns a JSON object with only the lineage from the metadata of an event that a projection writes.
     pub(super) fn fields_in(metadata: &[u8]) -> Bytes {
-        let Ok(Lineage { origin, via, .. }) = serde_json::from_slice(metadata) else { return Bytes::new() };
+        let Some(Lineage { origin, via, .. }) = Lineage::parse(metadata) else { return Bytes::new() };
         serde_json::json!({ "$origin": origin, "$via": via }).to_string().into()
     }
 
@@ -130,26 +141,17 @@ impl Lineage {
     }
 }
 
-/// Reads `$origin`, `$via` and `$deadLetter` from an event's metadata.
-///
-/// The first occurrence of a key counts, because the server writes its keys before those of the script. A
-/// script can tamper with the engine's own filter, and must not be able to hide its lineage by repeating a key.
-impl<'de> Deserialize<'de> for Lineage {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(LineageVisitor)
-    }
-}
+/// Stores the lineage as soon as its keys have been read.
+struct LineageVisitor<'a>(&'a mut Option<Lineage>);
 
-struct LineageVisitor;
-
-impl<'de> Visitor<'de> for LineageVisitor {
-    type Value = Lineage;
+impl<'de> Visitor<'de> for LineageVisitor<'_> {
+    type Value = ();
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("an object with $origin and $via")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Lineage, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
         let mut origin = None;
         let mut via = None;
         let mut is_dead_letter = false;
@@ -165,10 +167,9 @@ impl<'de> Visitor<'de> for LineageVisitor {
             }
         }
 
-        // Everything after the server's keys is the script's.
-        while members.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
         let (origin, via) = origin.zip(via).expect("the loop ends when both were read");
-        Ok(Lineage { origin, via, is_dead_letter })
+        *self.0 = Some(Lineage { origin, via, is_dead_letter });
+        Ok(())
     }
 }
 
@@ -306,7 +307,7 @@ mod tests {
     #[test]
     fn a_script_cannot_replace_or_spoil_the_lineage_by_repeating_its_keys() {
         let metadata = r#"{"$c":9,"$origin":3,"$via":[7,7],"$via":"x","$origin":9,"$deadLetter":true}"#;
-        let read: Lineage = serde_json::from_str(metadata).expect("the server's keys are valid");
+        let read = Lineage::parse(metadata.as_bytes()).expect("the server's keys are valid");
         assert_eq!((read.origin, read.via, read.is_dead_letter), (3, vec![7, 7], false));
     }
 
