@@ -18,6 +18,8 @@
 //! assert!(SystemStream::of("order-1").is_none());
 //! ```
 
+#![forbid(unsafe_code)]
+
 pub mod names;
 
 /// The group of accounts that run connector workers.
