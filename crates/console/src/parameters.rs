@@ -84,6 +84,10 @@ pub(crate) fn segment(name: &str) -> String {
 
 /// Returns the names in a path.
 pub(crate) fn segments(path: &str) -> Result<Vec<String>> {
+    // In a link or a redirect, a browser would take such a path for the address of another host.
+    if path.starts_with("//") {
+        return Err(HttpProblem::invalid("a path begins with one slash"));
+    }
     let name = |segment: &str| match segment {
         "~." | "~.." => Ok(segment[1..].to_owned()),
         _ => percent_decode_str(segment).decode_utf8().map(String::from),
