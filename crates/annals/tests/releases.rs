@@ -42,21 +42,24 @@ fn the_data_of_every_release_is_read_raised_and_written() {
         );
         node.run(&["psub", "consume", "order-1", "mailer", "--limit", "2"])
             .exits(0);
-        let level = || {
+        if release != "0.1.0" {
+            check_snapshot_and_projection(&node);
+        }
+        let version = || {
             node.run(&["cluster", "status", "-o", "json"])
                 .exits(0)
                 .json()["clusterVersion"]
                 .as_u64()
         };
         if release == "0.1.0" {
-            assert_eq!(level(), Some(1), "opening it leaves the way back open");
+            assert_eq!(version(), Some(1), "opening it leaves the way back open");
             let log = || node.run(&["node", "logs"]).exits(0).out;
-            eventually("the node says that rules wait", || {
+            eventually("the node reports the newer cluster version", || {
                 log().contains("annals cluster raise").then_some(())
             });
         }
         node.run(&["cluster", "raise"]).exits(0);
-        assert!(level() > Some(1));
+        assert!(version() > Some(1));
         node.run(&[
             "stream",
             "append",
@@ -70,4 +73,22 @@ fn the_data_of_every_release_is_read_raised_and_written() {
         assert_eq!(node.terminate(), Some(0));
         run(&["verify", "--data", &data]).exits(0);
     }
+}
+
+/// Checks what releases have stored since 0.2.0.
+fn check_snapshot_and_projection(node: &Running) {
+    // The snapshot covers the first of the stream's two events.
+    let load = ["stream", "read", "order-1", "--snapshot", "order-v1"];
+    let loaded = node.run(&load).exits(0).out;
+    assert!(loaded.contains("order-v1"), "{loaded}");
+    assert!(loaded.contains("OrderPaid"), "{loaded}");
+    assert!(!loaded.contains("OrderPlaced"), "{loaded}");
+
+    // The projection resumes from its stored state, and counts each event once.
+    let state = ["projection", "state", "counts", "--partition", "order-1"];
+    eventually("the projection has counted both events", || {
+        let count = node.run(&state).exits(0).json()["count"].as_u64();
+        assert!(count <= Some(2), "{count:?}");
+        (count == Some(2)).then_some(())
+    });
 }
