@@ -9,7 +9,7 @@
 name: annals-cluster
 
 x-node: &node
-  image: annals/annals:0.2.0
+  image: annals/annals:0.3.0
   # The image is loaded from a file: see docs/guides/install.md.
   pull_policy: never
   command: [serve]

@@ -6,7 +6,7 @@
 name: annals-single
 services:
   annals:
-    image: annals/annals:0.2.0
+    image: annals/annals:0.3.0
     # The image is loaded from a file: see docs/guides/install.md.
     pull_policy: never
     command: [serve]

@@ -1,5 +1,5 @@
 # From the root of the repository:
-#   docker build -f deploy/docker/Dockerfile --build-arg ANNALS_COMMIT="$(git rev-parse --short=12 HEAD)" -t annals/annals:0.2.0 .
+#   docker build -f deploy/docker/Dockerfile --build-arg ANNALS_COMMIT="$(git rev-parse --short=12 HEAD)" -t annals/annals:0.3.0 .
 
 # Contains the C++ runtime, which RocksDB needs, and no executables other than ours.
 ARG RUNTIME=gcr.io/distroless/cc-debian12:nonroot
