@@ -1,0 +1,15 @@
+{{- if .Values.serviceAccount.create }}
+# Annals never talks to the API server: it finds its peers by DNS.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ include "annals.serviceAccountName" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "annals.labels" . | nindent 4 }}
+  {{- with .Values.serviceAccount.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+automountServiceAccountToken: false
+{{- end }}
