@@ -1,0 +1,22 @@
+# Every feature at once, with TLS by cert-manager.
+config: { block_cache_bytes: 1000000000, metrics_compat: [kurrentdb] }
+tls:
+  public:
+    issuerRef: { name: letsencrypt, kind: ClusterIssuer }
+auth:
+  users:
+    - { login: shop, groups: [sales], fullName: 'The "shop"' }
+    - { login: Ann@example.net, existingSecret: ann, passwordKey: secret, disabled: true }
+externalAccess:
+  hostnames: [events.example.net]
+  service: { enabled: true, loadBalancerSourceRanges: [192.0.2.0/24] }
+  ingress: { enabled: true, className: haproxy, annotations: { haproxy.org/ssl-passthrough: "true" } }
+  gateway: { enabled: true, parentRefs: [{ name: public, namespace: gateways }] }
+readReplicas: { count: 2 }
+backup: { enabled: true, destination: s3://backups/annals, existingSecret: s3 }
+connectors:
+  enabled: true
+  filesSecret: connector-secrets
+  envSecret: s3
+  s3Buckets: [lake, archive]
+  webhooks: { enabled: true }
