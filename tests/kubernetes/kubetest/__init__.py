@@ -1,0 +1,1 @@
+"""A real Kubernetes cluster for tests. README.md describes the modules."""
