@@ -1,0 +1,26 @@
+"""An object store for backups, served by rclone. A bucket is a directory."""
+
+from .layout import BRIDGE_ADDRESS, world_directory
+from .processes import start_daemon
+
+ADDRESS = f"{BRIDGE_ADDRESS}:9000"
+BUCKET = "bucket"
+
+# What a program needs in its environment to use the store.
+ENVIRONMENT = {
+    "AWS_ACCESS_KEY_ID": "annals",
+    "AWS_SECRET_ACCESS_KEY": "only-for-tests",
+    "AWS_REGION": "eu-central-1",
+    "AWS_ENDPOINT": f"http://{ADDRESS}",
+    "AWS_ALLOW_HTTP": "true",
+}
+
+
+def bucket_directory():
+    return world_directory() / "s3" / BUCKET
+
+
+def start():
+    bucket_directory().mkdir(parents=True)
+    key = f"{ENVIRONMENT['AWS_ACCESS_KEY_ID']},{ENVIRONMENT['AWS_SECRET_ACCESS_KEY']}"
+    start_daemon("s3", "rclone", "serve", "s3", bucket_directory().parent, "--addr", ADDRESS, "--auth-key", key)
