@@ -1,0 +1,144 @@
+"""One installation of Annals: its pods, its membership, and how a client reaches it."""
+
+import json
+from dataclasses import dataclass
+
+from . import kube
+from .cert_manager import secret_value
+from .layout import CHART
+from .load import Access
+from .waiting import Failure, require, run, wait_for
+
+
+@dataclass
+class Installation:
+    namespace: str = "annals"
+    name: str = "annals"  # the release, which is also the prefix of its objects if it contains "annals"
+
+    @property
+    def cluster_label(self):
+        """The value of the label `cluster` in Prometheus."""
+        return f"{self.namespace}/{self.name}"
+
+    def kubectl(self, *arguments, **options):
+        return kube.kubectl("--namespace", self.namespace, *arguments, **options)
+
+    def helm(self, *settings, wait=True):
+        """Installs the chart, or changes some values. This is for steps that the guide has no command for."""
+        flags = ["--install", "--create-namespace", "--reset-then-reuse-values", "--timeout=10m"]
+        flags += [f"--set={setting}" for setting in settings]
+        if wait:
+            flags.append("--wait")
+        return run("helm", "upgrade", self.name, CHART, "--namespace", self.namespace, *flags, seconds=660)
+
+    # --- pods ---
+
+    def pods(self, component="voter"):
+        pods = kube.items("pods", self.namespace, f"app.kubernetes.io/component={component}")
+        return [pod for pod in pods if pod["metadata"]["name"].startswith(f"{self.name}-")]
+
+    def pod(self, name):
+        return kube.get("pods", name, self.namespace)
+
+    def pod_ids(self):
+        """Identifies the voters' processes: it changes when a pod is replaced or its container restarts."""
+        return {(pod["metadata"]["uid"], restarts(pod)) for pod in self.pods()}
+
+    def warnings(self, reason):
+        """The messages of the events with this reason."""
+        return [event.get("message") for event in kube.items("events", self.namespace) if event.get("reason") == reason]
+
+    def wait_until_healthy(self, voters=3, seconds=600):
+        """Waits until the rollout is complete, and the cluster has exactly this many voters, all reachable."""
+
+        def is_rolled_out():
+            stateful_set = kube.get("statefulsets", self.name, self.namespace)
+            status = stateful_set["status"]
+            is_observed = status.get("observedGeneration") == stateful_set["metadata"]["generation"]
+            pods = self.pods()
+            revisions = {pod["metadata"]["labels"]["controller-revision-hash"] for pod in pods}
+            return (
+                is_observed
+                and revisions == {status["updateRevision"]}
+                and len(pods) == voters
+                and all(map(is_ready, pods))
+            )
+
+        def has_all_voters():
+            members = [node for node in self.status()["nodes"] if not node["replica"]]
+            return len(members) == voters and all(node["voter"] and node["reachable"] for node in members)
+
+        wait_for(f"{voters} ready pods of the latest revision", is_rolled_out, seconds, interval=1)
+        wait_for(f"a cluster of {voters} reachable voters", has_all_voters, seconds, interval=2)
+
+    def wait_until_stopped(self, seconds=180):
+        wait_for("all voters' pods to be gone", lambda: not self.pods(), seconds)
+
+    # --- the cluster ---
+
+    def annals(self, *arguments, pod=None):
+        """Runs `annals` in a pod, by default in one that is ready."""
+        if pod is None:
+            ready = wait_for("a ready pod", lambda: [pod for pod in self.pods() if is_ready(pod)])
+            pod = ready[0]["metadata"]["name"]
+        return self.kubectl("exec", pod, "--", "annals", *arguments, seconds=300)
+
+    def status(self):
+        return json.loads(self.annals("cluster", "status", "--output=json"))
+
+    def leader(self):
+        """The leader's pod."""
+
+        def leader_name():
+            status = self.status()
+            return next((node["name"] for node in status["nodes"] if node["id"] == status["leader"]), None)
+
+        return self.pod(wait_for("a leader", leader_name, interval=2))
+
+    def require_equal_logs(self):
+        """Requires that all nodes have the same events. A client reads back from only one of them."""
+        hashes = json.loads(self.annals("cluster", "hash", "--output=json"))
+        require(hashes["equal"], f"the nodes have different events: {hashes}")
+
+    # --- clients ---
+
+    def secret(self, name, key):
+        secret = kube.get("secrets", name, self.namespace)
+        if not secret:
+            raise Failure(f"the Secret {self.namespace}/{name} does not exist")
+        return secret_value(secret, key)
+
+    def password(self, login):
+        suffix = "admin" if login == "admin" else f"user-{login}"
+        return self.secret(f"{self.name}-{suffix}", "password").decode()
+
+    def uses_tls(self):
+        pod = kube.get("statefulsets", self.name, self.namespace)["spec"]["template"]["spec"]
+        return any(volume["name"] == "tls" for volume in pod["volumes"])
+
+    def access(self, login="admin", url=None):
+        """The documented connection string, for this installation and account. `url` replaces it."""
+        documented = "kurrentdb://LOGIN:PASSWORD@annals.annals.svc:2113?tlsCaFile=ca.crt&keepAliveInterval=10000&keepAliveTimeout=10000"
+        address = (
+            documented.split("@")[1].replace(".annals.svc", f".{self.namespace}.svc").replace("annals", self.name, 1)
+        )
+        if not self.uses_tls():
+            return Access(url or f"kurrentdb://{address.replace('tlsCaFile=ca.crt', 'tls=false')}")
+
+        volumes = kube.get("statefulsets", self.name, self.namespace)["spec"]["template"]["spec"]["volumes"]
+        node_secret = next(volume["secret"]["secretName"] for volume in volumes if volume["name"] == "tls")
+        return Access(
+            url or f"kurrentdb://{login}:{self.password(login)}@{address}", self.secret(node_secret, "ca.crt")
+        )
+
+
+def is_ready(pod):
+    return bool(pod) and kube.has_condition(pod, "Ready") and not is_terminating(pod)
+
+
+def is_terminating(pod):
+    return "deletionTimestamp" in pod["metadata"]
+
+
+def restarts(pod):
+    return sum(container["restartCount"] for container in pod["status"].get("containerStatuses", []))
