@@ -1,1 +1,0 @@
-"""Runs rendered Kubernetes manifests as real processes: see ../README.md."""
