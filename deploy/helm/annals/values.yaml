@@ -87,6 +87,9 @@ extraVolumes: []
 extraVolumeMounts: []
 # How long a pod must be ready before a rolling update stops the next one.
 minReadySeconds: 10
+# How long a stopping node continues to serve, so that Services and load balancers stop sending it
+# new connections first. Raise it to the time that your load balancer needs to notice.
+drainDelaySeconds: 2
 # A stopping voter waits until the cluster keeps its quorum without it. When this time is over,
 # Kubernetes stops it regardless, so the default is 30 days.
 terminationGracePeriodSeconds: 2592000
@@ -294,7 +297,8 @@ restore:
   existingSecret: ""
   # Default: the latest complete backup.
   backupId: ""
-  # For point-in-time recovery, set a time (RFC 3339) or a position.
+  # For point-in-time recovery, set a time (RFC 3339) or a position. Clear these three values when
+  # the restore is over.
   toTime: ""
   toPosition: ""
   resources:

@@ -142,7 +142,7 @@ lifecycle:
     # Waits until the cluster can do without this node, then transfers leadership and redirects
     # clients. This makes rolling updates safe.
     exec:
-      command: [/usr/local/bin/annals, node, drain, --local, --stopping]
+      command: [/usr/local/bin/annals, node, drain, --local, --stopping, --delay={{ int $root.Values.drainDelaySeconds }}s]
 volumeMounts:
   - { name: data, mountPath: /var/lib/annals }
   - { name: tmp, mountPath: /tmp }

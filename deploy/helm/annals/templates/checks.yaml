@@ -114,6 +114,8 @@ tests/deploy/chart.py has a test for each message.
   {{- if and $restore.toTime (include "annals.text" $restore.toPosition) }}
     {{- fail "Set only one of restore.toTime and restore.toPosition." }}
   {{- end }}
+{{- else if or $restore.backupId $restore.toTime (include "annals.text" $restore.toPosition) }}
+  {{- fail "Clear restore.backupId, restore.toTime and restore.toPosition while restore.enabled is false, for example with --set restore.toTime=\"\". A later restore would otherwise stop at this old target." }}
 {{- end }}
 
 {{- /*

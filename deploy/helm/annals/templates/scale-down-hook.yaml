@@ -59,7 +59,7 @@ spec:
             - --yes
             - --no-wait
             # Time for the readiness probe to take each node out of the Service before it is removed.
-            - --delay=10s
+            - --delay={{ add 8 (int .Values.drainDelaySeconds) }}s
             - --timeout={{ int .Values.scaleDownHook.timeoutSeconds }}s
           # The last source takes precedence.
           envFrom:
