@@ -1,5 +1,5 @@
-# kubectl apply --server-side -f this file. Made by deploy/k8s/render from
-# overlays/ha, where comments say why things are as they are; not to be edited.
+# Rendered from deploy/helm/annals by deploy/k8s/render. Do not edit.
+# Apply it with kubectl apply --server-side -f. overlays/ha has the same objects with comments.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -14,6 +14,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels:
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
   name: annals
@@ -21,16 +22,17 @@ metadata:
 ---
 apiVersion: v1
 data:
-  ANNALS_BOOTSTRAP_EXPECT: "3"
-  ANNALS_INSECURE: "true"
-  ANNALS_LOG_FORMAT: json
-  ANNALS_REQUIRES_LEADER: serve
+  BOOTSTRAP_EXPECT: "3"
+  RESTORING: "false"
+  VOTERS: "3"
 kind: ConfigMap
 metadata:
   labels:
+    app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
-  name: annals
+  name: annals-membership
   namespace: annals
 ---
 apiVersion: v1
@@ -38,6 +40,7 @@ kind: Service
 metadata:
   labels:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
   name: annals
@@ -57,6 +60,28 @@ kind: Service
 metadata:
   labels:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
+    app.kubernetes.io/part-of: annals
+  name: annals-discovery
+  namespace: annals
+spec:
+  ports:
+  - appProtocol: kubernetes.io/h2c
+    name: grpc
+    port: 2113
+    targetPort: grpc
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/component: voter
+    app.kubernetes.io/name: annals
+---
+apiVersion: v1
+kind: Service
+metadata:
+  labels:
+    app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
   name: annals-headless
@@ -78,6 +103,7 @@ kind: StatefulSet
 metadata:
   labels:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
   name: annals
@@ -98,7 +124,9 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/component: voter
+        app.kubernetes.io/instance: annals
         app.kubernetes.io/name: annals
+        app.kubernetes.io/part-of: annals
     spec:
       affinity:
         podAntiAffinity:
@@ -129,12 +157,28 @@ spec:
           value: 0.0.0.0:2113
         - name: ANNALS_JOIN
           value: dns+srv://_grpc._tcp.annals-headless.$(POD_NAMESPACE).svc
+        - name: ANNALS_ANNOUNCE_TO
+          value: annals-discovery.$(POD_NAMESPACE).svc:2113
+        - name: ANNALS_ANNOUNCE_IP
+          valueFrom:
+            fieldRef:
+              fieldPath: status.podIP
         - name: ANNALS_DATA
           value: /var/lib/annals/data
-        envFrom:
-        - configMapRef:
-            name: annals
-        image: annals/annals:0.2.0
+        - name: ANNALS_BOOTSTRAP_EXPECT
+          valueFrom:
+            configMapKeyRef:
+              key: BOOTSTRAP_EXPECT
+              name: annals-membership
+        - name: ANNALS_URL
+          value: kurrentdb://localhost:2113?tls=false
+        - name: ANNALS_INSECURE
+          value: "true"
+        - name: ANNALS_LOG_FORMAT
+          value: json
+        - name: ANNALS_REQUIRES_LEADER
+          value: serve
+        image: annals/annals:0.3.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -144,25 +188,29 @@ spec:
               - node
               - drain
               - --local
-              - --timeout
-              - 80s
+              - --stopping
+              - --delay=2s
         livenessProbe:
           failureThreshold: 6
           httpGet:
             path: /livez
             port: grpc
+            scheme: HTTP
           periodSeconds: 10
+          terminationGracePeriodSeconds: 30
           timeoutSeconds: 5
         name: annals
         ports:
         - containerPort: 2113
           name: grpc
+          protocol: TCP
         readinessProbe:
-          failureThreshold: 3
+          failureThreshold: 5
           httpGet:
             path: /readyz
             port: grpc
-          periodSeconds: 5
+            scheme: HTTP
+          periodSeconds: 1
           timeoutSeconds: 3
         resources:
           limits:
@@ -177,11 +225,13 @@ spec:
             - ALL
           readOnlyRootFilesystem: true
         startupProbe:
-          failureThreshold: 1800
+          failureThreshold: 3600
           httpGet:
             path: /livez
             port: grpc
-          periodSeconds: 2
+            scheme: HTTP
+          periodSeconds: 1
+          terminationGracePeriodSeconds: 30
           timeoutSeconds: 2
         volumeMounts:
         - mountPath: /var/lib/annals
@@ -198,7 +248,7 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       serviceAccountName: annals
-      terminationGracePeriodSeconds: 120
+      terminationGracePeriodSeconds: 2592000
       topologySpreadConstraints:
       - labelSelector:
           matchLabels:
@@ -231,6 +281,7 @@ kind: PodDisruptionBudget
 metadata:
   labels:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
   name: annals
@@ -246,6 +297,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
   name: annals
@@ -295,6 +347,7 @@ kind: NetworkPolicy
 metadata:
   labels:
     app.kubernetes.io/component: backup
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
   name: annals-backup

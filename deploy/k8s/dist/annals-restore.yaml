@@ -1,5 +1,5 @@
-# kubectl apply --server-side -f this file. Made by deploy/k8s/render from
-# overlays/restore, where comments say why things are as they are; not to be edited.
+# Rendered from deploy/helm/annals by deploy/k8s/render. Do not edit.
+# Apply it with kubectl apply --server-side -f. overlays/restore has the same objects with comments.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -10,10 +10,26 @@ metadata:
   name: annals
 ---
 apiVersion: v1
-kind: PersistentVolumeClaim
+automountServiceAccountToken: false
+kind: ServiceAccount
 metadata:
   labels:
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
+    app.kubernetes.io/part-of: annals
+  name: annals
+  namespace: annals
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
   name: data-annals-0
@@ -33,6 +49,7 @@ metadata:
       the environment
   labels:
     app.kubernetes.io/component: backup
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
   name: annals-restore
@@ -43,7 +60,9 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/component: backup
+        app.kubernetes.io/instance: annals
         app.kubernetes.io/name: annals
+        app.kubernetes.io/part-of: annals
     spec:
       automountServiceAccountToken: false
       containers:
@@ -64,7 +83,7 @@ spec:
         envFrom:
         - secretRef:
             name: annals-backup
-        image: annals/annals:0.2.0
+        image: annals/annals:0.3.0
         imagePullPolicy: IfNotPresent
         name: restore
         resources:
@@ -88,11 +107,13 @@ spec:
       restartPolicy: Never
       securityContext:
         fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
+      serviceAccountName: annals
       volumes:
       - name: data
         persistentVolumeClaim:

@@ -1,7 +1,6 @@
-# Read replicas: non-voting nodes with a full copy of the log, for read-heavy workloads.
+# Rendered from deploy/helm/annals by deploy/k8s/render. Do not edit.
+#
+# Two read replicas.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
-resources:
-  - services.yaml
-  - statefulset.yaml
-  - poddisruptionbudget.yaml
+resources: [resources.yaml]

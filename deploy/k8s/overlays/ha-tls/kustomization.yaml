@@ -1,13 +1,7 @@
-# Three nodes on three machines, with TLS, authentication, metrics and alerts. Requires
-# cert-manager and the Prometheus operator. First create a Secret with the initial
-# administrator password:
-#   kubectl -n annals create secret generic annals-admin --from-file=password=FILE
+# Rendered from deploy/helm/annals by deploy/k8s/render. Do not edit.
+#
+# Three nodes on three machines, with TLS, authentication, metrics and alerts. Requires cert-manager,
+# the Prometheus operator, and the Secret annals-admin with the initial password in the key `password`.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources:
-  - ../../base
-components:
-  - ../../components/network-policy
-  - ../../components/monitoring
-  - ../../components/tls
-  - ../../components/common
+resources: [resources.yaml]

@@ -1,0 +1,130 @@
+# Alerts about the cluster: leaders, members, replication.
+# Each alert has a runbook in docs/runbooks/ and a test in tests/monitoring/rules/.
+groups:
+  - name: annals-cluster
+    rules:
+      - alert: AnnalsNoLeader
+        expr: cluster:annals_leaders:count == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has no leader"
+          description: >-
+            No leader is confirmed by a quorum. Appends and linearizable reads fail. Local reads and subscriptions continue to work.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsNoLeader.md
+
+      - alert: AnnalsQuorumLost
+        expr: |
+          cluster:annals_voters_up:count < on (cluster, job) floor(cluster:annals_raft_voters:max / 2) + 1
+          or sum by (cluster, job) (up{job=~".*annals.*"}) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has lost its quorum"
+          description: >-
+            Only {{ $value }} of its voters are up, fewer than a majority. Appends fail until more voters are back.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsQuorumLost.md
+
+      - alert: AnnalsQuorumAtRisk
+        expr: |
+          cluster:annals_voters_up:count == on (cluster, job) (floor(cluster:annals_raft_voters:max / 2) + 1)
+          and on (cluster, job) cluster:annals_raft_voters:max > 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} cannot tolerate another failure"
+          description: >-
+            Only {{ $value }} of its voters are up, a bare majority. One more failure stops all appends.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsQuorumAtRisk.md
+
+      - alert: AnnalsMemberDown
+        expr: up{job=~".*annals.*"} == 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is down or unreachable"
+          description: >-
+            The node could not be scraped for 10 minutes. Its process, its host or the network to it is down.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsMemberDown.md
+
+      - alert: AnnalsNotReady
+        expr: annals_ready == 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is not ready"
+          description: >-
+            The node is running, but /readyz reports that it should not receive client traffic. Requests that reach it anyway may be rejected.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsNotReady.md
+
+      - alert: AnnalsFrequentElections
+        expr: max by (cluster, job) (increase(annals_raft_leader_changes_total[15m])) >= 4
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has frequent leader elections"
+          description: >-
+            The leader changed {{ $value | humanize }} times in 15 minutes. Each change blocks appends for about a second.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsFrequentElections.md
+
+      - alert: AnnalsReplicationLag
+        expr: |
+          peer:annals_raft_lag_entries:max > 1000
+          and deriv(peer:annals_raft_lag_entries:max[5m]) >= 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.peer }} of cluster {{ $labels.cluster }} has high replication lag"
+          description: >-
+            It lags the leader by {{ $value | humanize }} log entries and is not catching up.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsReplicationLag.md
+
+      - alert: AnnalsLearnerStuck
+        expr: |
+          (
+            annals_node_info{role="learner"}
+            * on (cluster, job, instance) group_left ()
+            (
+              max by (cluster, job) (annals_raft_commit_index)
+              - on (cluster, job) group_right () annals_raft_applied_index
+            )
+          ) > 1000
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Learner {{ $labels.instance }} is not catching up"
+          description: >-
+            This non-voting node lags by {{ $value | humanize }} log entries, and has been far behind for an hour. It cannot be promoted to voter, and reads from it return stale data.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsLearnerStuck.md
+
+      - alert: AnnalsCatchUpFailing
+        expr: |
+          sum by (cluster, job, peer) (increase(annals_raft_catch_ups_total{result="failed"}[30m])) > 3
+          unless on (cluster, job, peer) sum by (cluster, job, peer) (increase(annals_raft_catch_ups_total{result="ok"}[30m])) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.peer }} of cluster {{ $labels.cluster }} cannot catch up"
+          description: >-
+            In 30 minutes, {{ $value | humanize }} attempts to transfer the missing events to it failed, and none succeeded.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsCatchUpFailing.md
+
+      - alert: AnnalsOutdatedDisk
+        expr: sum by (cluster, job, peer) (increase(annals_raft_peers_outdated_total[15m])) > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Node {{ $labels.peer }} of cluster {{ $labels.cluster }} has an outdated disk"
+          description: >-
+            Entries that the node has acknowledged are missing from its disk, which was wiped, swapped, or replaced with an older copy. The cluster has excluded the node to prevent data loss.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsOutdatedDisk.md

@@ -1,0 +1,121 @@
+# Alerts about disks and the data on them.
+# Each alert has a runbook in docs/runbooks/ and a test in tests/monitoring/rules/.
+groups:
+  - name: annals-storage
+    rules:
+      - alert: AnnalsCorruptionDetected
+        expr: annals_checksum_failures_total > 0 or annals_rocksdb_background_errors > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has detected corrupt data"
+          description: >-
+            A checksum does not match, a key is missing, or RocksDB reports an error. In a cluster, the other nodes have intact copies.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsCorruptionDetected.md
+
+      - alert: AnnalsFsyncSlow
+        expr: instance:annals_log_fsync_duration_seconds:p99_5m > 0.5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow"
+          description: >-
+            The p99 fsync latency of its log is {{ $value | humanizeDuration }}. If a majority of the voters has slow disks, appends are slow.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsFsyncSlow.md
+
+      - alert: AnnalsFsyncSlow
+        expr: instance:annals_log_fsync_duration_seconds:p99_5m > 1
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is very slow"
+          description: >-
+            The p99 fsync latency of its log is {{ $value | humanizeDuration }}. If a majority of the voters has disks this slow, appends time out.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsFsyncSlow.md
+
+      - alert: AnnalsDiskFilling
+        # With less than the reserve free, appends are rejected. The first line is the value that the alert shows.
+        expr: |
+          annals_disk_free_bytes and (
+            (
+              predict_linear(annals_disk_free_bytes[6h], 24 * 3600) < annals_disk_reserve_bytes
+              and instance:annals_disk_free:ratio < 0.4
+            )
+            or annals_disk_free_bytes < annals_disk_reserve_bytes + 0.15 * annals_disk_total_bytes
+          )
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is filling up"
+          description: >-
+            {{ $value | humanize1024 }}B are free. Either appends will be rejected within a day at the current rate, or less than 15 % of the disk is free in addition to the reserve.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsDiskFilling.md
+
+      - alert: AnnalsDiskFilling
+        expr: |
+          annals_disk_free_bytes and (
+            (
+              predict_linear(annals_disk_free_bytes[30m], 3600) < annals_disk_reserve_bytes
+              and instance:annals_disk_free:ratio < 0.4
+            )
+            or annals_disk_free_bytes < 1.5 * annals_disk_reserve_bytes
+            or instance:annals_disk_free:ratio < 0.05
+          )
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full"
+          description: >-
+            {{ $value | humanize1024 }}B are free. Either appends will be rejected within an hour at the current rate, or little more than the reserve is free.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsDiskFilling.md
+
+      - alert: AnnalsDiskFull
+        expr: annals_disk_free_bytes < annals_disk_reserve_bytes
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} is rejecting appends because its disk is nearly full"
+          description: >-
+            {{ $value | humanize1024 }}B are free, less than `disk_reserve_bytes`. Appends are rejected while this node is the leader.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsDiskFull.md
+
+      - alert: AnnalsWriteStall
+        expr: rate(annals_rocksdb_write_stall_seconds_total[5m]) > 0.01 or annals_rocksdb_write_stopped == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has RocksDB write stalls"
+          description: >-
+            RocksDB is throttling writes because compaction cannot keep up. The node is falling behind.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsWriteStall.md
+
+      - alert: AnnalsScavengeOverdue
+        expr: |
+          (time() - annals_scavenge_last_success_timestamp_seconds > 14 * 86400)
+          and annals_scavenge_last_success_timestamp_seconds > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has not been scavenged for two weeks"
+          description: >-
+            The last complete scavenge was {{ $value | humanizeDuration }} ago. Deleted and expired events still use disk space.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsScavengeOverdue.md
+
+      - alert: AnnalsScavengeStuck
+        expr: annals_scavenge_running == 1 and changes(annals_scavenge_position[30m]) == 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A scavenge of cluster {{ $labels.cluster }} is not making progress"
+          description: >-
+            A scavenge is running, but has not examined any event for 30 minutes.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsScavengeStuck.md

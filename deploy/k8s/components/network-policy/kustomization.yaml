@@ -1,5 +1,0 @@
-# Restricts network access. Requires a network plugin that enforces NetworkPolicy.
-apiVersion: kustomize.config.k8s.io/v1alpha1
-kind: Component
-resources:
-  - networkpolicy.yaml

@@ -1,0 +1,6 @@
+# Rendered from deploy/helm/annals by deploy/k8s/render. Do not edit.
+#
+# Two read replicas.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+resources: [resources.yaml]

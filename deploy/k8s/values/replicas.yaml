@@ -1,0 +1,2 @@
+# Two read replicas.
+readReplicas: { count: 2 }
