@@ -54,8 +54,6 @@ spec:
           envFrom:
             - secretRef: { name: {{ . }} }
           {{- end }}
-          # These are variables instead of flags, so that `annals connector apply` in this pod checks
-          # a definition against the same limits.
           env:
             {{- include "annals.namespaceEnv" . | nindent 12 }}
             {{- if or $settings.account.create (not $tls) }}

@@ -112,8 +112,6 @@ spec:
             - --log-format=json
           envFrom:
             - secretRef: { name: annals-connector }
-          # These are variables instead of flags, so that `annals connector apply` in this pod checks
-          # a definition against the same limits.
           env:
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
