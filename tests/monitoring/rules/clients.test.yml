@@ -141,3 +141,29 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="AnnalsSubscribersStalled",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1"}'
             value: 1
+
+  - name: append throughput is summed over the nodes
+    interval: 1m
+    input_series:
+      - series: 'annals_events_appended_total{cluster="c",job="annals",instance="n1"}'
+        values: '0+60x30'
+      - series: 'annals_events_appended_total{cluster="c",job="annals",instance="n2"}'
+        values: '0+60x30'
+      - series: 'annals_events_appended_total{cluster="c",job="annals",instance="n3"}'
+        values: '0+60x30'
+    promql_expr_test:
+      - expr: cluster:annals_events_appended:rate5m
+        eval_time: 10m
+        exp_samples:
+          - labels: 'cluster:annals_events_appended:rate5m{cluster="c",job="annals"}'
+            value: 3
+
+  - name: the errors of another program's gRPC server do not count
+    interval: 1m
+    input_series:
+      - series: 'grpc_server_handled_total{job="etcd",instance="e1",grpc_service="KV",grpc_code="Internal"}'
+        values: '0+60x30'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsGrpcErrors",severity="warning",alertstate="firing"}
+        eval_time: 20m
+        exp_samples: []

@@ -351,3 +351,151 @@ tests:
                 No leader is confirmed by a quorum. Appends and linearizable reads fail.
                 Local reads and subscriptions continue to work.
               runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsNoLeader.md
+
+  - name: all pods are deleted, while another cluster and a connector worker keep running
+    interval: 1m
+    input_series:
+      - series: 'up{cluster="c",job="annals",instance="n1"}'
+        values: '1x10 stale'
+      - series: 'up{cluster="c",job="annals",instance="n2"}'
+        values: '1x10 stale'
+      - series: 'up{cluster="c",job="annals",instance="n3"}'
+        values: '1x10 stale'
+      - series: 'up{cluster="c",job="annals-connect",instance="w1"}'
+        values: '1x120'
+      - series: 'up{cluster="other",job="annals",instance="n1"}'
+        values: '1x120'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsDown",severity="critical",alertstate="firing"}
+        eval_time: 13m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsDown",severity="critical",alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsDown",alertstate="firing",severity="critical",cluster="c"}'
+            value: 1
+      - expr: ALERTS{alertname="AnnalsDown",severity="critical",alertstate="firing"}
+        eval_time: 2h
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsDown",alertstate="firing",severity="critical",cluster="c"}'
+            value: 1
+
+  - name: all targets remain, but none responds
+    interval: 1m
+    input_series:
+      - series: 'up{cluster="c",job="annals",instance="n1"}'
+        values: '1x10 0x20 1x20'
+      - series: 'up{cluster="c",job="annals",instance="n2"}'
+        values: '1x10 0x20 1x20'
+      - series: 'up{cluster="c",job="annals",instance="n3"}'
+        values: '1x10 0x20 1x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsDown",severity="critical",alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsDown",alertstate="firing",severity="critical",cluster="c"}'
+            value: 1
+      - expr: ALERTS{alertname="AnnalsDown",severity="critical",alertstate="firing"}
+        eval_time: 33m
+        exp_samples: []
+
+  - name: no node was ever scraped
+    interval: 1m
+    input_series:
+      - series: 'up{job="node-exporter",instance="n9"}'
+        values: '1x60'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsDown",severity="critical",alertstate="firing"}
+        eval_time: 2m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsDown",severity="critical",alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsDown",alertstate="firing",severity="critical"}'
+            value: 1
+
+  - name: a connector worker that is down is not a node
+    interval: 1m
+    input_series:
+      - series: 'up{cluster="c",job="annals",instance="n1"}'
+        values: '1x60'
+      - series: 'up{cluster="c",job="annals-connect",instance="w1"}'
+        values: '0x60'
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 30m
+        exp_samples: []
+
+  - name: the pod of a read replica disappears, and returns under its name
+    interval: 1m
+    input_series:
+      - series: 'annals_raft_voters{cluster="c",job="annals",instance="n1"}'
+        values: '3x60'
+      - series: 'annals_raft_learners{cluster="c",job="annals",instance="n1"}'
+        values: '1x60'
+      - series: 'up{cluster="c",job="annals",instance="n1"}'
+        values: '1x60'
+      - series: 'up{cluster="c",job="annals",instance="n2"}'
+        values: '1x60'
+      - series: 'up{cluster="c",job="annals",instance="n3"}'
+        values: '1x60'
+      - series: 'up{cluster="c",job="annals",instance="r1"}'
+        values: '1x10 stale _x18 1x30'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsMemberMissing",severity="warning",alertstate="firing"}
+        eval_time: 19m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsMemberMissing",severity="warning",alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsMemberMissing",alertstate="firing",severity="warning",cluster="c",job="annals"}'
+            value: 1
+      - expr: ALERTS{alertname="AnnalsMemberMissing",severity="warning",alertstate="firing"}
+        eval_time: 32m
+        exp_samples: []
+
+  - name: the first report of an outdated disk creates the series
+    interval: 1m
+    input_series:
+      - series: 'annals_start_timestamp_seconds{cluster="c",job="annals",instance="n1"}'
+        values: '-9000+0x60'
+      - series: 'annals_raft_peers_outdated_total{cluster="c",job="annals",instance="n1",peer="3"}'
+        values: '_x20 1x40'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsOutdatedDisk",severity="critical",alertstate="firing"}
+        eval_time: 19m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsOutdatedDisk",severity="critical",alertstate="firing"}
+        eval_time: 22m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsOutdatedDisk",alertstate="firing",severity="critical",cluster="c",job="annals",peer="3"}'
+            value: 1
+      - expr: ALERTS{alertname="AnnalsOutdatedDisk",severity="critical",alertstate="firing"}
+        eval_time: 40m
+        exp_samples: []
+
+  - name: a leader that has just started finds an outdated disk
+    interval: 1m
+    input_series:
+      - series: 'annals_start_timestamp_seconds{cluster="c",job="annals",instance="n1"}'
+        values: '_x20 1200x40'
+      - series: 'annals_raft_peers_outdated_total{cluster="c",job="annals",instance="n1",peer="3"}'
+        values: '_x22 1x38'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsOutdatedDisk",severity="critical",alertstate="firing"}
+        eval_time: 24m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsOutdatedDisk",alertstate="firing",severity="critical",cluster="c",job="annals",peer="3"}'
+            value: 1
+
+  - name: an old report of an outdated disk is not new after a gap in the scrapes
+    interval: 1m
+    input_series:
+      - series: 'annals_start_timestamp_seconds{cluster="c",job="annals",instance="n1"}'
+        values: '_x20 -9000+0x40'
+      - series: 'annals_raft_peers_outdated_total{cluster="c",job="annals",instance="n1",peer="3"}'
+        values: '_x20 1x40'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsOutdatedDisk",severity="critical",alertstate="firing"}
+        eval_time: 22m
+        exp_samples: []

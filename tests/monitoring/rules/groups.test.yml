@@ -19,7 +19,7 @@ tests:
       - expr: ALERTS{alertname="AnnalsGroupLag",severity="warning",alertstate="firing"}
         eval_time: 50m
         exp_samples:
-          - labels: 'ALERTS{alertname="AnnalsGroupLag",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",source="orders",group="mailer"}'
+          - labels: 'ALERTS{alertname="AnnalsGroupLag",alertstate="firing",severity="warning",cluster="c",job="annals",source="orders",group="mailer"}'
             value: 1
 
   - name: a group catches up, another is quick
@@ -48,7 +48,7 @@ tests:
       - expr: ALERTS{alertname="AnnalsGroupParked",severity="warning",alertstate="firing"}
         eval_time: 50m
         exp_samples:
-          - labels: 'ALERTS{alertname="AnnalsGroupParked",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",source="orders",group="mailer"}'
+          - labels: 'ALERTS{alertname="AnnalsGroupParked",alertstate="firing",severity="warning",cluster="c",job="annals",source="orders",group="mailer"}'
             value: 1
 
   - name: parked messages are forgotten
@@ -65,7 +65,7 @@ tests:
       - expr: ALERTS{alertname="AnnalsGroupOldestParked",severity="warning",alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="AnnalsGroupOldestParked",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",source="orders",group="mailer"}'
+          - labels: 'ALERTS{alertname="AnnalsGroupOldestParked",alertstate="firing",severity="warning",cluster="c",job="annals",source="orders",group="mailer"}'
             value: 1
 
   - name: nobody consumes
@@ -86,5 +86,19 @@ tests:
       - expr: ALERTS{alertname="AnnalsGroupWithoutConsumers",severity="warning",alertstate="firing"}
         eval_time: 30m
         exp_samples:
-          - labels: 'ALERTS{alertname="AnnalsGroupWithoutConsumers",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",source="orders",group="mailer"}'
+          - labels: 'ALERTS{alertname="AnnalsGroupWithoutConsumers",alertstate="firing",severity="warning",cluster="c",job="annals",source="orders",group="mailer"}'
+            value: 1
+
+  - name: a leader change does not restart the wait
+    interval: 1m
+    input_series:
+      - series: 'annals_group_parked{cluster="c",job="annals",instance="n1",source="orders",group="mailer"}'
+        values: '2x20 stale'
+      - series: 'annals_group_parked{cluster="c",job="annals",instance="n2",source="orders",group="mailer"}'
+        values: '_x21 2x40'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsGroupParked",severity="warning",alertstate="firing"}
+        eval_time: 35m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsGroupParked",alertstate="firing",severity="warning",cluster="c",job="annals",source="orders",group="mailer"}'
             value: 1

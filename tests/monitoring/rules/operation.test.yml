@@ -154,3 +154,79 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="AnnalsFileDescriptors",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1"}'
             value: 1
+
+  - name: the first rejected certificate creates the series
+    interval: 1m
+    input_series:
+      - series: 'annals_start_timestamp_seconds{cluster="c",job="annals",instance="n1"}'
+        values: '-9000+0x160'
+      - series: 'annals_tls_reloads_total{cluster="c",job="annals",instance="n1",result="rejected"}'
+        values: '_x70 1x90'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsReloadFailed",severity="warning",alertstate="firing"}
+        eval_time: 69m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsReloadFailed",severity="warning",alertstate="firing"}
+        eval_time: 80m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsReloadFailed",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",result="rejected"}'
+            value: 1
+      - expr: ALERTS{alertname="AnnalsReloadFailed",severity="warning",alertstate="firing"}
+        eval_time: 135m
+        exp_samples: []
+
+  - name: a node that has just started rejects a certificate
+    interval: 1m
+    input_series:
+      - series: 'annals_start_timestamp_seconds{cluster="c",job="annals",instance="n1"}'
+        values: '0x60'
+      - series: 'annals_tls_reloads_total{cluster="c",job="annals",instance="n1",result="rejected"}'
+        values: '_x10 1x50'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsReloadFailed",severity="warning",alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsReloadFailed",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",result="rejected"}'
+            value: 1
+
+  - name: a drain waits briefly, and later for a long time
+    interval: 1m
+    input_series:
+      - series: 'annals_drain_waiting_seconds{cluster="c",job="annals",instance="n1"}'
+        values: '0x5 30 90 0x10 30+60x30'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsRestartBlocked",severity="warning",alertstate="firing"}
+        eval_time: 12m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsRestartBlocked",severity="warning",alertstate="firing"}
+        eval_time: 30m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsRestartBlocked",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1"}'
+            value: 1
+
+  - name: a users file is invalid on one node, and later an account is blocked
+    interval: 1m
+    input_series:
+      - series: 'annals_users_file_invalid{cluster="c",job="annals",instance="n1"}'
+        values: '0x60'
+      - series: 'annals_users_file_invalid{cluster="c",job="annals",instance="n2"}'
+        values: '0x5 1x10 0x44'
+      - series: 'annals_users_file_accounts_blocked{cluster="c",job="annals",instance="n1"}'
+        values: '0x30 2x30'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsUsersFileNotApplied",severity="warning",alertstate="firing"}
+        eval_time: 8m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsUsersFileNotApplied",severity="warning",alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsUsersFileNotApplied",alertstate="firing",severity="warning",cluster="c",job="annals"}'
+            value: 1
+      - expr: ALERTS{alertname="AnnalsUsersFileNotApplied",severity="warning",alertstate="firing"}
+        eval_time: 25m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsUsersFileNotApplied",severity="warning",alertstate="firing"}
+        eval_time: 40m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsUsersFileNotApplied",alertstate="firing",severity="warning",cluster="c",job="annals"}'
+            value: 1

@@ -21,7 +21,7 @@ tests:
       - expr: ALERTS{alertname="AnnalsProjectionFaulted",severity="warning",alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="AnnalsProjectionFaulted",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",projection="totals"}'
+          - labels: 'ALERTS{alertname="AnnalsProjectionFaulted",alertstate="firing",severity="warning",cluster="c",job="annals",projection="totals"}'
             value: 1
 
   - name: a projection falls behind, another catches up
@@ -38,7 +38,7 @@ tests:
       - expr: ALERTS{alertname="AnnalsProjectionLag",severity="warning",alertstate="firing"}
         eval_time: 50m
         exp_samples:
-          - labels: 'ALERTS{alertname="AnnalsProjectionLag",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",projection="totals"}'
+          - labels: 'ALERTS{alertname="AnnalsProjectionLag",alertstate="firing",severity="warning",cluster="c",job="annals",projection="totals"}'
             value: 1
 
   - name: a projection has partitions that stand still
@@ -55,7 +55,7 @@ tests:
       - expr: ALERTS{alertname="AnnalsProjectionPartitionsFailed",severity="warning",alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="AnnalsProjectionPartitionsFailed",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",projection="totals"}'
+          - labels: 'ALERTS{alertname="AnnalsProjectionPartitionsFailed",alertstate="firing",severity="warning",cluster="c",job="annals",projection="totals"}'
             value: 1
 
   - name: a projection loses its engine again and again
@@ -72,5 +72,5 @@ tests:
       - expr: ALERTS{alertname="AnnalsProjectionEngineKilled",severity="warning",alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="AnnalsProjectionEngineKilled",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1",projection="totals"}'
+          - labels: 'ALERTS{alertname="AnnalsProjectionEngineKilled",alertstate="firing",severity="warning",cluster="c",job="annals",projection="totals"}'
             value: 1

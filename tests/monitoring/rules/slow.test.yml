@@ -74,7 +74,7 @@ tests:
       - expr: ALERTS{alertname="AnnalsScavengeOverdue",severity="warning",alertstate="firing"}
         eval_time: 15d
         exp_samples:
-          - labels: 'ALERTS{alertname="AnnalsScavengeOverdue",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1"}'
+          - labels: 'ALERTS{alertname="AnnalsScavengeOverdue",alertstate="firing",severity="warning",cluster="c",job="annals"}'
             value: 1
 
   - name: rejections that are answers cost nothing

@@ -173,5 +173,5 @@ tests:
       - expr: ALERTS{alertname="AnnalsScavengeStuck",severity="warning",alertstate="firing"}
         eval_time: 80m
         exp_samples:
-          - labels: 'ALERTS{alertname="AnnalsScavengeStuck",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1"}'
+          - labels: 'ALERTS{alertname="AnnalsScavengeStuck",alertstate="firing",severity="warning",cluster="c",job="annals"}'
             value: 1
