@@ -201,7 +201,7 @@ export const clients = dashboard(
           width: 6,
           queries: [
             {
-              expr: rate("process_cpu_seconds_total", ["instance"], `${NODE},job=~".*annals.*"`),
+              expr: rate("process_cpu_seconds_total", ["instance"], `${NODE}`),
               legend: "{{instance}}",
             },
           ],
@@ -211,7 +211,7 @@ export const clients = dashboard(
           description: "Resident set size.",
           unit: "bytes",
           width: 6,
-          queries: [{ expr: `process_resident_memory_bytes{${NODE},job=~".*annals.*"}`, legend: "{{instance}}" }],
+          queries: [{ expr: `process_resident_memory_bytes{${NODE}}`, legend: "{{instance}}" }],
         }),
         series({
           title: "File descriptors",
@@ -220,7 +220,7 @@ export const clients = dashboard(
           width: 6,
           queries: [
             {
-              expr: `process_open_fds{${NODE},job=~".*annals.*"} / process_max_fds{${NODE},job=~".*annals.*"}`,
+              expr: `process_open_fds{${NODE}} / process_max_fds{${NODE}}`,
               legend: "{{instance}}",
             },
           ],

@@ -6,12 +6,15 @@ import { join } from "node:path";
 
 import type { Dashboard } from "@grafana/schema";
 
+import { backups } from "./backups";
 import { clients } from "./clients";
+import { connectors } from "./connectors";
 import { groups } from "./groups";
 import { overview } from "./overview";
+import { projections } from "./projections";
 import { storage } from "./storage";
 
-const dashboards: Dashboard[] = [overview, storage, clients, groups];
+const dashboards: Dashboard[] = [overview, storage, clients, groups, projections, connectors, backups];
 
 /** What no type can say. */
 function wrong(dashboard: Dashboard): string[] {

@@ -128,7 +128,7 @@ export const overview = dashboard(
                 or (4 * max by (cluster, instance) (annals_node_info{${NODE},role="follower"}))
                 or (3 * max by (cluster, instance) (annals_node_info{${NODE},role="learner"}))
                 or (2 * max by (cluster, instance) (annals_node_info{${NODE},role="candidate"}))
-                or max by (cluster, instance) (up{job=~".*annals.*",${NODE}} == 0)`,
+                or max by (cluster, instance) (up{${NODE}} == 0)`,
               legend: "{{instance}}",
             },
           ],
@@ -248,6 +248,13 @@ export const overview = dashboard(
               legend: "{{instance}} {{level}}",
             },
           ],
+        }),
+        series({
+          title: "Blocked restarts",
+          description: "How long a node has been waiting to drain. It waits while stopping it is not safe.",
+          unit: "s",
+          width: 8,
+          queries: [{ expr: `annals_drain_waiting_seconds{${NODE}}`, legend: "{{instance}}" }],
         }),
         series({
           title: "Certificate expiry",

@@ -40,9 +40,10 @@ import type {
   Options as SeriesOptions,
 } from "@grafana/schema/dist/esm/raw/composable/timeseries/panelcfg/x/TimeSeriesPanelCfg_types.gen";
 
-/** Labels of the chosen cluster, and of the chosen nodes of it. */
-export const CLUSTER = 'cluster=~"$cluster"';
-export const NODE = `${CLUSTER},instance=~"$node"`;
+/** Selects the chosen cluster. There is only one, because the pods of two clusters may have the same names. */
+export const CLUSTER = 'cluster="$cluster"';
+/** Selects the chosen nodes. The job excludes other programs that export `up`, `process_*` or `grpc_*`. */
+export const NODE = `${CLUSTER},job=~".*annals.*",job!~".*annals-connect.*",instance=~"$node"`;
 
 /** Units as Grafana names them. */
 export type Unit =
@@ -237,7 +238,12 @@ function grid(rows: Row[]): Array<Panel | RowPanel> {
 
 /** A dashboard with our variables. */
 export function dashboard(about: { uid: string; title: string; description: string }, rows: Row[]): Dashboard {
-  const chosen = { selected: true, text: "All", value: "$__all" };
+  const several = {
+    multi: true,
+    includeAll: true,
+    allValue: ".*",
+    current: { selected: true, text: "All", value: "$__all" },
+  };
   const choice = (name: string, label: string, query: string, description: string) => ({
     name,
     label,
@@ -247,11 +253,6 @@ export function dashboard(about: { uid: string; title: string; description: stri
     query: { query, refId: `variable-${name}` },
     refresh: VariableRefresh.onTimeRangeChanged,
     sort: VariableSort.alphabeticalAsc,
-    multi: true,
-    includeAll: true,
-    // Also what has no such label: one cluster needs no name.
-    allValue: ".*",
-    current: chosen,
   });
   return {
     ...about,
@@ -298,18 +299,22 @@ export function dashboard(about: { uid: string; title: string; description: stri
           query: "prometheus",
           current: { selected: false, text: "default", value: "default" },
         },
+        // Without any cluster label the value is empty, which selects the series that have none.
         choice(
           "cluster",
           "Cluster",
           "label_values(annals_build_info, cluster)",
           "The cluster label from the scrape configuration.",
         ),
-        choice(
-          "node",
-          "Node",
-          `label_values(annals_build_info{${CLUSTER}}, instance)`,
-          "The address at which a node is scraped.",
-        ),
+        {
+          ...choice(
+            "node",
+            "Node",
+            `label_values(annals_build_info{${CLUSTER}}, instance)`,
+            "The name of a pod, or the address at which a node is scraped.",
+          ),
+          ...several,
+        },
       ],
     },
     panels: grid(rows),
