@@ -355,4 +355,41 @@ connectors:
 
 # --- monitoring ----------------------------------------------------------------------------------
 
-monitoring: {}
+# See docs/guides/monitoring.md. `podMonitor` and `rules` need the Prometheus operator.
+monitoring:
+  # The label `cluster` of all series and alerts. It must be unique in your Prometheus.
+  # Default: NAMESPACE/FULLNAME.
+  cluster: ""
+  # Scrapes the nodes and the connector workers. networkPolicy.monitoringFrom must allow it.
+  podMonitor:
+    enabled: false
+    # The labels by which your Prometheus selects PodMonitors, such as {release: prometheus}.
+    labels: {}
+    # The alerts assume at most 30s.
+    interval: 15s
+    # With TLS: a Secret with the keys `username` and `password` of a member of $monitoring. Without
+    # it, metrics and alerts name consumer groups and projections by pseudonyms.
+    basicAuthSecret: ""
+  # Alerts and recording rules for this release alone. They need `podMonitor`, and are removed while
+  # the cluster is stopped or being restored.
+  rules:
+    enabled: false
+    # The labels by which your Prometheus selects PrometheusRules.
+    labels: {}
+    # Labels to add to every alert, such as {team: orders}. `namespace` is always added.
+    alertLabels: {}
+    # The names of alerts to leave out, such as [AnnalsBackupMissing].
+    disabledAlerts: []
+    # AnnalsBackupOverdue fires if the latest backup is older. 0 chooses two hours with the default
+    # backup.incrementalSchedule, fullBackupMaxAgeSeconds with an empty one, and otherwise 26 hours.
+    backupMaxAgeSeconds: 0
+    # AnnalsFullBackupOverdue fires if the latest full backup is older. Default: eight days.
+    fullBackupMaxAgeSeconds: 691200
+  # ConfigMaps for Grafana's dashboard sidecar, which must watch this namespace. The dashboards use
+  # the recording rules of `rules`.
+  dashboards:
+    enabled: false
+    # The labels by which the sidecar finds them.
+    labels: { grafana_dashboard: "1" }
+    # Annotations, such as {grafana_folder: Annals}.
+    annotations: {}

@@ -4,3 +4,7 @@ replicaCount: 3
 tls: { mode: certManager }
 auth:
   admin: { existingSecret: annals-admin }
+monitoring:
+  podMonitor: { enabled: true }
+  rules: { enabled: true }
+  dashboards: { enabled: true }
