@@ -5,3 +5,4 @@
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [resources.yaml]
+patches: [{ path: patches.yaml }]

@@ -155,3 +155,99 @@ spec:
             secretName: annals-connector-files
             defaultMode: 288 # 0440
             optional: true
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  labels:
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
+    app.kubernetes.io/part-of: annals
+  name: annals-connector
+  namespace: annals
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: "annals"
+      app.kubernetes.io/component: connector
+  podMetricsEndpoints:
+    - port: metrics
+      path: /metrics
+      interval: 15s
+      relabelings:
+        # The rules recognise nodes and workers by their job, whatever the release is called.
+        - { action: replace, targetLabel: job, replacement: annals-connect }
+        - { action: replace, targetLabel: cluster, replacement: "annals/annals" }
+        # By default, `instance` is the pod's IP address, which changes at every restart.
+        - { action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  labels:
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
+    app.kubernetes.io/part-of: annals
+  name: annals-connectors
+  namespace: annals
+spec:
+  groups:
+    - name: annals-connectors
+      rules:
+      - expr: label_replace(vector(2), "cluster", "annals/annals", "", "")
+        record: cluster:annals_connector_workers:expected
+      - alert: AnnalsConnectorWorkerDown
+        annotations:
+          description: Prometheus cannot scrape or cannot find {{ $value }} of the workers.
+            Without a worker, no connector runs.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsConnectorWorkerDown.md
+          summary: A connector worker of cluster {{ $labels.cluster }} is down
+        expr: |
+          cluster:annals_connector_workers:expected{cluster="annals/annals"}
+          - on (cluster) (
+            count by (cluster) (group by (cluster, instance) (up{cluster="annals/annals",job=~".*annals-connect.*"} == 1))
+            or cluster:annals_connector_workers:expected{cluster="annals/annals"} * 0
+          )
+          > 0
+        for: 3m
+        labels:
+          namespace: annals
+          severity: warning
+      - alert: AnnalsConnectorNotRunning
+        annotations:
+          description: It is retrying, misconfigured or stopped, or no worker runs it.
+            It delivers no events.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsConnectorNotRunning.md
+          summary: Connector {{ $labels.connector }} is not running
+        expr: |
+          group by (cluster, connector) (last_over_time(annals_connector_state{cluster="annals/annals"}[1h]))
+          unless on (cluster, connector) annals_connector_state{cluster="annals/annals",state=~"running|paused"}
+        for: 5m
+        labels:
+          namespace: annals
+          severity: warning
+      - alert: AnnalsConnectorLag
+        annotations:
+          description: Its oldest unprocessed event is {{ $value | humanizeDuration }}
+            old, and the lag is growing.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsConnectorLag.md
+          summary: Connector {{ $labels.connector }} has high lag
+        expr: |
+          max by (cluster, connector) (annals_connector_lag_seconds{cluster="annals/annals"}) > 300
+          and max by (cluster, connector) (delta(annals_connector_lag_seconds{cluster="annals/annals"}[5m])) > 0
+        for: 10m
+        labels:
+          namespace: annals
+          severity: warning
+      - alert: AnnalsConnectorParked
+        annotations:
+          description: It could not deliver {{ $value | humanize }} events. Replay or
+            drop them.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsConnectorParked.md
+          summary: Connector {{ $labels.connector }} has parked (dead-lettered) events
+        expr: max by (cluster, connector) (annals_connector_parked{cluster="annals/annals"})
+          > 0
+        for: 1m
+        labels:
+          namespace: annals
+          severity: warning

@@ -5,8 +5,8 @@ groups:
     rules:
       - alert: AnnalsAppendErrorBudget
         expr: |
-          cluster:annals_append_errors:ratio_rate5m > 14.4 * 0.001
-          and cluster:annals_append_errors:ratio_rate1h > 14.4 * 0.001
+          cluster:annals_append_errors:ratio_rate5m{cluster=~".*"} > 14.4 * 0.001
+          and cluster:annals_append_errors:ratio_rate1h{cluster=~".*"} > 14.4 * 0.001
         for: 2m
         labels:
           severity: critical
@@ -18,8 +18,8 @@ groups:
 
       - alert: AnnalsAppendErrorBudget
         expr: |
-          cluster:annals_append_errors:ratio_rate30m > 6 * 0.001
-          and cluster:annals_append_errors:ratio_rate6h > 6 * 0.001
+          cluster:annals_append_errors:ratio_rate30m{cluster=~".*"} > 6 * 0.001
+          and cluster:annals_append_errors:ratio_rate6h{cluster=~".*"} > 6 * 0.001
         for: 15m
         labels:
           severity: warning
@@ -30,7 +30,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsAppendErrorBudget.md
 
       - alert: AnnalsAppendSlow
-        expr: cluster:annals_append_duration_seconds:p99_5m > 0.1
+        expr: cluster:annals_append_duration_seconds:p99_5m{cluster=~".*"} > 0.1
         for: 10m
         labels:
           severity: warning
@@ -41,7 +41,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsAppendSlow.md
 
       - alert: AnnalsGrpcErrors
-        expr: cluster:annals_grpc_errors:ratio_rate5m > 0.01
+        expr: cluster:annals_grpc_errors:ratio_rate5m{cluster=~".*"} > 0.01
         for: 10m
         labels:
           severity: warning
@@ -52,7 +52,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsGrpcErrors.md
 
       - alert: AnnalsGrpcErrors
-        expr: cluster:annals_grpc_errors:ratio_rate5m > 0.05
+        expr: cluster:annals_grpc_errors:ratio_rate5m{cluster=~".*"} > 0.05
         for: 5m
         labels:
           severity: critical
@@ -63,7 +63,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsGrpcErrors.md
 
       - alert: AnnalsConnectionsRefused
-        expr: increase(annals_connections_refused_total[5m]) > 0
+        expr: increase(annals_connections_refused_total{cluster=~".*"}[5m]) > 0
         for: 5m
         labels:
           severity: warning
@@ -74,7 +74,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsConnectionsRefused.md
 
       - alert: AnnalsSubscribersStalled
-        expr: increase(annals_readers_parked_total[15m]) > 10
+        expr: increase(annals_readers_parked_total{cluster=~".*"}[15m]) > 10
         for: 15m
         labels:
           severity: warning

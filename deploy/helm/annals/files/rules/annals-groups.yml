@@ -1,12 +1,13 @@
 # Consumer groups (persistent subscriptions).
+# Only the leader reports these series. The rules drop `instance`, so that an alert survives a leader change.
 # Each alert has a runbook in docs/runbooks/ and a test in tests/monitoring/rules/.
 groups:
   - name: annals-groups
     rules:
       - alert: AnnalsGroupLag
         expr: |
-          annals_group_lag_events > 1000
-          and deriv(annals_group_lag_events[15m]) > 0
+          max by (cluster, job, source, group) (annals_group_lag_events{cluster=~".*"}) > 1000
+          and max by (cluster, job, source, group) (deriv(annals_group_lag_events{cluster=~".*"}[15m])) > 0
         for: 15m
         labels:
           severity: warning
@@ -17,7 +18,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsGroupLag.md
 
       - alert: AnnalsGroupParked
-        expr: annals_group_parked > 0
+        expr: max by (cluster, job, source, group) (annals_group_parked{cluster=~".*"}) > 0
         for: 30m
         labels:
           severity: warning
@@ -28,7 +29,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsGroupParked.md
 
       - alert: AnnalsGroupOldestParked
-        expr: annals_group_oldest_parked_seconds > 86400
+        expr: max by (cluster, job, source, group) (annals_group_oldest_parked_seconds{cluster=~".*"}) > 86400
         for: 5m
         labels:
           severity: warning
@@ -39,7 +40,9 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsGroupOldestParked.md
 
       - alert: AnnalsGroupWithoutConsumers
-        expr: annals_group_consumers == 0 and annals_group_lag_events > 0
+        expr: |
+          max by (cluster, job, source, group) (annals_group_consumers{cluster=~".*"}) == 0
+          and max by (cluster, job, source, group) (annals_group_lag_events{cluster=~".*"}) > 0
         for: 10m
         labels:
           severity: warning

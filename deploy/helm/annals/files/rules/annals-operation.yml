@@ -4,7 +4,7 @@ groups:
   - name: annals-operation
     rules:
       - alert: AnnalsCertificateExpiry
-        expr: annals_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: annals_tls_certificate_expiry_timestamp_seconds{cluster=~".*"} - time() < 14 * 86400
         for: 1h
         labels:
           severity: warning
@@ -15,7 +15,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsCertificateExpiry.md
 
       - alert: AnnalsCertificateExpiry
-        expr: annals_tls_certificate_expiry_timestamp_seconds - time() < 2 * 86400
+        expr: annals_tls_certificate_expiry_timestamp_seconds{cluster=~".*"} - time() < 2 * 86400
         for: 5m
         labels:
           severity: critical
@@ -26,9 +26,21 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsCertificateExpiry.md
 
       - alert: AnnalsReloadFailed
+        # The counter first appears with the value 1, which `increase` does not see. It is new if the node
+        # did not report it an hour ago, or has started since then. It ends when the node restarts.
         expr: |
-          annals_config_last_reload_success == 0
-          or increase(annals_tls_reloads_total{result="rejected"}[1h]) > 0
+          annals_config_last_reload_success{cluster=~".*"} == 0
+          or (
+            annals_tls_reloads_total{cluster=~".*",result="rejected"} > 0
+            and (
+              increase(annals_tls_reloads_total{cluster=~".*"}[1h]) > 0
+              or (
+                (annals_tls_reloads_total{cluster=~".*"} unless annals_tls_reloads_total{cluster=~".*"} offset 1h)
+                and on (cluster, job, instance) annals_start_timestamp_seconds{cluster=~".*"} offset 1h
+              )
+              or (annals_tls_reloads_total{cluster=~".*"} and on (cluster, job, instance) time() - annals_start_timestamp_seconds{cluster=~".*"} < 3600)
+            )
+          )
         for: 5m
         labels:
           severity: warning
@@ -38,8 +50,21 @@ groups:
             The node cannot use the changed files and continues to run with the previous ones. Its next start will fail.
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsReloadFailed.md
 
+      - alert: AnnalsUsersFileNotApplied
+        expr: |
+          max by (cluster, job) (annals_users_file_invalid{cluster=~".*"}) > 0
+          or max by (cluster, job) (annals_users_file_accounts_blocked{cluster=~".*"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The declared users of cluster {{ $labels.cluster }} are not applied"
+          description: >-
+            A node cannot read `users_file` or a password file, or the leader cannot apply a declared account. Previous passwords and groups remain in effect.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsUsersFileNotApplied.md
+
       - alert: AnnalsVersionSkew
-        expr: cluster:annals_version_skew:count > 0
+        expr: cluster:annals_version_skew:count{cluster=~".*"} > 0
         for: 1h
         labels:
           severity: warning
@@ -50,7 +75,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsVersionSkew.md
 
       - alert: AnnalsRestarting
-        expr: changes(annals_start_timestamp_seconds[15m]) > 2
+        expr: changes(annals_start_timestamp_seconds{cluster=~".*"}[15m]) > 2
         for: 0m
         labels:
           severity: warning
@@ -60,8 +85,22 @@ groups:
             The process was started {{ $value | humanize }} times in 15 minutes.
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsRestarting.md
 
+      - alert: AnnalsRestartBlocked
+        expr: annals_drain_waiting_seconds{cluster=~".*"} > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The restart of {{ $labels.instance }} is blocked"
+          description: >-
+            The node has been waiting to drain for {{ $value | humanizeDuration }}. It keeps running, because stopping it now is not safe for the cluster.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsRestartBlocked.md
+
       - alert: AnnalsErrorsLogged
-        expr: increase(annals_log_lines_total{level="error"}[10m]) > 0
+        # The second line excludes a node that is gone, such as one that was removed by scaling down.
+        expr: |
+          increase(annals_log_lines_total{cluster=~".*",level="error"}[10m]) > 0
+          and annals_log_lines_total{cluster=~".*"}
         for: 5m
         labels:
           severity: warning
@@ -72,7 +111,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsErrorsLogged.md
 
       - alert: AnnalsFileDescriptors
-        expr: process_open_fds{job=~".*annals.*"} / process_max_fds{job=~".*annals.*"} > 0.8
+        expr: process_open_fds{cluster=~".*",job=~".*annals.*",job!~".*annals-connect.*"} / process_max_fds{cluster=~".*",job=~".*annals.*",job!~".*annals-connect.*"} > 0.8
         for: 10m
         labels:
           severity: warning

@@ -1,10 +1,11 @@
 # Projections.
+# Only the node that runs a projection reports it. The rules drop `instance`, so that an alert survives a move.
 # Each alert has a runbook in docs/runbooks/ and a test in tests/monitoring/rules/.
 groups:
   - name: annals-projections
     rules:
       - alert: AnnalsProjectionFaulted
-        expr: annals_projection_faulted == 1
+        expr: max by (cluster, job, projection) (annals_projection_faulted{cluster=~".*"}) == 1
         for: 1m
         labels:
           severity: warning
@@ -16,8 +17,8 @@ groups:
 
       - alert: AnnalsProjectionLag
         expr: |
-          annals_projection_lag_positions > 10000
-          and deriv(annals_projection_lag_positions[15m]) > 0
+          max by (cluster, job, projection) (annals_projection_lag_positions{cluster=~".*"}) > 10000
+          and max by (cluster, job, projection) (deriv(annals_projection_lag_positions{cluster=~".*"}[15m])) > 0
         for: 15m
         labels:
           severity: warning
@@ -28,7 +29,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsProjectionLag.md
 
       - alert: AnnalsProjectionPartitionsFailed
-        expr: annals_projection_failed_partitions > 0
+        expr: max by (cluster, job, projection) (annals_projection_failed_partitions{cluster=~".*"}) > 0
         for: 1m
         labels:
           severity: warning
@@ -39,7 +40,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsProjectionPartitionsFailed.md
 
       - alert: AnnalsProjectionEngineKilled
-        expr: increase(annals_projection_engines_killed_total[15m]) > 2
+        expr: max by (cluster, job, projection) (increase(annals_projection_engines_killed_total{cluster=~".*"}[15m])) > 2
         for: 1m
         labels:
           severity: warning

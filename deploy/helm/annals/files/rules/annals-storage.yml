@@ -4,7 +4,10 @@ groups:
   - name: annals-storage
     rules:
       - alert: AnnalsCorruptionDetected
-        expr: annals_checksum_failures_total > 0 or annals_rocksdb_background_errors > 0
+        # A node may exit when it finds corruption. The alert must outlast its series.
+        expr: |
+          max_over_time(annals_checksum_failures_total{cluster=~".*"}[15m]) > 0
+          or max_over_time(annals_rocksdb_background_errors{cluster=~".*"}[15m]) > 0
         for: 0m
         labels:
           severity: critical
@@ -15,7 +18,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsCorruptionDetected.md
 
       - alert: AnnalsFsyncSlow
-        expr: instance:annals_log_fsync_duration_seconds:p99_5m > 0.5
+        expr: instance:annals_log_fsync_duration_seconds:p99_5m{cluster=~".*"} > 0.5
         for: 10m
         labels:
           severity: warning
@@ -26,7 +29,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsFsyncSlow.md
 
       - alert: AnnalsFsyncSlow
-        expr: instance:annals_log_fsync_duration_seconds:p99_5m > 1
+        expr: instance:annals_log_fsync_duration_seconds:p99_5m{cluster=~".*"} > 1
         for: 10m
         labels:
           severity: critical
@@ -39,12 +42,12 @@ groups:
       - alert: AnnalsDiskFilling
         # With less than the reserve free, appends are rejected. The first line is the value that the alert shows.
         expr: |
-          annals_disk_free_bytes and (
+          annals_disk_free_bytes{cluster=~".*"} and (
             (
-              predict_linear(annals_disk_free_bytes[6h], 24 * 3600) < annals_disk_reserve_bytes
-              and instance:annals_disk_free:ratio < 0.4
+              predict_linear(annals_disk_free_bytes{cluster=~".*"}[6h], 24 * 3600) < annals_disk_reserve_bytes{cluster=~".*"}
+              and instance:annals_disk_free:ratio{cluster=~".*"} < 0.4
             )
-            or annals_disk_free_bytes < annals_disk_reserve_bytes + 0.15 * annals_disk_total_bytes
+            or annals_disk_free_bytes{cluster=~".*"} < annals_disk_reserve_bytes{cluster=~".*"} + 0.15 * annals_disk_total_bytes{cluster=~".*"}
           )
         for: 30m
         labels:
@@ -57,13 +60,13 @@ groups:
 
       - alert: AnnalsDiskFilling
         expr: |
-          annals_disk_free_bytes and (
+          annals_disk_free_bytes{cluster=~".*"} and (
             (
-              predict_linear(annals_disk_free_bytes[30m], 3600) < annals_disk_reserve_bytes
-              and instance:annals_disk_free:ratio < 0.4
+              predict_linear(annals_disk_free_bytes{cluster=~".*"}[30m], 3600) < annals_disk_reserve_bytes{cluster=~".*"}
+              and instance:annals_disk_free:ratio{cluster=~".*"} < 0.4
             )
-            or annals_disk_free_bytes < 1.5 * annals_disk_reserve_bytes
-            or instance:annals_disk_free:ratio < 0.05
+            or annals_disk_free_bytes{cluster=~".*"} < 1.5 * annals_disk_reserve_bytes{cluster=~".*"}
+            or instance:annals_disk_free:ratio{cluster=~".*"} < 0.05
           )
         for: 2m
         labels:
@@ -75,7 +78,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsDiskFilling.md
 
       - alert: AnnalsDiskFull
-        expr: annals_disk_free_bytes < annals_disk_reserve_bytes
+        expr: annals_disk_free_bytes{cluster=~".*"} < annals_disk_reserve_bytes{cluster=~".*"}
         for: 0m
         labels:
           severity: critical
@@ -86,7 +89,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsDiskFull.md
 
       - alert: AnnalsWriteStall
-        expr: rate(annals_rocksdb_write_stall_seconds_total[5m]) > 0.01 or annals_rocksdb_write_stopped == 1
+        expr: rate(annals_rocksdb_write_stall_seconds_total{cluster=~".*"}[5m]) > 0.01 or annals_rocksdb_write_stopped{cluster=~".*"} == 1
         for: 5m
         labels:
           severity: warning
@@ -97,9 +100,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsWriteStall.md
 
       - alert: AnnalsScavengeOverdue
-        expr: |
-          (time() - annals_scavenge_last_success_timestamp_seconds > 14 * 86400)
-          and annals_scavenge_last_success_timestamp_seconds > 0
+        expr: time() - (max by (cluster, job) (annals_scavenge_last_success_timestamp_seconds{cluster=~".*"}) > 0) > 14 * 86400
         for: 1h
         labels:
           severity: warning
@@ -110,7 +111,9 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsScavengeOverdue.md
 
       - alert: AnnalsScavengeStuck
-        expr: annals_scavenge_running == 1 and changes(annals_scavenge_position[30m]) == 0
+        expr: |
+          max by (cluster, job) (annals_scavenge_running{cluster=~".*"}) == 1
+          and max by (cluster, job) (changes(annals_scavenge_position{cluster=~".*"}[30m])) == 0
         for: 10m
         labels:
           severity: warning
