@@ -21,6 +21,7 @@ import urllib.parse
 import urllib.request
 
 import launcher
+import runbooks
 import sources
 
 READY_TIMEOUT = 60  # seconds for nodes and Prometheus to be ready, on a busy machine
@@ -33,6 +34,7 @@ RATE_INTERVAL = "10s"  # of scrapes every second
 EMPTY = {
     "Annals / Overview: Certificate expiry": "the nodes do not use TLS",
     "Annals / Raft & storage: Block cache hit ratio": "what is read is still in memory",
+    "Annals / Connectors: Retries": "the series appears with the first failure",
 }
 
 # Alerts that judge the machine, which may be small and busy, and not the cluster.
@@ -43,6 +45,18 @@ OF_THE_MACHINE = {
     "AnnalsWriteStall",
     "AnnalsFileDescriptors",
 }
+
+
+# The connector of the load. It writes a file every second.
+CONNECTOR = """name = "orders"
+[source]
+from = "start"
+[target]
+kind = "files"
+path = "{directory}"
+format = "ndjson"
+cut_seconds = 1
+"""
 
 
 class Failed(Exception):
@@ -76,6 +90,7 @@ class Run:
         self.nodes = self.cluster.addresses
         self.url = self.cluster.url
         self.prometheus_port = None
+        self.worker = None
         self.environment = launcher.clean_environment()
 
     def spawn(self, name, *command):
@@ -85,21 +100,38 @@ class Run:
         self.processes.append(process)
         return process
 
-    def command(self, *arguments):
-        done = subprocess.run(
-            [self.binary, *arguments, "--server", self.url],
+    def annals(self, arguments, stdin):
+        return subprocess.run(
+            [self.binary, *arguments],
+            input=stdin,
             capture_output=True,
             text=True,
-            env=self.environment,
-            timeout=60,
+            env={**self.environment, "ANNALS_URL": self.url},
+            timeout=120,
         )
+
+    def command(self, *arguments):
+        done = self.annals(arguments, "")
         if done.returncode != 0:
             raise Failed(f"annals {' '.join(arguments)}: {done.stderr}")
         return done.stdout
 
     def start(self):
         self.cluster.start(timeout=READY_TIMEOUT)
-        [self.prometheus_port] = launcher.free_ports(1)
+        self.prometheus_port, worker_port = launcher.free_ports(2)
+        self.worker = f"127.0.0.1:{worker_port}"
+        self.spawn(
+            "worker",
+            self.binary,
+            "connector",
+            "run",
+            "--listen",
+            self.worker,
+            "--files-dir",
+            self.work,
+            "--server",
+            self.url,
+        )
         rules = os.path.join(self.work, "rules")
         shutil.copytree(os.path.join(self.root, "deploy/monitoring/rules"), rules)
         for name in os.listdir(rules):
@@ -115,7 +147,11 @@ class Run:
                 {
                     "job_name": "annals",
                     "static_configs": [{"targets": self.nodes, "labels": {"cluster": "test"}}],
-                }
+                },
+                {
+                    "job_name": "annals-connect",
+                    "static_configs": [{"targets": [self.worker], "labels": {"cluster": "test"}}],
+                },
             ],
         }
         file = os.path.join(self.work, "prometheus.json")
@@ -166,6 +202,14 @@ class Run:
         )
         self.command("scavenge", "start")
 
+        # A projection, a connector and a backup.
+        runbooks.prepare(self.annals)
+        definition = os.path.join(self.work, "connector.toml")
+        with open(definition, "w", encoding="utf-8") as text:
+            text.write(CONNECTOR.format(directory=os.path.join(self.work, "files")))
+        self.command("connector", "apply", definition, "--files-dir", self.work)
+        self.command("backup", "create", "--to", os.path.join(self.work, "backups"))
+
     @property
     def prometheus(self):
         return f"http://127.0.0.1:{self.prometheus_port}"
@@ -199,7 +243,7 @@ class Run:
 
 def as_grafana_asks(expr):
     expr = expr.replace("$__rate_interval", RATE_INTERVAL).replace("$__interval", RATE_INTERVAL)
-    expr = expr.replace("$cluster", ".*").replace("$node", ".*")
+    expr = expr.replace("$cluster", "test").replace("$node", ".*")
     if "$" in STRINGS.sub("", expr):
         raise Failed(f"a variable that is not known: {expr}")
     return expr
@@ -269,6 +313,21 @@ def check_exposition(run):
             raise Failed(f"promtool about the metrics of {node}: {done.stdout}{done.stderr}")
 
 
+def check_runbooks(run, root):
+    """Returns the number of commands. They disturb the cluster, so this comes last."""
+    configuration = os.path.join(run.work, "annals.toml")
+    with open(configuration, "w", encoding="utf-8") as text:
+        text.write('log = "info"\n')
+    placeholders = {
+        "NODE": "1",
+        "DIR": run.work,
+        "FILE": configuration,
+        "LOCATION": os.path.join(run.work, "backups"),
+        "CONNECTOR": "orders",
+    }
+    return runbooks.run(root, run.annals, None, placeholders)
+
+
 def main(root, binary, python):
     run = Run(root, binary, python)
     begun = time.monotonic()
@@ -281,13 +340,16 @@ def main(root, binary, python):
         asked = check(run, root)
         check_alerts(run)
         check_exposition(run)
-    except (Failed, launcher.LaunchError) as failed:
+        commands = check_runbooks(run, root)
+    except (Failed, runbooks.Broken, launcher.LaunchError) as failed:
         print(f"{failed}\nlogs are in {run.work}", file=sys.stderr)
         return 1
     finally:
         run.stop()
     shutil.rmtree(run.work, ignore_errors=True)
-    print(f"{asked} queries answered, {len(EMPTY)} panels excused, in {time.monotonic() - begun:.0f} s")
+    print(
+        f"{asked} queries answered, {len(EMPTY)} panels excused, {commands} runbook commands, in {time.monotonic() - begun:.0f} s"
+    )
     return 0
 
 

@@ -10,11 +10,27 @@ import re
 import subprocess
 import sys
 
+import runbooks
 import sources
 
 # Told by Prometheus itself.
 OF_PROMETHEUS = {"up", "ALERTS"}
 SEVERITIES = {"warning", "critical"}
+# Reported by connector workers, which `annals metrics list` does not cover. live.py scrapes one.
+OF_WORKERS = {
+    f"annals_connector_{name}"
+    for name in (
+        "state",
+        "lag_events",
+        "lag_seconds",
+        "parked",
+        "written_total",
+        "retries_total",
+        "batch_seconds_bucket",
+    )
+}
+# The chart replaces this matcher with the name of its installation.
+ANY_CLUSTER = 'cluster=~".*"'
 URL = "https://github.com/annals-db/annals/blob/main/docs/runbooks/"
 
 
@@ -42,13 +58,16 @@ def tested(root):
 
 
 def main(root, binary):
-    problems = []
-    known = declared(binary) | OF_PROMETHEUS
+    problems = runbooks.check_text(root)
+    known = declared(binary) | OF_PROMETHEUS | OF_WORKERS
     rules = sources.rules(root)
     records = [rule.name for rule in rules if rule.kind == "record"]
     alerts = [rule for rule in rules if rule.kind == "alert"]
     problems += [f"{name} is recorded twice" for name in set(records) if records.count(name) > 1]
     known |= set(records)
+    for rule in rules:
+        unscoped = sources.unscoped(rule.expr, ANY_CLUSTER)
+        problems += [f"{rule.name} selects {name} without {ANY_CLUSTER} first" for name in unscoped]
 
     asked = [(rule.name, rule.expr) for rule in rules]
     asked += [(query.where, query.expr) for query in sources.queries(root)]
@@ -59,6 +78,9 @@ def main(root, binary):
             problems.append(f"{where} asks for nothing: {expr}")
         problems += [f"{where} asks for {name}, which nobody tells" for name in sorted(names - known)]
         used |= names
+    for query in sources.queries(root):
+        unscoped = sources.unscoped(query.expr, 'cluster="$cluster"')
+        problems += [f"{query.where} selects {name} of all clusters" for name in unscoped]
     for where, expr in sources.variables(root):
         names = set(re.findall(r"\bannals_\w+", expr))
         problems += [f"{where} asks for {name}, which nobody tells" for name in sorted(names - known)]

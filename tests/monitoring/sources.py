@@ -90,3 +90,9 @@ def metrics(expr):
     expr = MATCHERS.sub("", expr)
     expr = re.sub(r"\[[^\]]*\]", "", LABELS.sub("", expr))
     return {name for name in NAME.findall(expr) if name not in WORDS and not re.fullmatch(r"[smhd]|e", name)}
+
+
+def unscoped(expr, matcher):
+    """The names of the series that an expression selects without starting with this matcher."""
+    marked = re.sub(r"[\w:]+\{" + re.escape(matcher) + "(?=[,}])", "{", expr)
+    return sorted(metrics(marked))
