@@ -18,6 +18,7 @@ CONDA_PACKAGES = [
     "coredns=1.8.4",
     "prometheus=2.34.0",
     "rclone=1.73.3",
+    "zstd=1.5.7",
 ]
 
 # These are unpacked instead of installed, because installing containerd would start it on the host.

@@ -1,5 +1,7 @@
 """An object store for backups, served by rclone. A bucket is a directory."""
 
+import shutil
+
 from .layout import BRIDGE_ADDRESS, world_directory
 from .processes import start_daemon
 
@@ -23,4 +25,12 @@ def bucket_directory():
 def start():
     bucket_directory().mkdir(parents=True)
     key = f"{ENVIRONMENT['AWS_ACCESS_KEY_ID']},{ENVIRONMENT['AWS_SECRET_ACCESS_KEY']}"
-    start_daemon("s3", "rclone", "serve", "s3", bucket_directory().parent, "--addr", ADDRESS, "--auth-key", key)
+
+    # Without a cache of directories, rclone sees at once when the harness empties the bucket.
+    options = [f"--addr={ADDRESS}", f"--auth-key={key}", "--dir-cache-time=0s"]
+    start_daemon("s3", "rclone", "serve", "s3", bucket_directory().parent, *options)
+
+
+def empty_bucket():
+    for entry in bucket_directory().iterdir():
+        shutil.rmtree(entry)
