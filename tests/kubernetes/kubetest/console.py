@@ -58,7 +58,7 @@ def control_load(arguments):
     record = world_directory() / f"load-{arguments.namespace}-{arguments.release}"
     if arguments.action == "start":
         require(not record.exists(), "a load is already running: finish it first")
-        record.write_text(Load().start(installation.access(url=arguments.url)).name)
+        record.write_text(Load().start(installation.access("admin", arguments.url)).name)
         return
 
     require(record.exists(), "no load is running")
@@ -70,7 +70,7 @@ def control_load(arguments):
         print(f"every attempt is in {load.directory / 'appends.jsonl'}")
     else:
         record.unlink()
-        load.finish(installation.access(url=arguments.url))
+        load.finish(installation.access("admin", arguments.url))
 
 
 def main():

@@ -14,6 +14,7 @@ import tempfile
 import textwrap
 from dataclasses import dataclass
 
+from . import images, s3
 from .layout import REPOSITORY, log_path, world_directory
 from .waiting import Failure, require, say
 
@@ -22,6 +23,9 @@ BLOCK = re.compile(
     r"(?:<!-- test: (?P<name>[\w-]+) -->\s*?\n)? *```(?P<language>\w*)\n(?P<text>.*?)^ *```", re.S | re.M
 )
 SHELLS = {"sh", "bash", "shell", "console"}
+
+# The placeholders that have the same value in all scenarios.
+VARIABLES = {"IMAGE_REPOSITORY": images.ANNALS, "BUCKET": s3.BUCKET}
 
 # The names of the blocks that this process has run.
 executed = set()
@@ -45,6 +49,10 @@ def blocks():
         if match["name"]:
             found[match["name"]] = Block(textwrap.dedent(match["text"]), is_command)
     return found
+
+
+def command_names():
+    return {name for name, block in blocks().items() if block.is_command}
 
 
 def text(name):
@@ -88,7 +96,7 @@ class Running:
         self._process = subprocess.Popen(
             ["bash", "-euo", "pipefail", "-c", commands],
             cwd=directory(),
-            env=os.environ | {key: str(value) for key, value in variables.items()},
+            env=os.environ | VARIABLES | variables,
             stdin=subprocess.DEVNULL,
             stdout=self._output,
             stderr=subprocess.STDOUT,

@@ -1,12 +1,14 @@
 """One installation of Annals: its pods, its membership, and how a client reaches it."""
 
+import contextlib
 import json
+import urllib.parse
 from dataclasses import dataclass
 
-from . import kube
+from . import guide, kube, machines
 from .cert_manager import secret_value
 from .layout import CHART
-from .load import Access
+from .load import Access, Load
 from .waiting import Failure, require, run, wait_for
 
 
@@ -23,12 +25,14 @@ class Installation:
     def kubectl(self, *arguments, **options):
         return kube.kubectl("--namespace", self.namespace, *arguments, **options)
 
-    def helm(self, *settings, wait=True):
+    def helm(self, *settings, wait=True, force_conflicts=False):
         """Installs the chart, or changes some values. This is for steps that the guide has no command for."""
         flags = ["--install", "--create-namespace", "--reset-then-reuse-values", "--timeout=10m"]
         flags += [f"--set={setting}" for setting in settings]
         if wait:
             flags.append("--wait")
+        if force_conflicts:
+            flags.append("--force-conflicts")
         return run("helm", "upgrade", self.name, CHART, "--namespace", self.namespace, *flags, seconds=660)
 
     # --- pods ---
@@ -45,8 +49,9 @@ class Installation:
         return {(pod["metadata"]["uid"], restarts(pod)) for pod in self.pods()}
 
     def warnings(self, reason):
-        """The messages of the events with this reason."""
-        return [event.get("message") for event in kube.items("events", self.namespace) if event.get("reason") == reason]
+        """The events with this reason, as pairs of name and message."""
+        events = kube.items("events", self.namespace)
+        return {(event["metadata"]["name"], event.get("message")) for event in events if event.get("reason") == reason}
 
     def wait_until_healthy(self, voters=3, seconds=600):
         """Waits until the rollout is complete, and the cluster has exactly this many voters, all reachable."""
@@ -65,7 +70,10 @@ class Installation:
             )
 
         def has_all_voters():
-            members = [node for node in self.status()["nodes"] if not node["replica"]]
+            try:
+                members = [node for node in self.status()["nodes"] if not node["replica"]]
+            except Failure:
+                return False  # A pod's status can be outdated, for example just after its machine has booted.
             return len(members) == voters and all(node["voter"] and node["reachable"] for node in members)
 
         wait_for(f"{voters} ready pods of the latest revision", is_rolled_out, seconds, interval=1)
@@ -79,7 +87,9 @@ class Installation:
     def annals(self, *arguments, pod=None):
         """Runs `annals` in a pod, by default in one that is ready."""
         if pod is None:
-            ready = wait_for("a ready pod", lambda: [pod for pod in self.pods() if is_ready(pod)])
+            ready = wait_for(
+                "a ready pod", lambda: [pod for pod in self.pods() if is_ready(pod) and machines.of_pod(pod).is_on()]
+            )
             pod = ready[0]["metadata"]["name"]
         return self.kubectl("exec", pod, "--", "annals", *arguments, seconds=300)
 
@@ -112,24 +122,25 @@ class Installation:
         suffix = "admin" if login == "admin" else f"user-{login}"
         return self.secret(f"{self.name}-{suffix}", "password").decode()
 
-    def uses_tls(self):
-        pod = kube.get("statefulsets", self.name, self.namespace)["spec"]["template"]["spec"]
-        return any(volume["name"] == "tls" for volume in pod["volumes"])
-
-    def access(self, login="admin", url=None):
-        """The documented connection string, for this installation and account. `url` replaces it."""
-        documented = "kurrentdb://LOGIN:PASSWORD@annals.annals.svc:2113?tlsCaFile=ca.crt&keepAliveInterval=10000&keepAliveTimeout=10000"
-        address = (
-            documented.split("@")[1].replace(".annals.svc", f".{self.namespace}.svc").replace("annals", self.name, 1)
-        )
-        if not self.uses_tls():
-            return Access(url or f"kurrentdb://{address.replace('tlsCaFile=ca.crt', 'tls=false')}")
+    def access(self, login="shop", url=None):
+        """The guide's connection string, adapted to this installation and account. `url` replaces it."""
+        documented = urllib.parse.urlsplit(guide.text("connection-string").strip())
+        host = documented.hostname.replace("annals.annals.svc", f"{self.name}.{self.namespace}.svc")
+        address = f"{host}:{documented.port}?{documented.query}"
 
         volumes = kube.get("statefulsets", self.name, self.namespace)["spec"]["template"]["spec"]["volumes"]
-        node_secret = next(volume["secret"]["secretName"] for volume in volumes if volume["name"] == "tls")
-        return Access(
-            url or f"kurrentdb://{login}:{self.password(login)}@{address}", self.secret(node_secret, "ca.crt")
-        )
+        node_secret = next((volume["secret"]["secretName"] for volume in volumes if volume["name"] == "tls"), None)
+        if node_secret is None:
+            return Access(url or f"{documented.scheme}://{address.replace('tlsCaFile=ca.crt', 'tls=false')}")
+        url = url or f"{documented.scheme}://{login}:{self.password(login)}@{address}"
+        return Access(url, self.secret(node_secret, "ca.crt"))
+
+    @contextlib.contextmanager
+    def under_load(self, login="shop", failures_allowed=False):
+        """Appends while the block runs. Then requires that nothing is lost and, by default, that no append failed."""
+        load = Load().start(self.access(login))
+        yield load
+        load.finish(self.access(login), failures_allowed=failures_allowed)
 
 
 def is_ready(pod):

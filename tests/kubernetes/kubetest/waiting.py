@@ -18,6 +18,23 @@ def require(condition, message):
         raise Failure(message)
 
 
+def succeeds(action):
+    try:
+        action()
+    except Failure:
+        return False
+    return True
+
+
+def expect_failure(action):
+    """Requires that an action fails, and returns the message."""
+    try:
+        action()
+    except Failure as failure:
+        return str(failure)
+    raise Failure("an action that must be rejected has succeeded")
+
+
 def wait_for(what, probe, seconds=180, interval=0.5):
     """Polls `probe` and returns its first true result. Raises a Failure after `seconds`."""
     deadline = time.monotonic() + seconds
