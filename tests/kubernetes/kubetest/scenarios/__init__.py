@@ -1,1 +1,4 @@
-"""The scenarios. Importing a module registers them."""
+"""The scenarios. Importing a module registers them, and a long run executes them in this order."""
+
+# isort: off
+from . import installing, operating, failures, data, alerts, manifests  # noqa: F401
