@@ -7,7 +7,7 @@ import signal
 import sys
 from pathlib import Path
 
-from . import host, images, programs, runner, versions
+from . import host, images, programs, runner, self_check, versions
 from .layout import REPOSITORY
 from .waiting import Failure, require, say
 from .worlds import World
@@ -113,7 +113,8 @@ def main():
             print(f"{name:20} {scenario.summary}")
         return 0
     if arguments.check:
-        runner.check_guide_is_covered()
+        self_check.guide_is_covered()
+        self_check.comparison_finds_differences()
         return 0
     if arguments.command is not None:
         signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C is for the command.

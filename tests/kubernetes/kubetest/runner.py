@@ -1,14 +1,13 @@
 """Runs scenarios one after another in one world."""
 
-import ast
 import shutil
 import time
 import traceback
 
-from . import evidence, guide, kube, machines, prometheus_operator, scenarios
-from .layout import HARNESS, REPOSITORY
+from . import evidence, guide, kube, machines, prometheus_operator, s3
 from .scenario import SCENARIOS
-from .waiting import Failure, require, say, wait_for
+from .scenarios import steps
+from .waiting import Failure, say, wait_for
 
 SYSTEM_NAMESPACES = {"default", "kube-system", "kube-public", "kube-node-lease"}
 
@@ -38,7 +37,7 @@ def run_all(names, output):
         return False
 
     # The static check cannot tell whether a call is reached.
-    skipped = _commands() - guide.executed if set(names) == set(SCENARIOS) else set()
+    skipped = guide.command_names() - guide.executed if set(names) == set(SCENARIOS) else set()
     if skipped:
         say(f"all scenarios have run, but not these blocks of the guide: {', '.join(sorted(skipped))}")
     return not skipped
@@ -53,7 +52,7 @@ def _run(scenario, shared):
 
     if shared is None:
         reset(scenario.machines)
-        shared = scenarios.steps.install()
+        shared = steps.install_with_monitoring()
 
     # No machine is removed, because it may have a pod.
     machines.provide(max(scenario.machines, len(machines.running()) - 1))
@@ -89,24 +88,6 @@ def reset(machine_count):
         taints = [taint for taint in node["spec"].get("taints", []) if taint["key"] == "clients"]
         kube.patch("nodes", node["metadata"]["name"], {"spec": {"unschedulable": False, "taints": taints}})
     guide.forget_files()
+    s3.empty_bucket()
     if namespaces:
         prometheus_operator.forget_series()
-
-
-def check_guide_is_covered():
-    """Requires that the scenarios name exactly the guide's blocks of commands. It needs no cluster."""
-    used = set()
-    for path in (HARNESS / "kubetest/scenarios").glob("*.py"):
-        for node in ast.walk(ast.parse(path.read_text())):
-            if isinstance(node, ast.Call) and ast.unparse(node.func) in ("guide.run", "guide.start"):
-                used.add(ast.literal_eval(node.args[0]))
-
-    page = guide.PAGE.relative_to(REPOSITORY)
-    commands = _commands()
-    require(commands <= used, f"no scenario runs these blocks of {page}: {', '.join(sorted(commands - used))}")
-    require(used <= commands, f"scenarios run blocks that {page} does not have: {', '.join(sorted(used - commands))}")
-    print(f"each of the {len(commands)} blocks of commands in {page} is in a scenario")
-
-
-def _commands():
-    return {name for name, block in guide.blocks().items() if block.is_command}
