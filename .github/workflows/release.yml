@@ -1,0 +1,116 @@
+# Builds and publishes a release when a tag such as v0.3.0 is pushed: the packages as a GitHub
+# release, and the image and the Helm chart in the GitHub container registry.
+#
+# This workflow has not run yet. See docs/internals/releasing.md.
+name: release
+
+on:
+  push:
+    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
+
+permissions: {}
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  # Compiles third-party code, so it cannot write anything.
+  build:
+    strategy:
+      matrix:
+        include:
+          - { architecture: amd64, runner: ubuntu-24.04 }
+          - { architecture: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 180
+    permissions:
+      contents: read
+    container:
+      # Debian 12 determines the oldest glibc that the programs support.
+      image: rust:1.95-bookworm
+      # mmdebstrap and buildah mount file systems.
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+
+      - name: Check that the tag is the version of the programs and of the chart
+        run: |
+          version="${GITHUB_REF_NAME#v}"
+          grep -Fx "version = \"$version\"" Cargo.toml
+          grep -Fx "version: $version" deploy/helm/annals/Chart.yaml
+          grep -Fx "appVersion: $version" deploy/helm/annals/Chart.yaml
+
+      - name: Build the packages and the image
+        run: |
+          git config --global --add safe.directory "$PWD"
+          scripts/release
+
+      # The next job writes one list of checksums for both architectures.
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist-${{ matrix.architecture }}
+          path: target/dist/annals*
+          if-no-files-found: error
+
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: write # the release
+      packages: write # the image and the chart
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: dist-*
+          merge-multiple: true
+          path: dist
+
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
+
+      - name: Log in to the registry
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          echo "REGISTRY=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" >>"$GITHUB_ENV"
+          echo "VERSION=${GITHUB_REF_NAME#v}" >>"$GITHUB_ENV"
+
+      - name: Publish the image for both architectures
+        run: |
+          image="$REGISTRY/annals:$VERSION"
+          for pair in x86_64:amd64 aarch64:arm64; do
+            docker load --input "dist/annals-$VERSION-linux-${pair%:*}.image.tar.gz"
+            docker tag "annals/annals:$VERSION" "$image-${pair#*:}"
+            docker push "$image-${pair#*:}"
+          done
+          docker manifest create "$image" "$image-amd64" "$image-arm64"
+          docker manifest push "$image"
+
+      - name: Publish the chart, with that image as its default
+        run: |
+          sed -i "s,repository: annals/annals$,repository: $REGISTRY/annals,; /The image is not published yet/d" deploy/helm/annals/values.yaml
+          grep -F "repository: $REGISTRY/annals" deploy/helm/annals/values.yaml
+          helm package deploy/helm/annals --destination dist
+          helm push "dist/annals-$VERSION.tgz" "oci://$REGISTRY/charts"
+
+      - name: Publish the packages and the manifests
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          for file in deploy/k8s/dist/*.yaml; do
+            sed "s,image: annals/annals:,image: $REGISTRY/annals:," "$file" >"dist/${file##*/}"
+          done
+          (cd dist && sha256sum annals* >SHA256SUMS)
+          gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --title "Annals $VERSION" \
+            --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
