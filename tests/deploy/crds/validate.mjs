@@ -6,11 +6,13 @@
 
 import fs from "node:fs";
 import { Certificate, Issuer } from "@kubernetes-models/cert-manager/cert-manager.io/v1";
+import { TLSRoute } from "@kubernetes-models/gateway-api/gateway.networking.k8s.io/v1";
 import { PodMonitor, PrometheusRule } from "@kubernetes-models/prometheus-operator/monitoring.coreos.com/v1";
 import YAML from "yaml";
 
 const SCHEMAS = {
   "cert-manager.io/v1": { Certificate, Issuer },
+  "gateway.networking.k8s.io/v1": { TLSRoute },
   "monitoring.coreos.com/v1": { PodMonitor, PrometheusRule },
 };
 
@@ -20,7 +22,9 @@ if (process.argv[2] === "--kinds") {
 }
 
 // What kubernetes-validate knows: groups of Kubernetes itself have no dot, or end so.
-const isBuiltIn = (apiVersion) => !apiVersion.split("/")[0].includes(".") || /\.k8s\.io\//.test(apiVersion);
+// The Gateway API ends so too, but is not part of Kubernetes.
+const isBuiltIn = (apiVersion) =>
+  !apiVersion.startsWith("gateway.") && (!apiVersion.split("/")[0].includes(".") || /\.k8s\.io\//.test(apiVersion));
 
 let checked = 0;
 let failed = 0;

@@ -1,0 +1,276 @@
+"""Tests what the Helm chart renders and what it rejects. tests/deploy/run starts it.
+
+    python chart.py ROOT
+
+`lookup` finds nothing without a cluster. The tests therefore use a copy of the chart in which it
+reads the installed objects from a value. tests/kubernetes runs the chart itself.
+"""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+import yaml
+
+ROOT = Path(sys.argv.pop(1))
+WORK = tempfile.TemporaryDirectory()
+CHART = Path(WORK.name) / "annals"
+EVERYTHING = ROOT / "tests/deploy/values/everything.yaml"
+
+NO_TLS = "tls.mode=disabled"
+RESTORE = "restore.enabled=true,bootstrap=false,restore.source=s3://b"
+EXTERNAL = "externalAccess.hostnames={e.example.net},externalAccess.service.enabled=true"
+
+
+def setUpModule():
+    shutil.copytree(ROOT / "deploy/helm/annals", CHART)
+    for template in (CHART / "templates").rglob("*.yaml"):
+        stub = r"(index (index $.Values.global.installed \1 \2) \3 \4 | default dict)"
+        text = re.sub(r'lookup ("\S+") ("\w+") (\S+) (\(printf [^)]*\)|[.$\w]+)', stub, template.read_text())
+        template.write_text(text)
+
+
+def helm(settings="", installed=(), release="annals", namespace="annals", values=None):
+    """Runs `helm template`. `settings` is the argument of --set, and `installed` is what `lookup` finds."""
+    kinds = {"v1": ["ConfigMap", "Secret", "PersistentVolumeClaim"], "apps/v1": ["StatefulSet"], "batch/v1": ["Job"]}
+    cluster = {version: {kind: {namespace: {}} for kind in names} for version, names in kinds.items()}
+    for item in installed:
+        cluster[item["apiVersion"]][item["kind"]][namespace][item["metadata"]["name"]] = item
+
+    command = ["helm", "template", release, CHART, f"--namespace={namespace}", "--values=-"]
+    if values:
+        command.append(f"--values={values}")
+    if settings:
+        command.append(f"--set={settings}")
+    stdin = json.dumps({"global": {"installed": cluster}})
+    return subprocess.run(command, input=stdin, capture_output=True, encoding="utf-8", check=False)
+
+
+def render(*arguments, **keywords):
+    """Returns the objects that `helm` renders."""
+    result = helm(*arguments, **keywords)
+    assert result.returncode == 0, result.stderr
+    return [item for item in yaml.load_all(result.stdout, yaml.CSafeLoader) if item]
+
+
+def install(settings=""):
+    """Returns the objects that `lookup` would find after an installation with these settings."""
+    kinds = ("ConfigMap", "Secret", "PersistentVolumeClaim", "StatefulSet", "Job")
+    return [item for item in render(settings) if item["kind"] in kinds]
+
+
+def claim(ordinal):
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": f"data-annals-{ordinal}"}}
+
+
+def find(objects, kind, name):
+    [item] = [item for item in objects if (item["kind"], item["metadata"]["name"]) == (kind, name)]
+    return item
+
+
+def pod(item):
+    """Returns the pod or the pod template of an object, or None."""
+    if item["kind"] == "Pod":
+        return item
+    spec = item.get("spec", {})
+    return spec.get("jobTemplate", {"spec": spec})["spec"].get("template")
+
+
+def environment(item):
+    return {entry["name"]: entry.get("value") for entry in pod(item)["spec"]["containers"][0]["env"]}
+
+
+class Rejections(unittest.TestCase):
+    def test_each_check_rejects_its_values(self):
+        running = install()
+        restoring = install(RESTORE)
+        cases = [
+            ("replicaCount=2", [], "must be 1, 3 or 5"),
+            ("replicaCount=0", [], "set stopped=true"),
+            ("config.listen=x", [], "Remove listen from config"),
+            ("readReplicas.config.replica=false", [], "Remove replica from config"),
+            ("extraEnv[0].name=ANNALS_INSECURE", [], "from extraEnv"),
+            ("tls.mode=existingSecret", [], "Set both"),
+            ("tls.existingSecret=s", [], "Set both"),
+            (f"{NO_TLS},auth.users[0].login=a", [], "Accounts need TLS"),
+            ("auth.users[0].login=admin", [], "declared twice"),
+            ("auth.users[0].login=Ann", [], "name of a Secret"),
+            ("tls.public.existingSecret=s,tls.public.issuerRef.name=i", [], "only one of tls.public"),
+            (f"{NO_TLS},tls.public.existingSecret=s", [], "public certificate needs TLS"),
+            (f"{NO_TLS},{EXTERNAL}", [], "allowInsecure=true"),
+            (f"{NO_TLS},externalAccess.allowInsecure=true,externalAccess.gateway.enabled=true", [], "TLSRoute needs"),
+            ("externalAccess.service.enabled=true", [], "Set externalAccess.hostnames"),
+            (f"{EXTERNAL},externalAccess.gateway.enabled=true", [], "parentRefs"),
+            (f"{EXTERNAL},config.requires_leader=redirect", [], "cannot follow a redirect"),
+            ("backup.enabled=true", [], "Set backup.destination"),
+            ("backup.enabled=true,backup.destination=/tmp/b", [], "would be lost"),
+            ("backup.enabled=true,backup.destination=s3://b,backup.account.create=false", [], "ANNALS_URL"),
+            ("connectors.enabled=true,connectors.account.create=false", [], "ANNALS_URL"),
+            ("restore.enabled=true,restore.source=s3://b", [], "needs bootstrap=false"),
+            ("restore.enabled=true,bootstrap=false", [], "Set restore.source"),
+            (f"{RESTORE},restore.toTime=2026-01-01T12:00:00Z,restore.toPosition=0", [], "only one of restore"),
+            ("restore.toPosition=7", [], "old target"),
+            (NO_TLS, running, "needs a full stop"),
+            ("", install(NO_TLS), "needs a full stop"),
+            ("tls.clusterName=other", running, "needs a full stop"),
+            ("replicaCount=1", install("stopped=true"), "stopped cluster cannot remove voters"),
+            ("replicaCount=5", [*running, claim(2), claim(4)], "delete pvc data-annals-4."),
+            (RESTORE, [*running, claim(1)], "never overwrites data"),
+            ("bootstrap=false", restoring, "has not completed"),
+        ]
+        reached = set()
+        for settings, installed, message in cases:
+            with self.subTest(settings):
+                result = helm(settings, installed)
+                self.assertNotEqual(result.returncode, 0)
+                self.assertIn(message, result.stderr)
+                reached.add(int(re.search(r"checks\.yaml:(\d+)", result.stderr)[1]))
+
+        lines = (CHART / "templates/checks.yaml").read_text().splitlines()
+        checks = {number for number, line in enumerate(lines, start=1) if "{{- fail " in line}
+        self.assertEqual(reached, checks, "the lines of checks.yaml that were reached")
+
+    def test_the_schema_rejects_unknown_keys_and_values(self):
+        for settings in ["replicas=3", "tls.mode=on", "backup.enable=true", "config.Log=debug", "stopped=yes"]:
+            with self.subTest(settings):
+                self.assertIn("specifications of the schema", helm(settings).stderr)
+
+    def test_the_documented_procedures_are_accepted(self):
+        render("stopped=false", install(f"{NO_TLS},stopped=true"))
+        render("replicaCount=5", [*install(), claim(0), claim(1), claim(2)])
+
+        restoring = install(RESTORE)
+        render(RESTORE, restoring)
+        find(restoring, "Job", "annals-restore")["status"] = {"succeeded": 1}
+        render("bootstrap=false", restoring)
+
+
+class Changes(unittest.TestCase):
+    def test_scaling_and_stopping_restart_no_pod(self):
+        template = pod(find(render(), "StatefulSet", "annals"))
+        for settings in ["replicaCount=1", "replicaCount=5", "stopped=true", "readReplicas.count=1", RESTORE]:
+            with self.subTest(settings):
+                self.assertEqual(pod(find(render(settings), "StatefulSet", "annals")), template)
+
+    def test_options_and_accounts_are_in_the_pod_template(self):
+        template = pod(find(render("auth.users[0].login=a"), "StatefulSet", "annals"))
+        for change in ["config.log=debug", "auth.users[0].disabled=true"]:
+            with self.subTest(change):
+                changed = render(f"auth.users[0].login=a,{change}")
+                self.assertNotEqual(pod(find(changed, "StatefulSet", "annals")), template)
+
+    def test_a_new_cluster_needs_all_voters(self):
+        for settings, expected in [
+            ("replicaCount=1", "1"),
+            ("replicaCount=5", "5"),
+            ("stopped=true", "3"),
+            (RESTORE, "0"),
+        ]:
+            membership = find(render(settings), "ConfigMap", "annals-membership")
+            self.assertEqual(membership["data"]["BOOTSTRAP_EXPECT"], expected)
+
+    def test_the_hook_of_any_revision_contacts_the_cluster_only_to_scale_down(self):
+        revisions = {voters: render(f"replicaCount={voters}") for voters in (1, 3, 5)}
+        for target in (1, 3):
+            job = find(revisions[target], "Job", "annals-scale-down")
+            self.assertEqual(job["metadata"]["annotations"]["helm.sh/hook"], "pre-upgrade,pre-rollback")
+            variable, *arguments = pod(job)["spec"]["containers"][0]["args"]
+            self.assertEqual(arguments[:2], ["scale", str(target)])
+
+            for current, objects in revisions.items():
+                command = find(objects, "ConfigMap", "annals-membership")["data"][variable.strip("$()")]
+                self.assertEqual(command, "cluster" if current > target else "--version")
+
+    def test_an_upgrade_waits_for_the_hook_only_to_scale_down(self):
+        for before, events in [("replicaCount=3", "pre-rollback"), ("replicaCount=5", "pre-upgrade,pre-rollback")]:
+            job = find(render("", install(before)), "Job", "annals-scale-down")
+            self.assertEqual(job["metadata"]["annotations"]["helm.sh/hook"], events)
+
+    def test_a_password_is_generated_once(self):
+        first = install()
+        password = find(first, "Secret", "annals-admin")["data"]
+        self.assertEqual(find(render("", first), "Secret", "annals-admin")["data"], password)
+        self.assertNotEqual(find(render(), "Secret", "annals-admin")["data"], password)
+
+
+class Objects(unittest.TestCase):
+    def test_values_keep_their_text(self):
+        values = Path(WORK.name) / "text.yaml"
+        values.write_text(
+            "config: {ring_bytes: 1000000000, otlp: [traces], console_enabled: false, console_name: $(A)}"
+        )
+        variables = environment(find(render(values=values), "StatefulSet", "annals"))
+        self.assertEqual(variables["ANNALS_RING_BYTES"], "1000000000")
+        self.assertEqual(variables["ANNALS_OTLP"], '["traces"]')
+        self.assertEqual(variables["ANNALS_CONSOLE_ENABLED"], "false")
+        self.assertEqual(variables["ANNALS_CONSOLE_NAME"], "$$(A)")
+
+        restore = render(values=ROOT / "tests/deploy/values/existing-secrets.yaml")
+        arguments = pod(find(restore, "Job", "annals-restore"))["spec"]["containers"][0]["args"]
+        self.assertIn("--to-position=10000000000", arguments)
+
+    def test_releases_in_one_namespace_have_valid_names_and_share_nothing(self):
+        names = set()
+        releases = [
+            render(release=name, values=EVERYTHING) for name in ["annals", "1.b", "x" * 52 + "a", "x" * 52 + "b"]
+        ]
+        for objects in releases:
+            foreign_pods = [pod(item) for other in releases if other is not objects for item in other if pod(item)]
+            for item in objects:
+                kind = item["kind"]
+                name = item["metadata"]["name"]
+                self.assertRegex(name, r"^[a-z][-a-z0-9]*[a-z0-9]$")
+                self.assertLessEqual(
+                    len(name), {"CronJob": 52, "StatefulSet": 52, "Service": 63, "Job": 63}.get(kind, 253)
+                )
+                self.assertNotIn((kind, name), names)
+                names.add((kind, name))
+
+                spec = item.get("spec", {})
+                selector = spec.get("selector") or spec.get("podSelector")
+                if selector:
+                    labels = selector.get("matchLabels", selector).items()
+                    for foreign in foreign_pods:
+                        self.assertFalse(labels <= foreign["metadata"]["labels"].items(), f"{kind} {name}")
+
+    def test_the_certificate_follows_the_release(self):
+        objects = render("clusterDomain=k.example", release="shop", namespace="prod", values=EVERYTHING)
+        certificate = find(objects, "Certificate", "shop-annals-node")["spec"]
+        cluster = environment(find(objects, "StatefulSet", "shop-annals"))["ANNALS_CLUSTER_NAME"]
+        self.assertEqual(cluster, "shop-annals.prod")
+        self.assertIn(f"annals://{cluster}/node/*.shop-annals-headless.prod.svc.k.example", certificate["uris"])
+        self.assertIn("shop-annals-discovery.prod.svc", certificate["dnsNames"])
+
+        # A node would otherwise never present the public certificate.
+        self.assertNotIn("events.example.net", certificate["dnsNames"])
+        self.assertIn("e.example.net", find(render(EXTERNAL), "Certificate", "annals-node")["spec"]["dnsNames"])
+
+    def test_backups_and_workers_cannot_read_the_key_of_the_nodes(self):
+        objects = render(values=EVERYTHING)
+        for kind, name in [("CronJob", "annals-backup-full"), ("Deployment", "annals-connector")]:
+            [volume] = [
+                volume for volume in pod(find(objects, kind, name))["spec"]["volumes"] if volume["name"] == "tls"
+            ]
+            keys = [item["key"] for source in volume["projected"]["sources"] for item in source["secret"]["items"]]
+            self.assertEqual(keys, ["ca.crt", "password"])
+
+    def test_the_manifests_keep_the_immutable_fields_of_release_0_2(self):
+        labels = {"app.kubernetes.io/name": "annals", "app.kubernetes.io/component": "voter"}
+        for overlay, size in [("dev", "1Gi"), ("ha", "10Gi"), ("ha-tls", "10Gi")]:
+            text = (ROOT / f"deploy/k8s/dist/annals-{overlay}.yaml").read_text(encoding="utf-8")
+            spec = find(list(yaml.load_all(text, yaml.CSafeLoader)), "StatefulSet", "annals")["spec"]
+            volume = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+            self.assertEqual(spec["selector"], {"matchLabels": labels})
+            self.assertEqual(
+                spec["volumeClaimTemplates"], [{"metadata": {"name": "data", "labels": labels}, "spec": volume}]
+            )
+            self.assertEqual((spec["serviceName"], spec["podManagementPolicy"]), ("annals-headless", "Parallel"))
+
+
+if __name__ == "__main__":
+    unittest.main()
