@@ -554,7 +554,10 @@ async fn probe(url: &str) -> Result<pb::ProbeReply, Status> {
     let mut client = coordination(url)
         .await
         .map_err(|error| Status::unavailable(error.to_string()))?;
-    Ok(client.probe(pb::ProbeRequest {}).await?.into_inner())
+    Ok(client
+        .probe(pb::ProbeRequest::default())
+        .await?
+        .into_inner())
 }
 
 /// Returns a request that claims to come from this member.

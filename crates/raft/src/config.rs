@@ -1,6 +1,7 @@
 //! The configuration of a node.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -32,6 +33,12 @@ pub struct Config {
     /// The number of empty nodes, this one included, that start a cluster together. They find
     /// each other through `seeds`, and all must expect the same number. 0: never.
     pub expect: usize,
+    /// A `host:port` that leads to a random node of the cluster on each connection. While a member
+    /// is unreachable, this node exchanges IP addresses through it.
+    pub announce_to: Option<String>,
+    /// The IP address that this node announces to its peers. With `None` it announces the source
+    /// address of its connections if `announce_to` is set, and otherwise nothing.
+    pub announce_ip: Option<IpAddr>,
     /// The node's display name. If empty, the host of `address` is used.
     pub name: String,
     /// True for a read replica, which never becomes a voter.
@@ -95,6 +102,8 @@ impl Config {
             bootstrap_wait_heartbeats: 4,
             seeds: None,
             expect: 0,
+            announce_to: None,
+            announce_ip: None,
             name: String::new(),
             replica: false,
             leave_on_shutdown: false,
@@ -141,6 +150,11 @@ impl Config {
                 "the bootstrap address {address:?} is not host:port"
             ));
         }
+        if let Some(address) = &self.announce_to
+            && !is_address(address)
+        {
+            return invalid(format!("announce_to {address:?} is not host:port"));
+        }
         if !self.bootstrap.is_empty() && !self.bootstrap.contains(&self.address) {
             return invalid(format!(
                 "the node's own address {} is not among the bootstrap addresses",
@@ -180,6 +194,9 @@ impl Config {
         Ok(())
     }
 }
+
+/// The length of the longest host name, plus a port.
+pub(crate) const ADDRESS_BYTES_MAX: usize = 253 + 6;
 
 pub(crate) fn is_address(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {

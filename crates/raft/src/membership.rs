@@ -6,6 +6,7 @@
 //! - **Forming and joining.** An empty node contacts its [`seeds`] to [`join`] their cluster, or
 //!   forms a new one ([`bootstrap`], [`bootstrap_list`]). [`second_cluster`] stops a node that
 //!   formed a cluster although it belongs to another.
+//! - **Discovery.** [`discovery`] finds nodes whose names DNS does not resolve correctly yet.
 //! - **Changes.** [`admin`] executes membership changes one at a time. [`promotion`] promotes
 //!   learners that have caught up, and [`replica_reset`] lets a removed replica start again.
 //! - **Observation.** [`poll`] requests each member's release, clock and progress, and [`reports`]
@@ -15,6 +16,7 @@ pub(crate) mod admin;
 pub(crate) mod announce;
 pub(crate) mod bootstrap;
 pub(crate) mod bootstrap_list;
+pub(crate) mod discovery;
 pub(crate) mod identity;
 pub(crate) mod join;
 pub(crate) mod lineage;

@@ -38,9 +38,12 @@ use crate::log::disk_space::DiskSpace;
 use crate::log::store::LogStore;
 use crate::membership::admin::{self, AdminRequest};
 use crate::membership::bootstrap_list::BootstrapList;
+use crate::membership::discovery::Census;
 use crate::membership::identity::{self, Identity};
 use crate::membership::peer_boots::PeerBoots;
 use crate::membership::reports::MemberReports;
+use crate::network::address_book::AddressBook;
+use crate::network::connector::Connector;
 use crate::network::peer::Channels;
 use crate::node::running::Running;
 use crate::request::forward::Forwarder;
@@ -87,7 +90,10 @@ pub(crate) struct Inner {
     pub(crate) forwarder: Forwarder,
     /// Receives the id of a leader whose append stream broke.
     pub(crate) broken_streams: watch::Sender<u64>,
+    pub(crate) connector: Connector,
     pub(crate) channels: Arc<Channels>,
+    /// The nodes that have responded at `announce_to`.
+    pub(crate) census: watch::Sender<Census>,
     pub(crate) transfers: Arc<Transfers>,
     pub(crate) disk: Arc<DiskSpace>,
     pub(crate) durable: AtomicU64,
@@ -106,6 +112,11 @@ impl Node {
     /// first: that makes them linearizable.
     pub fn store(&self) -> &Store {
         &self.inner.store
+    }
+
+    /// Opens connections to other nodes. They present this node's certificate.
+    pub fn connector(&self) -> &Connector {
+        &self.inner.connector
     }
 
     /// Rewrites the command into a format that every member can decode, because a node exits at an
@@ -327,6 +338,10 @@ impl Node {
         &self.inner.channels
     }
 
+    pub(crate) fn address_book(&self) -> &AddressBook {
+        self.inner.connector.book()
+    }
+
     pub(crate) fn transfers(&self) -> &Arc<Transfers> {
         &self.inner.transfers
     }
@@ -427,6 +442,7 @@ impl Node {
             event_format: FORMAT,
             disk: Some(self.disk().status().into()),
             cluster_version: config.store.newest_cluster_version.get().into(),
+            announcement: None,
         }
     }
 

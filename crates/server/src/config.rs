@@ -7,7 +7,7 @@
 //! The binary reads a [`Config`] from its layers (defaults, files, environment, flags) and
 //! validates it once. It does not change afterwards.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -107,6 +107,17 @@ options! {
     /// bootstraps a single-node cluster. If an existing cluster contacts it as a member during that
     /// time, the node has lost its disk and does not bootstrap.
     bootstrap_wait_heartbeats: u32 = 4,
+
+    /// A `HOST:PORT` that leads to a random node of this cluster on each connection, such as a
+    /// Kubernetes Service of all voters, ready or not. While a member is unreachable, nodes exchange
+    /// their IP addresses through it, so that they need not wait for DNS caches to expire. With TLS,
+    /// each node's certificate must also be valid for this host.
+    announce_to: Option<String> = None,
+
+    /// The IP address that this node announces to its peers, which try it in addition to the
+    /// addresses that DNS returns for `node_address`. Default: none, or with `announce_to` the
+    /// address of `listen` or the source address of this node's connections.
+    announce_ip: Option<IpAddr> = None,
 
     /// A name for this node, shown in `annals cluster` and other output about the cluster. It takes
     /// effect when the node joins. Default: the host of `node_address`.

@@ -11,7 +11,7 @@ use annals_core::StreamName;
 use annals_groups::Groups;
 use annals_log::Log;
 use annals_projections::Projections;
-use annals_raft::{Connect, Node};
+use annals_raft::Node;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -43,8 +43,6 @@ pub struct Context {
     pub(crate) tracing: Option<Tracing>,
     /// The log of this process.
     pub logs: Logs,
-    /// Makes connections to other nodes.
-    pub(crate) peers: Arc<dyn Connect>,
     /// Liveness and readiness of this node.
     pub health: Health,
     /// Authentication of callers.

@@ -22,9 +22,13 @@ use crate::http::App;
 use crate::limits::pace::Paced;
 use crate::limits::{QuotaKey, RemotePeer};
 use crate::tasks::Tasks;
-use crate::tls::accept::{FIRST_BYTE as TLS, HANDSHAKE};
+use crate::tls::accept::{FIRST_BYTE as TLS, HANDSHAKE, HandshakeError};
+use crate::tls::mismatch::{Mismatch, MismatchLog};
 use crate::tls::{ClientIdentity, Tls};
 use crate::write_coalescing::{READ_AT_ONCE_MAX, READ_PER_TURN, gathering};
+
+/// The HTTP/2 error code with which a node that requires TLS rejects a clear-text connection.
+pub(crate) const INADEQUATE_SECURITY: u32 = 0xc;
 
 /// The reason why a connection is not served, as a status of HTTP/1.1 and an error code of HTTP/2
 /// (RFC 9113, 7).
@@ -45,7 +49,6 @@ impl Rejection {
     }
 
     fn clear_text() -> Self {
-        const INADEQUATE_SECURITY: u32 = 0xc;
         let text =
             "this port requires TLS: use https, or tls=true and tlsCaFile in connection strings";
         Rejection {
@@ -134,6 +137,7 @@ pub(crate) struct Listener {
     pub(crate) stop: CancellationToken,
     /// When cancelled, running calls are aborted.
     pub(crate) cut: CancellationToken,
+    pub(crate) mismatches: MismatchLog,
 }
 
 impl Listener {
@@ -243,10 +247,19 @@ impl Listener {
             return;
         };
         match &self.tls {
-            None => self.requests(stream, peer, None).await,
+            None => {
+                if first == TLS {
+                    self.mismatches
+                        .incoming(peer.address(), Mismatch::PeerUsesTls);
+                }
+                // A TLS client gets an HTTP error, by which it recognises a clear-text port.
+                self.requests(stream, peer, None).await
+            }
             Some(tls) if first == TLS => self.over_tls(tls, stream, peer, permit_kind).await,
             Some(_) => {
                 self.context.metrics.tls_handshake_failed("clear_text");
+                self.mismatches
+                    .incoming(peer.address(), Mismatch::PeerUsesClearText);
                 let _ = tokio::time::timeout(
                     REJECTION_TIMEOUT,
                     reject(stream, &Rejection::clear_text()),
@@ -278,8 +291,13 @@ impl Listener {
             }
             Err(error) => {
                 self.context.metrics.tls_handshake_failed(error.reason());
-                // Anyone who can reach the port can cause these errors, so they are counted and
-                // logged only at debug level.
+                if let HandshakeError::Failed(cause) = &error
+                    && let Some(mismatch) = Mismatch::of_certificates(cause)
+                {
+                    self.mismatches.incoming(peer.address(), mismatch);
+                }
+                // Anyone who can reach the port can cause these errors, so each one is logged only
+                // at debug level.
                 tracing::debug!(peer = %peer.address(), %error, "TLS connection failed");
             }
         }
@@ -419,7 +437,7 @@ async fn reject(mut stream: TcpStream, rejection: &Rejection) -> std::io::Result
 const TLS_ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 80];
 
 /// Empty SETTINGS (RFC 9113, 6.5), the first frame of a server (3.4).
-const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+pub(crate) const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 
 /// Reads and discards a client's preface and its frames, up to the header of the first HEADERS
 /// frame (RFC 9113, 3.4 and 6.2).
@@ -441,7 +459,7 @@ async fn until_headers(stream: &mut (impl AsyncRead + Unpin)) -> std::io::Result
 
 /// Returns a GOAWAY frame (RFC 9113, 6.8) with an error code and a message, which gRPC clients show
 /// in their errors.
-fn go_away(code: u32, text: &str) -> Vec<u8> {
+pub(crate) fn go_away(code: u32, text: &str) -> Vec<u8> {
     const GOAWAY: u8 = 7;
     let length = u32::try_from(8 + text.len()).expect("a short text");
     let mut frame = length.to_be_bytes()[1..].to_vec();

@@ -11,7 +11,7 @@
 //! 5. Abort whatever remains at the deadline.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -198,7 +198,7 @@ impl Server {
         let telemetry = Prepared::new(&config, &metrics).map_err(ConfigError::from)?;
         let tls = Tls::open(&config, &metrics)?;
         let peers = tls::peers::connector(&config, tls.as_ref());
-        let node = open(&config, peers.clone(), metrics.clone()).await?;
+        let node = open(&config, peers, metrics.clone()).await?;
         if let Err(rejection) = config.validate_members(&node.status()) {
             node.shutdown().await;
             return Err(rejection.into());
@@ -241,7 +241,6 @@ impl Server {
             metrics,
             tracing,
             logs,
-            peers,
             health: Health::new(access.clone()),
             shutdown_asked: CancellationToken::new(),
             leaving: Leaving::new(&stopping),
@@ -293,6 +292,7 @@ impl Server {
             tls: tls.clone(),
             stop: stop_listening.clone(),
             cut: cut.clone(),
+            mismatches: tls::mismatch::MismatchLog::default(),
         };
         Ok(Server {
             listening: tokio::spawn(server.serve(listener)),
@@ -407,6 +407,8 @@ async fn open(
         bootstrap_wait_heartbeats: config.bootstrap_wait_heartbeats,
         seeds: seeds::of(config),
         expect: config.bootstrap_expect as usize,
+        announce_to: config.announce_to.clone(),
+        announce_ip: announced_ip(config),
         name: config.own_name(),
         replica: config.replica,
         leave_on_shutdown: config.leave_on_shutdown,
@@ -436,6 +438,15 @@ async fn open(
         data: config.data.display().to_string(),
         source,
     })
+}
+
+/// Returns the IP address to announce, if the configuration determines it.
+fn announced_ip(config: &Config) -> Option<IpAddr> {
+    let listen = config.listen.ip();
+    if config.announce_ip.is_none() && config.announce_to.is_some() && !listen.is_unspecified() {
+        return Some(listen);
+    }
+    config.announce_ip
 }
 
 /// Creates the handle through which every part of this process reads and writes the log.

@@ -46,8 +46,15 @@ impl Seeds for Named {
     fn resolve(&self) -> BoxFuture<'_, Resolved> {
         async {
             let mut resolved = Resolved::default();
-            for found in join_all(self.seeds.iter().map(look_up)).await {
+            let results = join_all(self.seeds.iter().map(look_up)).await;
+            for (seed, found) in self.seeds.iter().zip(results) {
                 match found {
+                    Ok(addresses) if addresses.is_empty() => {
+                        let name = seed.host();
+                        resolved
+                            .empty
+                            .push(format!("{name} (it has no SRV records)"));
+                    }
                     Ok(addresses) => resolved.addresses.extend(addresses),
                     Err(why) => resolved.missing.push(why),
                 }

@@ -6,7 +6,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use annals_access::session_token;
 use annals_log::Caller;
@@ -20,8 +19,6 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::context::{Context, Shared};
 use crate::limits::RemotePeer;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The largest event, in bytes, that a subscription of the [`Site`] gets with its content. A client
 /// cannot charge memory for a message before it arrives. So the site reads larger events one by
@@ -48,11 +45,7 @@ pub type MakeSite = Box<dyn FnOnce(&Shared) -> Site + Send>;
 /// permissions.
 pub fn member(context: &Context, address: &str) -> Option<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
-    Some(
-        context
-            .peers
-            .connect(endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true)),
-    )
+    Some(context.node.connector().channel(&endpoint))
 }
 
 /// Starts a console session for the account whose password is in the headers. Returns its token, or

@@ -128,7 +128,7 @@ async fn replace_if_gone(node: &Node, running: &Running, leader: u64) {
     if before.current_leader != Some(leader) || !is_voter(own) {
         return;
     }
-    if !is_gone(running, leader, &PAUSES).await {
+    if !is_gone(node, running, leader, &PAUSES).await {
         return;
     }
 
@@ -169,8 +169,12 @@ async fn replace_if_gone(node: &Node, running: &Running, leader: u64) {
 }
 
 /// Probes `leader` on behalf of another voter.
-pub(crate) async fn probe_for_peer(running: &Running, leader: u64) -> pb::LostLeaderReply {
-    let rejected = is_gone(running, leader, &PAUSES[..REMOTE_ATTEMPTS]).await;
+pub(crate) async fn probe_for_peer(
+    node: &Node,
+    running: &Running,
+    leader: u64,
+) -> pb::LostLeaderReply {
+    let rejected = is_gone(node, running, leader, &PAUSES[..REMOTE_ATTEMPTS]).await;
     pb::LostLeaderReply {
         rejected,
         last_log_index: running.metrics().last_log_index.unwrap_or(0),
@@ -178,7 +182,7 @@ pub(crate) async fn probe_for_peer(running: &Running, leader: u64) -> pb::LostLe
 }
 
 /// True if this node follows `leader` and that leader's address refuses connections.
-async fn is_gone(running: &Running, leader: u64, pauses: &[Duration]) -> bool {
+async fn is_gone(node: &Node, running: &Running, leader: u64, pauses: &[Duration]) -> bool {
     let metrics = running.metrics();
     let Some(info) = metrics.membership_config.get_node(&leader) else {
         return false;
@@ -186,7 +190,13 @@ async fn is_gone(running: &Running, leader: u64, pauses: &[Duration]) -> bool {
     if metrics.current_leader != Some(leader) || leader == running.identity.node {
         return false;
     }
-    is_refused(&info.address, pauses).await
+
+    // DNS may still return the IP address of the leader's previous process.
+    let address = match node.address_book().located(&info.address) {
+        Some(located) => located.to_string(),
+        None => info.address.clone(),
+    };
+    is_refused(&address, pauses).await
 }
 
 /// A sort key that puts the longest log first.

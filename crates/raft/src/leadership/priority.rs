@@ -88,7 +88,7 @@ async fn preferred(node: &Node, own: i32) -> Option<(u64, i32)> {
             continue;
         };
         let Ok(Ok(reply)) =
-            tokio::time::timeout(RESPONSE_TIMEOUT, client.probe(pb::ProbeRequest {})).await
+            tokio::time::timeout(RESPONSE_TIMEOUT, client.probe(pb::ProbeRequest::default())).await
         else {
             continue;
         };

@@ -11,6 +11,9 @@
 //! - *afterwards*, until each member has responded once, including members that join later.
 //!
 //! From then on every member that this node ever reached remembers this boot.
+//!
+//! The connection for a greeting also announces this node's IP address to the member
+//! ([`crate::network::connector`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -102,8 +105,14 @@ impl Announcement {
 
 /// Keeps greeting members that have not responded, including those that join later.
 pub(crate) async fn run(node: Node, announcement: Announcement, mut known: BTreeSet<u64>) {
+    let mut hints = node.address_book().watch();
+    // Hints may have arrived since the first greeting.
+    hints.mark_changed();
     loop {
-        tokio::time::sleep(RETRY_DELAY).await;
+        tokio::select! {
+            () = tokio::time::sleep(RETRY_DELAY) => {}
+            _ = hints.changed() => {}
+        }
         let Some(running) = node.running() else {
             return;
         };

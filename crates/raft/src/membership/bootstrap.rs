@@ -216,7 +216,7 @@ pub(crate) async fn probe(node: &Node, address: &str) -> Result<pb::ProbeReply, 
         .channels()
         .coordination(address)
         .map_err(|status| status.to_string())?;
-    match tokio::time::timeout(RESPONSE_TIMEOUT, client.probe(pb::ProbeRequest {})).await {
+    match tokio::time::timeout(RESPONSE_TIMEOUT, client.probe(pb::ProbeRequest::default())).await {
         Ok(Ok(reply)) => Ok(reply.into_inner()),
         Ok(Err(status)) => Err(status.message().to_owned()),
         Err(_) => Err("no response".into()),

@@ -16,6 +16,10 @@
 //! its disk was lost, forms none. It tries to join, and is rejected under its old address until an
 //! operator has it replace its former self ([`crate::membership::admin`], `replaces`).
 //!
+//! The nodes that respond at `announce_to` are additional seeds ([`crate::membership::discovery`]).
+//! They can always lead to an existing cluster. They count as founders, and make up for a name
+//! without records, only once the census is complete ([`merge_census`]).
+//!
 //! This cannot detect an existing cluster if no seed leads to any of its members.
 
 use std::collections::BTreeSet;
@@ -93,6 +97,7 @@ pub(crate) async fn run(node: Node) {
     let stopping = node.stopping().clone();
     let mut pauses = BACKOFF.build();
     let mut logged = String::new();
+    let mut census = node.inner.census.subscribe();
     loop {
         if !matches!(
             node.phase(),
@@ -118,6 +123,7 @@ pub(crate) async fn run(node: Node) {
         let pause = pause.mul_f64(rand::rng().random_range(0.75..1.25));
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
+            _ = census.changed() => {}
             _ = phase.wait_for(|phase| *phase == Phase::Ready) => {}
             () = stopping.cancelled() => return,
         }
@@ -142,23 +148,26 @@ async fn discover(node: &Node) -> (String, Duration) {
     };
 
     // Probe all seeds concurrently.
-    let addresses: BTreeSet<String> = resolved
-        .addresses
-        .into_iter()
-        .filter(|address| *address != node.config().address)
-        .collect();
-    let seen = join_all(addresses.into_iter().map(|at| async {
-        let reply = bootstrap::probe(node, &at).await;
-        SeedProbe { at, reply }
-    }))
-    .await;
+    let census = node.inner.census.borrow().clone();
+    let (mut seen, sampled) = tokio::join!(
+        probe_all(node, resolved.addresses),
+        probe_all(node, census.addresses())
+    );
+
+    // The census must have been complete throughout the round.
+    let is_complete = census.is_complete() && node.inner.census.borrow().is_complete();
+    merge_census(&mut seen, sampled, is_complete);
+    let mut missing = resolved.missing;
+    if !is_complete {
+        missing.extend(resolved.empty);
+    }
 
     let own = OwnState {
         probe: node.probe(),
         is_founder: node.founders().is_written(),
         addressed_as: node.addressed_as(),
     };
-    match decide(&own, &seen, &resolved.missing) {
+    match decide(&own, &seen, &missing) {
         JoinStep::Join(at) => {
             node.founders().propose(Vec::new());
             (join(node, &at).await, PAUSE_MAX)
@@ -167,6 +176,40 @@ async fn discover(node: &Node) -> (String, Duration) {
         JoinStep::Wait(why) => {
             node.founders().propose(Vec::new());
             (why, PAUSE_MAX)
+        }
+    }
+}
+
+/// Probes each of these addresses once, except this node's.
+async fn probe_all(node: &Node, addresses: Vec<String>) -> Vec<SeedProbe> {
+    let others: BTreeSet<String> = addresses
+        .into_iter()
+        .filter(|address| *address != node.config().address)
+        .collect();
+    let probes = others.into_iter().map(|at| async {
+        let reply = bootstrap::probe(node, &at).await;
+        SeedProbe { at, reply }
+    });
+    join_all(probes).await
+}
+
+/// Adds the nodes that were found through `announce_to` to the seeds. An incomplete census may have
+/// missed a member of an existing cluster, so its empty nodes must not add up to a new one.
+fn merge_census(seen: &mut Vec<SeedProbe>, sampled: Vec<SeedProbe>, is_complete: bool) {
+    for probe in sampled {
+        let Ok(reply) = &probe.reply else {
+            if is_complete {
+                seen.push(probe);
+            }
+            continue;
+        };
+        // A seed may lead to the same node under another name.
+        let is_duplicate = seen
+            .iter()
+            .filter_map(|seed| seed.reply.as_ref().ok())
+            .any(|seed| seed.incarnation == reply.incarnation);
+        if !is_duplicate && (is_complete || reply.has_identity) {
+            seen.push(probe);
         }
     }
 }
@@ -526,6 +569,34 @@ mod tests {
         );
         seen.push(silent("d:1"));
         waits(decide(&own(three[0].clone()), &seen, &[]), "d:1 (rejected)");
+    }
+
+    #[test]
+    fn only_a_complete_census_supplies_founders() {
+        let own = own(empty("a:1", 3));
+        let sampled = seen(&[empty("b:1", 3), empty("c:1", 3)]);
+        let alias = SeedProbe {
+            at: "b.cluster.local:1".into(),
+            reply: Ok(empty("b:1", 3)),
+        };
+        let step = |sampled: &[SeedProbe], is_complete| {
+            let mut seeds = vec![alias.clone()];
+            merge_census(&mut seeds, sampled.to_vec(), is_complete);
+            decide(&own, &seeds, &[])
+        };
+        waits(step(&sampled, false), "2 of 3 empty nodes");
+        assert_eq!(step(&sampled, true), start(&["a:1", "b:1", "c:1"]));
+
+        let with_silent = [&sampled[..], &[silent("d:1")]].concat();
+        waits(step(&with_silent, true), "d:1 (rejected)");
+
+        let with_member = [sampled, seen(&[member("d:1", 7)])].concat();
+        for is_complete in [false, true] {
+            assert_eq!(
+                step(&with_member, is_complete),
+                JoinStep::Join(vec!["d:1".into()])
+            );
+        }
     }
 
     #[test]

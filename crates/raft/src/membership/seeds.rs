@@ -15,4 +15,7 @@ pub struct Resolved {
     pub addresses: Vec<String>,
     /// One message for each name that could not be resolved, with the reason.
     pub missing: Vec<String>,
+    /// One message for each name that has no records according to a name server. Unlike a failed
+    /// lookup, this is an answer, although it may come from an outdated cache.
+    pub empty: Vec<String>,
 }

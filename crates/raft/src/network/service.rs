@@ -25,7 +25,7 @@ use tonic::{Extensions, Request, Response, Status, Streaming};
 use uuid::Uuid;
 
 use crate::codec;
-use crate::config::is_address;
+use crate::config::{ADDRESS_BYTES_MAX, is_address};
 use crate::error::BarrierError;
 use crate::leadership::leader_loss;
 use crate::membership::admin::{self, AdminRequest};
@@ -45,9 +45,6 @@ use crate::types::{TypeConfig, index_of};
 
 /// The most forwarded commands of one peer that are in progress at a time.
 pub const FORWARDED: usize = 8_192;
-
-/// The length of the longest host name, plus a port.
-const ADDRESS_BYTES_MAX: usize = 253 + 6;
 
 /// The longest wait for the leader on behalf of a node that wants to join.
 const JOIN_MAX: Duration = Duration::from_secs(30);
@@ -434,9 +431,15 @@ impl Coordination for NodeServices {
 
     async fn probe(
         &self,
-        _: Request<pb::ProbeRequest>,
+        request: Request<pb::ProbeRequest>,
     ) -> Result<Response<pb::ProbeReply>, Status> {
-        Ok(Response::new(self.node.probe()))
+        let mut reply = self.node.probe();
+        if let Some(announcement) = &request.get_ref().announcement {
+            let book = self.node.address_book();
+            book.learn(announcement, request.extensions().get::<NodeNames>());
+            reply.announcement = Some(book.announcement());
+        }
+        Ok(Response::new(reply))
     }
 
     /// Called by nodes that have no identity yet. Over TLS, the caller's certificate must name the
@@ -510,9 +513,9 @@ impl Coordination for NodeServices {
         request: Request<pb::LostLeaderRequest>,
     ) -> Result<Response<pb::LostLeaderReply>, Status> {
         let (running, _) = self.admit(request.metadata(), request.extensions()).await?;
-        Ok(running
-            .identity
-            .respond(leader_loss::probe_for_peer(running, request.get_ref().leader).await))
+        Ok(running.identity.respond(
+            leader_loss::probe_for_peer(&self.node, running, request.get_ref().leader).await,
+        ))
     }
 
     async fn administer(

@@ -9,15 +9,42 @@
 //! certificates are issued. Only a node's address exists before that. So a certificate names
 //! *hosts*, and the membership maps each node to its address.
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tonic::transport::{Channel, Endpoint};
+use futures::future::BoxFuture;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 
-/// Makes connections to peers.
+/// The steps of connecting to a peer that the process provides.
 pub trait Connect: Send + Sync + 'static {
-    /// Returns a lazy connection to this endpoint without blocking. It connects on first use, and
-    /// reconnects on the next use after it broke.
-    fn connect(&self, to: Endpoint) -> Channel;
+    /// Looks up a `host:port` whose host is a name. The default uses the system's resolver.
+    fn resolve<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        Box::pin(async move { Ok(tokio::net::lookup_host(address).await?.collect()) })
+    }
+
+    /// Encrypts and authenticates a new connection to `host`, which has no brackets. The caller
+    /// limits the time.
+    ///
+    /// # Errors
+    /// The peer is not a node of this cluster, or its certificate is not valid for `host`. The
+    /// message is shown to operators.
+    fn secure<'a>(&'a self, host: &'a str, stream: TcpStream)
+    -> BoxFuture<'a, io::Result<Secured>>;
+}
+
+/// A connection in both directions.
+pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
+
+/// A connection that is ready for HTTP/2.
+pub struct Secured {
+    /// The connection, on which no request has been sent yet.
+    pub stream: Box<dyn ByteStream>,
+    /// The nodes that the peer has proved to be. `None` without TLS.
+    pub names: Option<NodeNames>,
 }
 
 /// Connections without TLS.
@@ -25,8 +52,11 @@ pub trait Connect: Send + Sync + 'static {
 pub struct ClearText;
 
 impl Connect for ClearText {
-    fn connect(&self, to: Endpoint) -> Channel {
-        to.connect_lazy()
+    fn secure<'a>(&'a self, _: &'a str, stream: TcpStream) -> BoxFuture<'a, io::Result<Secured>> {
+        Box::pin(std::future::ready(Ok(Secured {
+            stream: Box::new(stream),
+            names: None,
+        })))
     }
 }
 

@@ -150,6 +150,11 @@ pub(crate) async fn keep_status(node: Node) {
             () = stopping.cancelled() => return,
         }
         node.publish_status();
+        if let Some(running) = node.running() {
+            let membership = running.metrics().membership_config;
+            node.address_book()
+                .set_members(running.identity.cluster, membership.membership());
+        }
         let now = node.make_status();
         if now.leader != before.leader {
             observer.leader_changed();

@@ -21,7 +21,8 @@ use crate::log::disk_space::DiskSpace;
 use crate::log::retention;
 use crate::membership::bootstrap_list::BootstrapList;
 use crate::membership::reports::MemberReports;
-use crate::membership::{bootstrap, identity, join, poll, promotion, replica_reset};
+use crate::membership::{bootstrap, discovery, identity, join, poll, promotion, replica_reset};
+use crate::network::connector::Connector;
 use crate::network::peer::Channels;
 use crate::node::monitors::keep_status;
 use crate::node::{Inner, Node, no_status};
@@ -77,7 +78,8 @@ impl Node {
                 source,
             })?;
 
-        let channels = Arc::new(Channels::new(config.connect.clone()));
+        let connector = Connector::new(&config, incarnation);
+        let channels = Arc::new(Channels::new(connector.clone()));
         let stopping = CancellationToken::new();
         let tasks = TaskTracker::new();
         let node = Node {
@@ -107,7 +109,9 @@ impl Node {
                     config.append_queue_bytes,
                 ),
                 broken_streams: watch::Sender::new(0),
+                connector,
                 channels,
+                census: watch::Sender::default(),
                 transfers: Arc::default(),
                 disk: Arc::new(DiskSpace::new(config.disk_reserve_bytes)),
                 durable: AtomicU64::new(0),
@@ -122,6 +126,10 @@ impl Node {
             }),
         };
         node.disk().measure(&node.config().data);
+
+        // Look for the other nodes first, so that the greeting can reach those that have moved.
+        let discovering = until(node.stopping().clone(), discovery::run(node.clone()));
+        node.inner.tasks.spawn(discovering);
 
         // A member starts consensus now. An empty node starts it when it is adopted.
         match node.identity() {

@@ -65,6 +65,8 @@ impl Node {
             .membership()
             .clone();
         check_address(config, identity.node, &membership)?;
+        self.address_book()
+            .set_members(identity.cluster, &membership);
         let announcement = Announcement {
             identity,
             channels: inner.channels.clone(),

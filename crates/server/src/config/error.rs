@@ -89,6 +89,9 @@ pub enum ConfigError {
          other"
     )]
     NoSeeds(u32),
+    /// `announce_ip` cannot be the address of a node.
+    #[error("`announce_ip` is {0}, but must be an IP address at which peers can reach this node")]
+    AnnounceIp(std::net::IpAddr),
     /// An element of `join` is not a seed.
     #[error("`join` contains \"{0}\", which is not HOST:PORT, dns://NAME:PORT or dns+srv://NAME")]
     Seed(String),

@@ -33,6 +33,15 @@ impl Config {
         for address in &self.bootstrap {
             host_port("bootstrap", address)?;
         }
+        if let Some(address) = &self.announce_to {
+            host_port("announce_to", address)?;
+            self.validate_peers(std::iter::once(address.as_str()))?;
+        }
+        if let Some(ip) = self.announce_ip
+            && (ip.is_unspecified() || ip.is_multicast())
+        {
+            return Err(ConfigError::AnnounceIp(ip));
+        }
         let own = self.own_address();
         if !self.bootstrap.is_empty() && !self.bootstrap.contains(&own) {
             return Err(ConfigError::NotListed {

@@ -9,7 +9,8 @@ use hickory_resolver::proto::rr::RData;
 /// The longest time that one query to a name server may take.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns every `target:port` of a name, in any order.
+/// Returns every `target:port` of a name, in any order. Empty if a name server reports that the
+/// name has no SRV records.
 ///
 /// # Errors
 /// The name that could not be resolved, and the reason.
@@ -33,9 +34,7 @@ fn resolver() -> Result<TokioResolver, String> {
 async fn services(resolver: TokioResolver, name: &str) -> Result<Vec<String>, String> {
     let found = match resolver.srv_lookup(name).await {
         Ok(found) => found,
-        Err(error) if error.is_no_records_found() => {
-            return Err(format!("dns+srv://{name} (it has no SRV records)"));
-        }
+        Err(error) if error.is_no_records_found() => return Ok(Vec::new()),
         Err(error) => return Err(format!("dns+srv://{name} ({error})")),
     };
     let target = |data: &RData| match data {
@@ -124,11 +123,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_without_srv_records_is_an_error() {
+    async fn a_name_without_srv_records_has_no_targets() {
         let missing = services(asking(name_server(&[])), "_grpc._tcp.annals-headless.").await;
-        assert_eq!(
-            missing,
-            Err("dns+srv://_grpc._tcp.annals-headless. (it has no SRV records)".into())
-        );
+        assert_eq!(missing, Ok(Vec::new()));
     }
 }

@@ -10,7 +10,8 @@
 //!
 //! The parts: loading and checking files ([`files`]), replacing certificates at run time
 //! ([`reload`]), incoming ([`accept`]) and outgoing ([`peers`]) connections, and protection of the
-//! services for nodes ([`guard`]).
+//! services for nodes ([`guard`]). [`mismatch`] explains connections that fail because the two ends
+//! are configured differently.
 //!
 //! Invariants
 //! - Loaded certificates are complete, and were verified the way a peer will verify them. An
@@ -24,6 +25,7 @@ pub(crate) mod accept;
 pub(crate) mod files;
 pub(crate) mod guard;
 pub mod identity;
+pub(crate) mod mismatch;
 pub(crate) mod peers;
 mod reload;
 

@@ -41,7 +41,7 @@ impl Peers for NetworkPeers {
         Box::pin(async move {
             let mut client = self.channels.coordination(address)?;
             client
-                .probe(pb::ProbeRequest {})
+                .probe(pb::ProbeRequest::default())
                 .await
                 .map(Response::into_inner)
         })

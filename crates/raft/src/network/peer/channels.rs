@@ -1,7 +1,6 @@
 //! Connections to peers: one for each purpose, opened on first use.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use annals_proto::annals::internal::v1::coordination_client::CoordinationClient;
@@ -11,9 +10,9 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
 use super::MESSAGE_BYTES_MAX;
-use crate::network::transport::Connect;
+use crate::network::connector::Connector;
 
-/// The connect timeout.
+/// The time that a request allows for opening its connection.
 pub(super) const CONNECT: Duration = Duration::from_secs(1);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,14 +28,14 @@ pub(crate) enum Purpose {
 
 /// Connections to peers. Each is opened on first use and reopened when it breaks.
 pub(crate) struct Channels {
-    connect: Arc<dyn Connect>,
+    connector: Connector,
     channels: Mutex<HashMap<(String, Purpose), Channel>>,
 }
 
 impl Channels {
-    pub(crate) fn new(connect: Arc<dyn Connect>) -> Self {
+    pub(crate) fn new(connector: Connector) -> Self {
         Channels {
-            connect,
+            connector,
             channels: Mutex::default(),
         }
     }
@@ -55,14 +54,12 @@ impl Channels {
             return Ok(channel.clone());
         }
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-            .connect_timeout(CONNECT)
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(8 * 1024 * 1024)
             .initial_connection_window_size(16 * 1024 * 1024);
-        let channel = self.connect.connect(endpoint);
+        let channel = self.connector.channel(&endpoint);
         channels.insert((address.to_owned(), purpose), channel.clone());
         Ok(channel)
     }

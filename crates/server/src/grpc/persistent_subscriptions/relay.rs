@@ -15,7 +15,7 @@ use std::time::Duration;
 use annals_groups::Leading;
 use annals_log::Failure;
 use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;
-use annals_raft::{Connect, Phase, Role};
+use annals_raft::{Connector, Phase, Role};
 use futures::stream::{self, BoxStream, Stream, StreamExt as _};
 use parking_lot::Mutex;
 use tonic::metadata::{MetadataMap, MetadataValue};
@@ -32,9 +32,6 @@ const REQUIRES_LEADER: &str = "requires-leader";
 
 /// The headers of a client that are forwarded.
 const FORWARDED_HEADERS: [&str; 2] = ["connection-name", "authorization"];
-
-/// The longest time that connecting to the leader may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time that a replaced leader has to finish a forwarded call. After a handover it still can.
 const HANDOVER_GRACE: Duration = Duration::from_secs(1);
@@ -147,7 +144,8 @@ pub(super) fn place(
     if consumes && consistency::demands_leader(context, headers) {
         return Err(Failure::NotLeader { node, address });
     }
-    let (channel, connection_guard) = relay.channel(&*context.peers, &address, consumes)?;
+    let (channel, connection_guard) =
+        relay.channel(context.node.connector(), &address, consumes)?;
     let client = PersistentSubscriptionsClient::new(channel)
         .max_decoding_message_size(ANSWER_BYTES_MAX)
         .max_encoding_message_size(super::super::MESSAGE_BYTES_MAX);
@@ -246,7 +244,7 @@ fn to_client_status(status: Status) -> Status {
 impl Relay {
     fn channel(
         &self,
-        peers: &dyn Connect,
+        peers: &Connector,
         address: &str,
         consumes: bool,
     ) -> Result<(Channel, Option<Arc<()>>), Failure> {
@@ -279,26 +277,24 @@ impl Relay {
     }
 }
 
-fn connect(peers: &dyn Connect, address: &str) -> Result<Channel, Failure> {
+fn connect(peers: &Connector, address: &str) -> Result<Channel, Failure> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| Failure::broken("connecting to the leader", &error))?;
     let endpoint = endpoint
-        .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_nodelay(true)
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
-    Ok(peers.connect(endpoint))
+    Ok(peers.channel(&endpoint))
 }
 
 #[cfg(test)]
 mod tests {
-    use annals_raft::ClearText;
-
     use super::*;
 
     #[tokio::test]
     async fn a_connection_is_shared_by_at_most_100_consumers() {
         let relay = Relay::default();
+        let config = annals_raft::Config::new("unused", "127.0.0.1:9");
+        let connector = Connector::new(&config, uuid::Uuid::nil());
         let connections = |relay: &Relay| {
             relay
                 .0
@@ -308,7 +304,7 @@ mod tests {
         };
         let consume = |address: &str| {
             relay
-                .channel(&ClearText, address, true)
+                .channel(&connector, address, true)
                 .expect("an address")
                 .1
         };
@@ -327,7 +323,7 @@ mod tests {
         );
         assert!(
             relay
-                .channel(&ClearText, "127.0.0.1:1", false)
+                .channel(&connector, "127.0.0.1:1", false)
                 .expect("an address")
                 .1
                 .is_none()
