@@ -13,6 +13,7 @@ mod report;
 pub(crate) mod running;
 mod shutdown;
 pub(crate) mod start;
+mod waiting;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -94,6 +95,8 @@ pub(crate) struct Inner {
     pub(crate) channels: Arc<Channels>,
     /// The nodes that have responded at `announce_to`.
     pub(crate) census: watch::Sender<Census>,
+    /// Why the latest attempt to form or join a cluster did not succeed.
+    pub(crate) join_state: Mutex<Option<String>>,
     pub(crate) transfers: Arc<Transfers>,
     pub(crate) disk: Arc<DiskSpace>,
     pub(crate) durable: AtomicU64,

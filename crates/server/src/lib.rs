@@ -42,6 +42,7 @@ pub mod time;
 pub mod tls;
 pub mod verify;
 pub mod version;
+mod waiting;
 pub mod web;
 mod write_coalescing;
 

@@ -46,7 +46,7 @@ use crate::telemetry::spans::Tracing;
 use crate::telemetry::{Prepared, Telemetry};
 use crate::tls::{self, LoadError, Tls};
 use crate::web::MakeSite;
-use crate::{http, listener, maintenance, memory, scavenge, seeds, version};
+use crate::{http, listener, maintenance, memory, scavenge, seeds, version, waiting};
 
 /// The time that clients have to receive the end of their calls during shutdown.
 pub(crate) const FINAL_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -108,6 +108,7 @@ pub struct Server {
     listening: JoinHandle<()>,
     ticking: JoinHandle<()>,
     following_contact: JoinHandle<()>,
+    explaining: JoinHandle<()>,
     grouping: JoinHandle<()>,
     projecting: JoinHandle<()>,
     auditing: JoinHandle<()>,
@@ -298,6 +299,7 @@ impl Server {
             listening: tokio::spawn(server.serve(listener)),
             ticking: tokio::spawn(tick(context.clone())),
             following_contact: tokio::spawn(follow_contact(context.clone())),
+            explaining: tokio::spawn(waiting::log_while_unready(context.clone())),
             grouping: tokio::spawn(context.groups.clone().run(context.leaving.watch())),
             projecting: tokio::spawn(context.projections.clone().run()),
             auditing: tokio::spawn(async move { log.write_audit_trail().await }),
@@ -378,6 +380,7 @@ impl Server {
         self.context.access.local_token().take_away();
         self.ticking.abort();
         self.following_contact.abort();
+        self.explaining.abort();
         if let Some(reloading) = self.reloading {
             reloading.abort();
         }

@@ -64,6 +64,8 @@ pub(crate) async fn run(node: Node) {
             Attempt::Done => return,
             Attempt::Wait(why) => {
                 if why != logged {
+                    *node.inner.join_state.lock() =
+                        Some(format!("waiting to form the cluster: {why}"));
                     tracing::info!(%why, "waiting to form the cluster");
                     logged = why;
                 }

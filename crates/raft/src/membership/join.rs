@@ -111,6 +111,7 @@ pub(crate) async fn run(node: Node) {
         };
         if state != logged {
             tracing::info!("{state}");
+            *node.inner.join_state.lock() = Some(state.clone());
             logged = state;
             pauses = BACKOFF.build();
         }

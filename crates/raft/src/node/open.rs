@@ -112,6 +112,7 @@ impl Node {
                 connector,
                 channels,
                 census: watch::Sender::default(),
+                join_state: Mutex::new(None),
                 transfers: Arc::default(),
                 disk: Arc::new(DiskSpace::new(config.disk_reserve_bytes)),
                 durable: AtomicU64::new(0),
