@@ -36,6 +36,12 @@ pub struct Server {
 
 impl Server {
     pub fn open(config: Config) -> Result<Server, OpenError> {
+        let address = config.address.parse().expect("a socket address");
+        Server::open_at(config, address)
+    }
+
+    /// Opens a node whose own address may be a name, and listens at `address`.
+    pub fn open_at(config: Config, address: SocketAddr) -> Result<Server, OpenError> {
         // RUST_LOG=annals_raft=debug shows what the nodes do.
         let _ = tracing_subscriber::fmt()
             .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
@@ -45,7 +51,6 @@ impl Server {
             .enable_all()
             .build()
             .expect("a runtime");
-        let address: SocketAddr = config.address.parse().expect("tests use socket addresses");
         let node = runtime.block_on(Node::open(config));
         let node = match node {
             Ok(node) => node,
