@@ -101,12 +101,13 @@ class Run:
         return process
 
     def annals(self, arguments, stdin):
+        """Runs a command against the first node, as the runbooks prescribe."""
         return subprocess.run(
             [self.binary, *arguments],
             input=stdin,
             capture_output=True,
             text=True,
-            env={**self.environment, "ANNALS_URL": self.url},
+            env={**self.environment, "ANNALS_URL": f"kurrentdb://{self.nodes[0]}?tls=false"},
             timeout=120,
         )
 
@@ -203,7 +204,7 @@ class Run:
         self.command("scavenge", "start")
 
         # A projection, a connector and a backup.
-        runbooks.prepare(self.annals)
+        runbooks.create_projection(self.annals)
         definition = os.path.join(self.work, "connector.toml")
         with open(definition, "w", encoding="utf-8") as text:
             text.write(CONNECTOR.format(directory=os.path.join(self.work, "files")))

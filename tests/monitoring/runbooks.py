@@ -13,7 +13,7 @@ import shlex
 
 EXIT_UNAVAILABLE = 5
 
-# The objects that `prepare` creates, and other values that are the same everywhere.
+# The objects that `run` creates, and other values that are the same everywhere.
 PLACEHOLDERS = {
     "STREAM": "runbook-1",
     "GROUP": "runbook",
@@ -120,19 +120,19 @@ def check_text(root):
     return problems
 
 
-def prepare(annals):
-    """Creates the objects that the commands refer to, unless an earlier run has left them."""
-    steps = [
-        (["stream", "append", "runbook-1", "--type", "Tested", "--data", "{}"], None),
-        (["psub", "create", "runbook-1", "runbook"], ["psub", "info", "runbook-1", "runbook"]),
-        (["projection", "create", "runbook", "--file", "-"], ["projection", "show", "runbook"]),
-    ]
-    for create, exists in steps:
-        if exists and annals(exists, "").returncode == 0:
-            continue
-        done = annals(create, SCRIPT)
-        if done.returncode != 0:
-            raise Broken(f"annals {shlex.join(create)}: {done.stderr}")
+def create_projection(annals):
+    """Creates the projection that the commands refer to, with one event."""
+    _create(annals, ["stream", "append", "runbook-1", "--type", "Tested", "--data", "{}"])
+    _create(annals, ["projection", "create", "runbook", "--file", "-"], unless=["projection", "show", "runbook"])
+
+
+def _create(annals, arguments, unless=None):
+    """Creates an object, unless a command finds that an earlier run has left it."""
+    if unless and annals(unless, "").returncode == 0:
+        return
+    done = annals(arguments, SCRIPT if "-" in arguments else "")
+    if done.returncode != 0:
+        raise Broken(f"annals {shlex.join(arguments)}: {done.stderr}")
 
 
 def run(root, annals, kubectl, placeholders):
@@ -151,7 +151,8 @@ def run(root, annals, kubectl, placeholders):
 
     problems = check_text(root)
     count = 0
-    prepare(annals)
+    create_projection(annals)
+    _create(annals, ["psub", "create", "runbook-1", "runbook"], unless=["psub", "info", "runbook-1", "runbook"])
     for command in commands(root):
         # Select what applies here. The tools of a machine are not ours to test.
         program = {"annals": annals, "kubectl": kubectl}.get(command.program)
@@ -171,6 +172,9 @@ def run(root, annals, kubectl, placeholders):
         elif command.text.startswith(skipped):
             arguments += ["--server", "kurrentdb://127.0.0.1:1?tls=false&maxDiscoverAttempts=1"]
             expected = EXIT_UNAVAILABLE
+            if command.text.startswith("annals cluster replace"):
+                # It would otherwise retry for ten minutes.
+                arguments += ["--timeout", "1s"]
 
         done = program(arguments, SCRIPT if redirect else "")
         count += 1
