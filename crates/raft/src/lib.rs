@@ -13,6 +13,7 @@
 //! | `network` | node-to-node RPC |
 //! | `membership` | node identity, bootstrap, joining and membership changes |
 //! | `leadership` | failure detection, leader priority, leader-only tasks, the maintenance lease |
+//! | `stop` | whether this node may stop now, also without a quorum |
 //! | `offline` | [`verify`], [`recover`] and [`restore`], for a stopped node |
 //! | `codec` | the encoding of Raft's structures, on disk and between nodes |
 //!
@@ -45,11 +46,13 @@ mod state;
 #[path = "../simulation/mod.rs"]
 pub mod simulation;
 mod status;
+mod stop;
 mod stop_process;
 mod types;
 
 pub use config::{Config, InvalidConfig};
 pub use error::{AdminError, AppendError, BarrierError, OpenError};
+pub use leadership::lease::LeaseCondition;
 pub use leadership::task::{LeaderTask, Leadership};
 pub use membership::admin::AdminRequest;
 pub use membership::seeds::{Resolved, Seeds};
@@ -66,3 +69,6 @@ pub use request::pipeline::{Pipeline, Ticket};
 pub use request::proposer::WAITING_MAX as APPENDS_WAITING_MAX;
 pub use request::routing::Route;
 pub use status::{Contact, Disk, Member, Phase, Role, Status};
+pub use stop::decision::StopDecision;
+pub use stop::intent::{PendingDrain, StopIntent, StopState};
+pub use stop::survey::StopSurvey;

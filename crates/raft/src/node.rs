@@ -52,6 +52,8 @@ use crate::request::read_index::leader_of;
 use crate::request::wall_clock::WallClock;
 use crate::state::transfers::Transfers;
 use crate::status::{Contact, Phase, Status};
+use crate::stop::heard::LastHeard;
+use crate::stop::intent::StopIntent;
 use crate::types::NodeInfo;
 pub(crate) use report::no_status;
 
@@ -79,6 +81,8 @@ pub(crate) struct Inner {
     pub(crate) founders: BootstrapList,
     pub(crate) memory: PeerBoots,
     pub(crate) member_reports: MemberReports,
+    pub(crate) last_heard: LastHeard,
+    pub(crate) stop_intent: StopIntent,
     pub(crate) clock: WallClock,
     /// Why this data directory must no longer be used. `None` until that is detected.
     pub(crate) outdated: watch::Sender<Option<String>>,
@@ -300,6 +304,10 @@ impl Node {
         &self.inner.member_reports
     }
 
+    pub(crate) fn last_heard(&self) -> &LastHeard {
+        &self.inner.last_heard
+    }
+
     pub(crate) fn clock(&self) -> &WallClock {
         &self.inner.clock
     }
@@ -446,6 +454,7 @@ impl Node {
             disk: Some(self.disk().status().into()),
             cluster_version: config.store.newest_cluster_version.get().into(),
             announcement: None,
+            stop: Some(self.stop_report()),
         }
     }
 

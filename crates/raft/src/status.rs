@@ -82,6 +82,8 @@ pub struct Member {
     pub applied: Option<u64>,
     /// The disk of its data directory, from its latest report.
     pub disk: Option<Disk>,
+    /// How long a drain has been waiting on it, from its latest report; 0 if none is.
+    pub drain_waiting_seconds: u64,
 }
 
 /// The disk of a node's data directory, in bytes.

@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 use annals_core::Lease;
 use annals_proto::annals::v1::DrainProgress;
 use annals_proto::annals::v1::drain_progress::Step;
-use annals_raft::{AdminError, Phase, Role, Status};
+use annals_raft::{AdminError, LeaseCondition, Phase, Role, Status};
 use tokio::sync::mpsc;
 
 use self::state::DrainState;
@@ -210,7 +210,11 @@ async fn lease(
         let deadline = limits.until.min(Instant::now() + REQUEST_TIMEOUT);
         let why = match context
             .node
-            .acquire_lease(limits.lease_seconds, deadline)
+            .acquire_lease(
+                limits.lease_seconds,
+                LeaseCondition::AllVotersHealthy,
+                deadline,
+            )
             .await
         {
             Ok(()) => break,
@@ -319,7 +323,11 @@ pub(crate) async fn before_stop(context: &Context) {
     context.maintenance.set(DrainState::Draining);
     match context
         .node
-        .acquire_lease(LEASE_SECONDS, Instant::now() + SHUTDOWN_LEASE_TIMEOUT)
+        .acquire_lease(
+            LEASE_SECONDS,
+            LeaseCondition::AllVotersHealthy,
+            Instant::now() + SHUTDOWN_LEASE_TIMEOUT,
+        )
         .await
     {
         Ok(()) => tracing::info!("holding the maintenance lease until this node has restarted"),

@@ -5,7 +5,8 @@
 //! before it proposes:
 //!
 //! - all voters other than the one to be restarted respond and have nearly all of the log, so that
-//!   a quorum remains however long the restart takes;
+//!   a quorum remains however long the restart takes. On request, it suffices that a quorum of
+//!   them does ([`LeaseCondition`]);
 //! - no membership change is in progress.
 //!
 //! The check is not a guarantee: a voter may fail right afterwards. The lease only keeps *planned*
@@ -30,6 +31,16 @@ use crate::types::TypeConfig;
 /// The most entries by which a voter may lag while another one is restarted.
 const LAG: u64 = 1_000;
 
+/// What the leader requires of the other voters before it grants the lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaseCondition {
+    /// All of them respond and have caught up.
+    AllVotersHealthy,
+    /// Those that respond and have caught up are a quorum of all voters. The lease is still
+    /// exclusive, so two nodes never use the same margin.
+    QuorumRemains,
+}
+
 /// A voter as the leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Voter {
@@ -41,8 +52,16 @@ struct Voter {
 }
 
 /// Returns the reason why `node` must not be restarted now, if there is one.
-fn restart_blocker(node: u64, voters: &[Voter]) -> Option<String> {
-    for voter in voters.iter().filter(|voter| voter.id != node) {
+fn restart_blocker(node: u64, voters: &[Voter], condition: LeaseCondition) -> Option<String> {
+    let others = voters.iter().filter(|voter| voter.id != node);
+    let healthy = others
+        .clone()
+        .filter(|voter| voter.present && voter.lag <= LAG)
+        .count();
+    if condition == LeaseCondition::QuorumRemains && healthy * 2 > voters.len() {
+        return None;
+    }
+    for voter in others {
         let Voter { id, present, lag } = *voter;
         if !present {
             return Some(format!(
@@ -67,6 +86,7 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
     pub(crate) async fn acquire_lease(
         &self,
         request: Acquire,
+        condition: LeaseCondition,
         deadline: Instant,
     ) -> Result<u64, AdminError> {
         // The node must be a member, and the membership must be stable.
@@ -108,7 +128,7 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
                 }
             })
             .collect();
-        if let Some(why) = restart_blocker(request.node, &voters) {
+        if let Some(why) = restart_blocker(request.node, &voters, condition) {
             return Err(AdminError::Rejected(why));
         }
 
@@ -169,7 +189,12 @@ impl Node {
     /// [`AdminError::Rejected`] names the holder, or the reason why a restart is unsafe now.
     /// [`AdminError::NotFound`] means that this node is not a member. After any other error this
     /// node may hold the lease anyway: retry, or release it.
-    pub async fn acquire_lease(&self, seconds: u32, deadline: Instant) -> Result<(), AdminError> {
+    pub async fn acquire_lease(
+        &self,
+        seconds: u32,
+        condition: LeaseCondition,
+        deadline: Instant,
+    ) -> Result<(), AdminError> {
         let (Some(identity), Some(boot)) = (self.identity(), self.boot()) else {
             return Err(AdminError::NotFound(
                 "this node belongs to no cluster".into(),
@@ -180,7 +205,7 @@ impl Node {
             boot,
             seconds,
         };
-        self.administer(AdminRequest::AcquireLease(request), deadline)
+        self.administer(AdminRequest::AcquireLease(request, condition), deadline)
             .await
             .map(|_| ())
     }
@@ -280,6 +305,33 @@ mod tests {
         }
     }
 
+    fn blocker(node: u64, voters: &[Voter]) -> Option<String> {
+        restart_blocker(node, voters, LeaseCondition::AllVotersHealthy)
+    }
+
+    #[test]
+    fn a_quorum_suffices_only_on_request_and_without_lagging_voters() {
+        let allows =
+            |voters: &[Voter]| restart_blocker(1, voters, LeaseCondition::QuorumRemains).is_none();
+        let mut voters = [1, 2, 3, 4, 5].map(voter);
+        voters[4].present = false;
+        assert!(allows(&voters));
+        assert!(blocker(1, &voters).is_some());
+        assert!(!allows(&[voters[0], voters[1], voters[4]]), "of three");
+        assert!(
+            !allows(&[voters[0], voters[1], voters[2], voters[4]]),
+            "of four"
+        );
+
+        voters[3].lag = LAG + 1;
+        assert!(!allows(&voters));
+
+        // The previous holder has not returned, and its lease has expired.
+        voters[3].lag = 0;
+        voters[3].present = false;
+        assert!(!allows(&voters));
+    }
+
     #[test]
     fn a_restart_waits_for_voters_that_are_gone_or_behind() {
         let away = |id| Voter {
@@ -287,23 +339,22 @@ mod tests {
             ..voter(id)
         };
         let lag = |id, lag| Voter { lag, ..voter(id) };
-        assert_eq!(restart_blocker(1, &[voter(1), voter(2), voter(3)]), None);
+        assert_eq!(blocker(1, &[voter(1), voter(2), voter(3)]), None);
         assert_eq!(
-            restart_blocker(1, &[voter(1)]),
+            blocker(1, &[voter(1)]),
             None,
             "who is alone harms nobody else"
         );
         assert!(
-            restart_blocker(1, &[voter(1), away(2), voter(3)])
-                .is_some_and(|why| why.contains("node 2"))
+            blocker(1, &[voter(1), away(2), voter(3)]).is_some_and(|why| why.contains("node 2"))
         );
         assert!(
-            restart_blocker(1, &[voter(1), voter(2), lag(3, LAG + 1)])
+            blocker(1, &[voter(1), voter(2), lag(3, LAG + 1)])
                 .is_some_and(|why| why.contains("node 3"))
         );
-        assert_eq!(restart_blocker(1, &[voter(1), voter(2), lag(3, LAG)]), None);
+        assert_eq!(blocker(1, &[voter(1), voter(2), lag(3, LAG)]), None);
         assert_eq!(
-            restart_blocker(3, &[voter(1), voter(2), away(3)]),
+            blocker(3, &[voter(1), voter(2), away(3)]),
             None,
             "its own state does not matter"
         );

@@ -42,6 +42,7 @@ use tonic::Status;
 pub(crate) use self::message::{read_reply, read_request, write_reply, write_request};
 pub(crate) use self::peers::{NetworkPeers, Peers};
 use crate::error::{AdminError, AppendError};
+use crate::leadership::lease::LeaseCondition;
 use crate::membership::identity::Identity;
 use crate::request::proposer::{CommandKind, Proposer};
 use crate::state::machine::{Raft, StateMachine};
@@ -96,7 +97,7 @@ pub enum AdminRequest {
         to: Option<u64>,
     },
     /// Grant or renew the maintenance lease.
-    AcquireLease(Acquire),
+    AcquireLease(Acquire, LeaseCondition),
     /// Raise the cluster version to the latest that all members support. Returns that version.
     RaiseClusterVersion,
 }
@@ -150,9 +151,10 @@ impl Admin {
                     }
                     Err(error) => {
                         // A joining node retries continually, so warn about a repeated failure only
-                        // once.
+                        // once. A node that waits for the lease logs the reason itself.
                         let failure = format!("{:?}: {error}", job.request);
-                        if failure == last_failure {
+                        let is_lease = matches!(job.request, AdminRequest::AcquireLease(..));
+                        if is_lease || failure == last_failure {
                             tracing::debug!(request = ?job.request, %error, "administrative request failed");
                         } else {
                             tracing::warn!(request = ?job.request, %error, "administrative request failed");
@@ -209,7 +211,9 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
             AdminRequest::Promote { node } => self.promote(*node, deadline).await,
             AdminRequest::Remove { node, force } => self.remove(*node, *force, deadline).await,
             AdminRequest::TransferLeadership { to } => self.transfer(*to, deadline).await,
-            AdminRequest::AcquireLease(acquire) => self.acquire_lease(*acquire, deadline).await,
+            AdminRequest::AcquireLease(acquire, condition) => {
+                self.acquire_lease(*acquire, *condition, deadline).await
+            }
             AdminRequest::RaiseClusterVersion => self.raise_cluster_version(deadline).await,
         }
     }

@@ -46,8 +46,9 @@ async fn poll_all(node: &Node) {
     let Some(cluster) = status.cluster else {
         return;
     };
-    node.member_reports()
-        .retain(|id| status.members.iter().any(|member| member.id == id));
+    let is_member = |id| status.members.iter().any(|member| member.id == id);
+    node.member_reports().retain(is_member);
+    node.last_heard().retain(is_member);
     compare_clocks(node, &status);
 
     let others = status
@@ -62,6 +63,7 @@ async fn poll_all(node: &Node) {
     while let Some(result) = polls.next().await {
         let Some((id, report)) = result else { continue };
         node.member_reports().note(id, report);
+        node.last_heard().note(id);
         compare_clocks(node, &status);
     }
 }
@@ -96,6 +98,7 @@ async fn poll_member(node: &Node, cluster: Uuid, member: &Member) -> Option<(u64
         applied: reply.applied,
         event_format: reply.event_format,
         disk: reply.disk.map(Disk::from),
+        drain_waiting_seconds: reply.stop.map_or(0, |stop| stop.drain_waiting_seconds),
         clock,
     };
     Some((member.id, report))

@@ -23,6 +23,7 @@ pub(crate) struct MemberReport {
     /// The latest event format that the member can read.
     pub(crate) event_format: u32,
     pub(crate) disk: Option<Disk>,
+    pub(crate) drain_waiting_seconds: u64,
     /// The member's clock, assumed to be read halfway between request and response.
     pub(crate) clock: Option<ClockReading>,
 }
@@ -48,7 +49,7 @@ impl MemberReports {
         recent.filter_map(|report| report.clock).collect()
     }
 
-    /// Fills in a member's version, applied index and disk from its report, unless that is stale.
+    /// Fills in a member's details from its report, unless that is stale.
     pub(crate) fn complete(&self, member: &mut Member) {
         let reports = self.0.lock();
         let Some(report) = reports
@@ -60,6 +61,7 @@ impl MemberReports {
         member.version = Some(report.version.clone()).filter(|version| !version.is_empty());
         member.applied = Some(report.applied);
         member.disk = report.disk;
+        member.drain_waiting_seconds = report.drain_waiting_seconds;
     }
 
     /// True if each of these members has reported that it can read the latest event format.
@@ -85,6 +87,7 @@ mod tests {
             applied: 0,
             event_format,
             disk: None,
+            drain_waiting_seconds: 0,
             clock: None,
         };
         let reports = MemberReports(Mutex::new([(2, report(FORMAT)), (3, report(0))].into()));

@@ -113,6 +113,7 @@ impl NodeServices {
             .verify_and_record(from, &identity::lineage(headers))
             .await
         else {
+            self.node.last_heard().note(from);
             return Ok((running, from));
         };
         if self.node.memory().should_log(from) {
@@ -230,9 +231,11 @@ impl Replication for NodeServices {
                 .into_inner()
                 .take_until(stopping.clone().cancelled_owned()),
         );
+        let node = self.node.clone();
         let requests =
             leader_loss::Requests::new(incoming, from, self.node.inner.broken_streams.clone())
                 .scan((), move |(), request| {
+                    node.last_heard().note(from);
                     std::future::ready(read_append(request, from))
                 });
         // The responses end with the request stream, or at the first one that is not a plain

@@ -31,6 +31,8 @@ use crate::request::deadline::until;
 use crate::request::forward::Forwarder;
 use crate::request::wall_clock::WallClock;
 use crate::status::{Contact, Phase};
+use crate::stop::heard::LastHeard;
+use crate::stop::intent::StopIntent;
 use disks::{Disks, lock};
 
 impl Node {
@@ -92,6 +94,8 @@ impl Node {
                 founders,
                 memory: disks.memory,
                 member_reports: MemberReports::default(),
+                last_heard: LastHeard::default(),
+                stop_intent: StopIntent::default(),
                 clock: WallClock::new(
                     config.clock,
                     config.clock_ahead_max,

@@ -105,6 +105,7 @@ impl Node {
                     version: None,
                     applied: None,
                     disk: None,
+                    drain_waiting_seconds: 0,
                 };
 
                 // This node's details are at hand. Those of other members come from their reports.
@@ -113,6 +114,7 @@ impl Node {
                         Some(inner.config.version.clone()).filter(|version| !version.is_empty());
                     member.applied = Some(running.applied.borrow().saturating_sub(1));
                     member.disk = Some(inner.disk.status());
+                    member.drain_waiting_seconds = inner.stop_intent.waiting_seconds();
                 } else {
                     inner.member_reports.complete(&mut member);
                 }

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::AdminRequest;
 use crate::error::AdminError;
+use crate::leadership::lease::LeaseCondition;
 
 /// Decodes a request. Returns `None` if it is empty or invalid.
 pub(crate) fn read_request(request: pb::AdminRequest) -> Option<AdminRequest> {
@@ -27,11 +28,19 @@ pub(crate) fn read_request(request: pb::AdminRequest) -> Option<AdminRequest> {
             to: (to != 0).then_some(to),
         },
         Kinds::RaiseClusterVersion(_) => AdminRequest::RaiseClusterVersion,
-        Kinds::Lease(lease) => AdminRequest::AcquireLease(Acquire {
-            node: lease.node,
-            boot: Uuid::from_slice(&lease.boot).ok()?,
-            seconds: lease.seconds.clamp(1, SECONDS_MAX),
-        }),
+        Kinds::Lease(lease) => {
+            let acquire = Acquire {
+                node: lease.node,
+                boot: Uuid::from_slice(&lease.boot).ok()?,
+                seconds: lease.seconds.clamp(1, SECONDS_MAX),
+            };
+            let condition = if lease.quorum_suffices {
+                LeaseCondition::QuorumRemains
+            } else {
+                LeaseCondition::AllVotersHealthy
+            };
+            AdminRequest::AcquireLease(acquire, condition)
+        }
     })
 }
 
@@ -49,14 +58,11 @@ pub(crate) fn write_request(request: &AdminRequest, left: Duration) -> pb::Admin
         }
         AdminRequest::TransferLeadership { to } => Kinds::TransferTo(to.unwrap_or(0)),
         AdminRequest::RaiseClusterVersion => Kinds::RaiseClusterVersion(true),
-        AdminRequest::AcquireLease(Acquire {
-            node,
-            boot,
-            seconds,
-        }) => Kinds::Lease(pb::admin_request::Lease {
-            node: *node,
-            boot: boot.as_bytes().to_vec().into(),
-            seconds: *seconds,
+        AdminRequest::AcquireLease(acquire, condition) => Kinds::Lease(pb::admin_request::Lease {
+            node: acquire.node,
+            boot: acquire.boot.as_bytes().to_vec().into(),
+            seconds: acquire.seconds,
+            quorum_suffices: *condition == LeaseCondition::QuorumRemains,
         }),
     };
     pb::AdminRequest {
