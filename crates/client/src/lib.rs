@@ -35,7 +35,7 @@ pub use events::{Events, Located, Place, Query};
 pub use groups::consumer::{GroupConsumer, GroupMessage, NackAction};
 pub use groups::{Group, Groups, NewGroup};
 pub use logs::{LogLines, Logs};
-pub use maintenance::Maintenance;
+pub use maintenance::{DrainOptions, Maintenance};
 pub use projections::{
     Lifetime, Lifetimes, ProjectionInfo, Projections, QueryResponses, QueryScript,
 };

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use annals_proto::annals::v1::drain_request::Mode;
 use annals_proto::annals::v1::maintenance_client::MaintenanceClient;
 use annals_proto::annals::v1::{
     DrainProgress, DrainRequest, InfoReply, InfoRequest, ResumeReply, ResumeRequest,
@@ -10,6 +11,21 @@ use tonic::transport::Channel;
 
 use crate::client::Deadline;
 use crate::{Client, Error};
+
+/// The parameters of a drain. Durations are rounded down to seconds.
+#[derive(Clone, Copy, Debug)]
+pub struct DrainOptions {
+    /// What the drain is for, which determines what it waits for.
+    pub mode: Mode,
+    /// How long to wait for the maintenance lease, from a second to an hour. [`Mode::Stopping`]
+    /// continues to wait afterwards, but accepts a quorum instead of all other voters.
+    pub timeout: Duration,
+    /// How long other nodes wait for this one to return. `None` means five minutes.
+    pub lease: Option<Duration>,
+    /// For [`Mode::Stopping`] and [`Mode::Removal`]: how long the node continues to serve all
+    /// clients, so that load balancers can stop routing to it first. At most an hour.
+    pub delay: Duration,
+}
 
 /// Maintenance of the connected node.
 #[derive(Clone)]
@@ -32,12 +48,32 @@ impl Maintenance {
         &self,
         timeout: Duration,
         lease: Option<Duration>,
+        on_progress: impl FnMut(&DrainProgress),
+    ) -> Result<(), Error> {
+        let options = DrainOptions {
+            mode: Mode::Normal,
+            timeout,
+            lease,
+            delay: Duration::ZERO,
+        };
+        self.drain_with(options, on_progress).await
+    }
+
+    /// Like [`Maintenance::drain`], for any mode.
+    ///
+    /// # Errors
+    /// The node cannot be reached, or the drain failed.
+    pub async fn drain_with(
+        &self,
+        options: DrainOptions,
         mut on_progress: impl FnMut(&DrainProgress),
     ) -> Result<(), Error> {
         let seconds = |time: Duration| u32::try_from(time.as_secs().max(1)).unwrap_or(u32::MAX);
         let message = DrainRequest {
-            timeout_seconds: seconds(timeout),
-            lease_seconds: lease.map_or(0, seconds),
+            timeout_seconds: seconds(options.timeout),
+            lease_seconds: options.lease.map_or(0, seconds),
+            mode: options.mode.into(),
+            delay_seconds: u32::try_from(options.delay.as_secs()).unwrap_or(u32::MAX),
         };
         let request = || self.client.request(message, Deadline::None);
         let mut steps = self

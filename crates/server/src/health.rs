@@ -29,6 +29,7 @@ pub struct Health {
     ticked: AtomicU64,
     stopping: AtomicBool,
     drained: AtomicBool,
+    withdrawn: AtomicBool,
     /// Reports whether the first account exists.
     access: Arc<Access>,
 }
@@ -53,6 +54,7 @@ impl Health {
             ticked: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
             drained: AtomicBool::new(false),
+            withdrawn: AtomicBool::new(false),
             access,
         }
     }
@@ -70,6 +72,12 @@ impl Health {
     /// Records whether this node is drained. A drained node is not ready.
     pub fn set_drained(&self, drained: bool) {
         self.drained.store(drained, Ordering::Relaxed);
+    }
+
+    /// Records whether this node is withdrawn from load balancers. It is then not ready, but
+    /// serves all clients and still offers itself in gossip.
+    pub(crate) fn set_withdrawn(&self, withdrawn: bool) {
+        self.withdrawn.store(withdrawn, Ordering::Relaxed);
     }
 
     /// Returns true if clients should move to another node because this one is stopping or drained.
@@ -106,6 +114,8 @@ impl Health {
         if self.drained.load(Ordering::Relaxed) {
             draining =
                 Some("this node is drained: restart it, or run `annals node resume`".to_owned());
+        } else if self.withdrawn.load(Ordering::Relaxed) {
+            draining = Some("this node is about to be removed from its cluster".to_owned());
         }
         let recovered = match status.phase {
             Phase::Ready => None,

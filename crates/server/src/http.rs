@@ -140,6 +140,9 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
         let (mut parts, body) = request.into_parts();
         let is_grpc = calls::is_grpc(&parts.headers);
         let path = parts.uri.path();
+        if path.starts_with(calls::BETWEEN_NODES) {
+            peer.note_node_request();
+        }
 
         // Apply the rate limit and the host check to every protocol and path.
         if !peer.quota().may_call() {

@@ -6,7 +6,7 @@
 
 use annals_log::Failure;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 /// The signal, and its causes.
@@ -15,6 +15,7 @@ pub(crate) struct Leaving {
     state: Mutex<Signal>,
     /// Changed only while `state` is locked.
     drained: watch::Sender<bool>,
+    close_connections: Notify,
 }
 
 struct Signal {
@@ -33,6 +34,7 @@ impl Leaving {
                 is_cut_off: false,
             }),
             drained: watch::Sender::new(false),
+            close_connections: Notify::new(),
         }
     }
 
@@ -59,6 +61,16 @@ impl Leaving {
     /// Watches whether the node is drained.
     pub(crate) fn watch(&self) -> watch::Receiver<bool> {
         self.drained.subscribe()
+    }
+
+    /// Closes the current client connections gracefully: their running calls continue.
+    pub(crate) fn close_connections(&self) {
+        self.close_connections.notify_waiters();
+    }
+
+    /// Waits for the next call of [`Leaving::close_connections`].
+    pub(crate) async fn connections_closing(&self) {
+        self.close_connections.notified().await;
     }
 
     /// Starts a drain: ends all long calls and rejects new ones.

@@ -19,7 +19,7 @@ pub mod table;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use annals_log::Failure;
@@ -169,6 +169,8 @@ pub(crate) struct RemotePeer {
 #[derive(Debug, Default)]
 struct Traffic {
     begun: AtomicU64,
+    /// True once the connection has carried a request of the node-to-node protocol.
+    is_node: AtomicBool,
     /// The total time that rejected calls should have waited, in nanoseconds.
     owed: AtomicU64,
 }
@@ -206,6 +208,16 @@ impl RemotePeer {
     /// Returns the number of requests that have started on this connection so far.
     pub(crate) fn begun(&self) -> u64 {
         self.traffic.begun.load(Ordering::Relaxed)
+    }
+
+    /// Records a request of the node-to-node protocol. This is a hint, not authentication.
+    pub(crate) fn note_node_request(&self) {
+        self.traffic.is_node.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true if the connection seems to be from another node.
+    pub(crate) fn is_node(&self) -> bool {
+        self.traffic.is_node.load(Ordering::Relaxed)
     }
 
     /// Records that a call was rejected by a rate limit of `per_second`.

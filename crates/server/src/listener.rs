@@ -331,8 +331,9 @@ impl Listener {
         }
     }
 
-    /// Waits until a connection should be closed: the process is stopping, or there was no request
-    /// for one to two times `connection_idle_ms`. Clients reconnect automatically.
+    /// Waits until a connection should be closed: the process is stopping, a drain moves clients
+    /// away, or there was no request for one to two times `connection_idle_ms`. Clients reconnect
+    /// automatically.
     async fn until_closing(&self, peer: &RemotePeer) {
         /// This function's caller, the connection's service, and its paced socket.
         const HOLDERS: usize = 3;
@@ -341,6 +342,12 @@ impl Listener {
             let begun = peer.begun();
             tokio::select! {
                 () = self.stop.cancelled() => return,
+                () = self.context.leaving.connections_closing() => {
+                    // Peers keep their connections: the DNS name of this node may be gone.
+                    if !peer.is_node() {
+                        return;
+                    }
+                }
                 () = tokio::time::sleep(idle) => {
                     if peer.begun() == begun && !peer.is_in_use(HOLDERS) {
                         return;

@@ -23,17 +23,21 @@
 //! it has the lease, it continues even if its client disconnects, because the node is about to be
 //! restarted.
 //!
+//! [`stopping`] has the variants for a stop hook, a forced drain and a removal. They differ in
+//! step 1.
+//!
 //! A node checks continuously, not only at startup, whether it holds a lease that it does not need
 //! ([`keep`]): a command of the previous process may be applied late.
 
 pub(crate) mod state;
+pub(crate) mod stopping;
 
 use std::time::{Duration, Instant};
 
 use annals_core::Lease;
 use annals_proto::annals::v1::DrainProgress;
 use annals_proto::annals::v1::drain_progress::Step;
-use annals_raft::{AdminError, LeaseCondition, Phase, Role, Status};
+use annals_raft::{AdminError, LeaseCondition, Phase, Role, Status, StopState};
 use tokio::sync::mpsc;
 
 use self::state::DrainState;
@@ -71,6 +75,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct WaitLimits {
     pub(crate) until: Instant,
     pub(crate) lease_seconds: u32,
+    /// How long a stop hook or a removal lets the node serve all clients before it moves them.
+    pub(crate) delay: Duration,
 }
 
 /// A human-readable reason why a drain failed.
@@ -141,7 +147,16 @@ pub(crate) async fn drain(
     }
     // Acquire the lease. Until then, a failure leaves the node as it was.
     maintenance.set(DrainState::Draining);
-    match lease(context, limits, reporter).await {
+    let intent = context.node.stop_intent();
+    let waiting = intent.begin(StopState::Serving);
+    let acquired = tokio::select! {
+        biased;
+        // A forced drain or a stop hook needs the turn that this drain holds.
+        () = intent.cleared() => Err(NotDrained("a forced drain or a stop hook has taken over".into())),
+        acquired = lease(context, limits, reporter) => acquired,
+    };
+    drop(waiting);
+    match acquired {
         Ok(true) => {}
         Ok(false) => {
             maintenance.set(DrainState::Serving);
@@ -158,17 +173,35 @@ pub(crate) async fn drain(
             return Err(why);
         }
     }
+    let renew_at = first_renewal(limits.lease_seconds);
+    move_clients(context, limits.lease_seconds, Some(renew_at), reporter).await;
+    hand_over(context, limits.until, reporter).await?;
+    finish(context, reporter).await;
+    Ok(())
+}
+
+/// Marks the node as drained and ends its long calls. The caller holds the turn. [`keep`] renews
+/// the lease from `renew_at` on, or never.
+async fn move_clients(
+    context: &Context,
+    lease_seconds: u32,
+    renew_at: Option<Instant>,
+    reporter: &ProgressReporter,
+) {
+    assert!(
+        !context.maintenance.is_drained(),
+        "its priority would be lost"
+    );
+
     // Lower the priority first, or leadership would return to this node after the transfer.
     let priority = context.node.priority();
     context.node.set_priority(i32::MIN);
-    let WaitLimits { lease_seconds, .. } = limits;
-    let renew_at = Instant::now() + lease_duration(lease_seconds) / 3;
-    maintenance.set(DrainState::Drained {
+    context.maintenance.set(DrainState::Drained {
         priority,
         lease_seconds,
         renew_at,
     });
-    // Move clients to other nodes.
+
     context.health.set_drained(true);
     context.leaving.begin();
     reporter
@@ -178,8 +211,11 @@ pub(crate) async fn drain(
         )
         .await;
     context.groups.settled().await;
-    hand_over(context, limits, reporter).await?;
-    // Flush, so that the next start does not have to replay the log.
+}
+
+/// Flushes the state, so that the next start does not have to replay the log, and reports the end
+/// of the drain.
+async fn finish(context: &Context, reporter: &ProgressReporter) {
     let store = context.log.store().clone();
     match tokio::task::spawn_blocking(move || store.flush()).await {
         Ok(Ok(_)) => {
@@ -196,7 +232,6 @@ pub(crate) async fn drain(
     reporter
         .report(Step::Drained, "drained: this node can be restarted")
         .await;
-    Ok(())
 }
 
 /// Takes the lease. Returns false if this node is no longer a member.
@@ -261,7 +296,7 @@ async fn lease(
 
 async fn hand_over(
     context: &Context,
-    limits: WaitLimits,
+    until: Instant,
     reporter: &ProgressReporter,
 ) -> Result<(), NotDrained> {
     loop {
@@ -280,12 +315,12 @@ async fn hand_over(
             reporter.report(Step::LeadershipHandedOver, text).await;
             return Ok(());
         }
-        let why = match context.node.hand_leadership_over(limits.until).await {
+        let why = match context.node.hand_leadership_over(until).await {
             Ok(Some(_)) => continue,
             Ok(None) => "no other voter responds".to_owned(),
             Err(error) => error.to_string(),
         };
-        if Instant::now() + RETRY_INTERVAL >= limits.until {
+        if Instant::now() + RETRY_INTERVAL >= until {
             return Err(NotDrained(format!(
                 "cannot transfer leadership: {why}. This node remains the leader but accepts no \
                  subscriptions: restart it anyway, or run `annals node resume`"
@@ -300,6 +335,7 @@ pub(crate) async fn resume(context: &Context) -> Option<bool> {
     let _turn = tokio::time::timeout(RESUME_TIMEOUT, context.maintenance.turn.lock())
         .await
         .ok()?;
+    context.node.stop_intent().resume();
     let DrainState::Drained { priority, .. } = *context.maintenance.state.lock() else {
         return Some(false);
     };
@@ -338,13 +374,20 @@ pub(crate) async fn before_stop(context: &Context) {
 /// Releases a lease that this node does not need, and renews one that it needs. Runs until the
 /// process stops.
 pub(crate) async fn keep(context: Shared) {
+    // Without a quorum, a request to the leader would delay the shutdown until it times out.
+    tokio::select! {
+        () = context.stopping.cancelled() => {}
+        () = maintain_lease(&context) => {}
+    }
+}
+
+async fn maintain_lease(context: &Context) {
     let mut registers = context.log.store().watch_registers();
     let mut lease = registers.borrow().lease;
     // A lease that could not be released because another node held it by then.
     let mut rejected: Option<Lease> = None;
     loop {
         tokio::select! {
-            () = context.stopping.cancelled() => return,
             changed = registers.wait_for(|now| now.lease != lease) => match changed {
                 Ok(now) => lease = now.lease,
                 Err(_) => return,
@@ -355,9 +398,13 @@ pub(crate) async fn keep(context: Shared) {
         match state {
             DrainState::Draining => {}
             DrainState::Serving => {
-                let Some(lease) = own_lease(&context) else {
+                let Some(lease) = own_lease(context) else {
                     continue;
                 };
+                // A stop hook may have just acquired it.
+                if context.node.stop_intent().state() != StopState::Serving {
+                    continue;
+                }
                 if rejected == Some(lease) || !context.health.is_ready(&context.node.status()) {
                     continue;
                 }
@@ -380,8 +427,8 @@ pub(crate) async fn keep(context: Shared) {
                 lease_seconds,
                 renew_at,
             } => {
-                if Instant::now() >= renew_at {
-                    renew(&context, priority, lease_seconds).await;
+                if renew_at.is_some_and(|renew_at| Instant::now() >= renew_at) {
+                    renew(context, priority, lease_seconds).await;
                 }
                 if context.node.status().role == Role::Leader
                     && let Err(error) = context
@@ -418,7 +465,7 @@ async fn renew(context: &Context, priority: i32, lease_seconds: u32) {
         *state = DrainState::Drained {
             priority,
             lease_seconds,
-            renew_at: Instant::now() + wait,
+            renew_at: Some(Instant::now() + wait),
         };
     }
 }
@@ -427,6 +474,11 @@ async fn renew(context: &Context, priority: i32, lease_seconds: u32) {
 pub(crate) fn own_lease(context: &Context) -> Option<Lease> {
     let node = context.node.status().node;
     context.node.held_lease().filter(|lease| lease.node == node)
+}
+
+/// Returns the time at which a lease that was just acquired has to be renewed.
+fn first_renewal(lease_seconds: u32) -> Instant {
+    Instant::now() + lease_duration(lease_seconds) / 3
 }
 
 fn lease_duration(seconds: u32) -> Duration {

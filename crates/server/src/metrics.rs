@@ -90,6 +90,7 @@ struct Inner {
     backups: BackupGauges,
     otlp: Otlp,
     lease_held: IntGauge,
+    drain_waiting: IntGauge,
     compat: Compat,
 
     grpc_handled: IntCounterVec,
@@ -223,6 +224,11 @@ impl Metrics {
             "1 if this node holds the cluster's maintenance lease because it is drained or \
              restarting, else 0.",
         );
+        let drain_waiting = d.gauge(
+            "annals_drain_waiting_seconds",
+            "How long a drain or a stop hook has been waiting on this node, for example for a voter \
+             that is down; 0 if none is waiting.",
+        );
 
         d.group = "grpc";
         let grpc_handled = d.counters(
@@ -271,6 +277,7 @@ impl Metrics {
             backups,
             otlp,
             lease_held,
+            drain_waiting,
             compat: Compat::new(),
             grpc_handled,
             grpc_seconds,

@@ -2,13 +2,15 @@
 
 mod local;
 pub(crate) mod recover;
+mod stop_hook;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use annals_client::Maintenance;
+use annals_client::{DrainOptions, Maintenance};
 use annals_proto::annals::v1::drain_progress::Step;
+use annals_proto::annals::v1::drain_request::Mode;
 use annals_proto::annals::v1::{DrainProgress, InfoReply, MaintenanceLease};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -32,22 +34,44 @@ itself as not ready, closes its subscriptions so that they resume on other nodes
 transfers leadership. It continues to replicate and vote. The lease is released when the node
 is ready after its restart, or by `annals node resume`.
 
-Exit codes: 0 if the node is drained or is not a cluster member; 5 on timeout.
+Use --stopping in a stop hook, where the node is terminated whatever the exit code. It waits
+without a time limit while stopping the node would cost the quorum, and returns within seconds
+if every running voter is being stopped. --force releases such a hook.
+
+Exit codes: 0 if the node is drained or is not a cluster member; 5 on timeout, or if the node
+does not respond.
 
 Examples:
   annals node drain --server 'kurrentdb://node-2.example:2113'
-  annals node drain --local --timeout 80s")]
+  annals node drain --local --timeout 80s
+  annals node drain --local --stopping
+  annals node drain --local --force")]
     Drain {
         #[command(flatten)]
         local: Local,
 
-        /// Timeout for the drain, such as 80s or 10m.
+        /// Timeout for the drain, such as 80s or 10m. With --stopping: how long to wait for all
+        /// other voters to be healthy, before a quorum of them suffices.
         #[arg(long, value_name = "TIME", default_value = "80s", value_parser = time)]
         timeout: Duration,
 
         /// Time after which other nodes stop waiting for this node to return. Default: 5m.
         #[arg(long, value_name = "TIME", value_parser = time)]
         lease: Option<Duration>,
+
+        /// For stop hooks: the node is terminated as soon as this command exits.
+        #[arg(long, requires = "local", conflicts_with = "force")]
+        stopping: bool,
+
+        /// With --stopping: how long the node continues to serve all clients, so that load
+        /// balancers can stop routing to it. Default: 2s.
+        #[arg(long, value_name = "TIME", requires = "stopping", value_parser = time)]
+        delay: Option<Duration>,
+
+        /// Drain immediately without the lease, and release a waiting stop hook. Stopping the node
+        /// may then cost the quorum.
+        #[arg(long)]
+        force: bool,
     },
     /// Undo a drain, so that the node serves clients again.
     #[command(after_help = "\
@@ -126,7 +150,8 @@ pub(crate) struct Lease {
 pub(crate) struct Drained {
     /// Step that was reached; the last one is drained or notAMember.
     #[schemars(extend("enum" = [
-        "waiting", "leaseHeld", "notAccepting", "leadershipHandedOver", "flushed", "drained", "notAMember", "unknown"
+        "waiting", "leaseHeld", "leaseSkipped", "notAccepting", "leadershipHandedOver", "flushed",
+        "drained", "notAMember", "unknown"
     ]))]
     step: &'static str,
     /// Human-readable description of the step.
@@ -210,7 +235,28 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             local,
             timeout,
             lease,
-        } => drain(&maintenance(&connection, &local)?, timeout, lease, format).await,
+            stopping,
+            delay,
+            force,
+        } => {
+            let mode = if stopping {
+                Mode::Stopping
+            } else if force {
+                Mode::Force
+            } else {
+                Mode::Normal
+            };
+            let options = DrainOptions {
+                mode,
+                timeout,
+                lease,
+                delay: delay.unwrap_or(stop_hook::DELAY),
+            };
+            if stopping {
+                return stop_hook::run(&local, options, format).await;
+            }
+            drain(&maintenance(&connection, &local)?, options, format).await
+        }
         Command::Resume { local } => resume(&maintenance(&connection, &local)?, format).await,
         Command::Check { local } => check(&maintenance(&connection, &local)?, format).await,
         Command::Info { local } => Ok(info(
@@ -236,14 +282,13 @@ fn maintenance(connection: &Connection, local: &Local) -> Result<Maintenance, Fa
 
 async fn drain(
     maintenance: &Maintenance,
-    timeout: Duration,
-    lease: Option<Duration>,
+    options: DrainOptions,
     format: Format,
 ) -> Result<(), Failure> {
     // A failure to print must not interrupt the drain, so it is returned afterwards.
     let mut printed = Ok(());
     maintenance
-        .drain(timeout, lease, |step| {
+        .drain_with(options, |step| {
             if printed.is_ok() {
                 printed = print_step(step, format);
             }
@@ -269,6 +314,7 @@ fn name(step: Step) -> &'static str {
         Step::Unspecified => "unknown",
         Step::Waiting => "waiting",
         Step::LeaseHeld => "leaseHeld",
+        Step::LeaseSkipped => "leaseSkipped",
         Step::NotAccepting => "notAccepting",
         Step::LeadershipHandedOver => "leadershipHandedOver",
         Step::Flushed => "flushed",

@@ -150,6 +150,7 @@ fn drains_at_their_ends(victim: &Victim) {
         let drain = DrainRequest {
             timeout_seconds,
             lease_seconds,
+            ..DrainRequest::default()
         };
         to("annals.v1.Maintenance/Drain")
             .message(&drain)
@@ -161,6 +162,7 @@ fn drains_at_their_ends(victim: &Victim) {
     let drain = DrainRequest {
         timeout_seconds: 20,
         lease_seconds: 5,
+        ..DrainRequest::default()
     };
     for answer in to("annals.v1.Maintenance/Drain")
         .message(&drain)

@@ -442,6 +442,7 @@ fn to_proto(status: &annals_raft::Status, member: &Member) -> ProtoNode {
         version: member.version.clone().unwrap_or_default(),
         applied_index: member.applied,
         replaces: member.replaces.unwrap_or(0),
+        drain_waiting_seconds: member.drain_waiting_seconds,
         disk: member.disk.map(|disk| Disk {
             free_bytes: disk.free,
             reserve_bytes: disk.reserve,

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use annals_core::lease::SECONDS_MAX;
 use annals_core::{Lease, Timestamp};
 use annals_log::audit::Decision;
+use annals_proto::annals::v1::drain_request::Mode;
 use annals_proto::annals::v1::info_reply::Check;
 use annals_proto::annals::v1::maintenance_server::{Maintenance, MaintenanceServer};
 use annals_proto::annals::v1::{
@@ -20,10 +21,10 @@ use tonic::{Request, Response, Status};
 
 use crate::consistency::reject_v1;
 use crate::context::Context;
-use crate::maintenance::{self, NotDrained, ProgressReporter, WaitLimits};
+use crate::maintenance::{self, NotDrained, ProgressReporter, WaitLimits, stopping};
 use crate::version;
 
-/// The number of steps that may wait for the client. A drain has fewer.
+/// The number of steps that may wait for the client. Later ones are dropped.
 const STEPS: usize = 32;
 
 /// The service.
@@ -46,10 +47,21 @@ impl Maintenance for Service {
         let caller = self.context.operator(&request, "node:drain").await;
         let caller = caller.map_err(|failure| reject_v1(&self.context, &failure))?;
         let wait_limits = wait_limits(request.get_ref())?;
-        self.context
-            .log
-            .audit()
-            .administered(&caller, "node:drain", "", Decision::Allowed);
+        let mode = Mode::try_from(request.get_ref().mode).map_err(|_| {
+            Status::invalid_argument("this node does not know the mode of the drain")
+        })?;
+        let audited_mode = match mode {
+            Mode::Normal => "",
+            Mode::Stopping => "stopping",
+            Mode::Force => "force",
+            Mode::Removal => "removal",
+        };
+        self.context.log.audit().administered(
+            &caller,
+            "node:drain",
+            audited_mode,
+            Decision::Allowed,
+        );
         let (steps, progress) = mpsc::channel(STEPS);
         let (ended, end) = oneshot::channel();
         let context = self.context.clone();
@@ -57,7 +69,16 @@ impl Maintenance for Service {
         // the lease.
         tokio::spawn(async move {
             let reporter = ProgressReporter::new(steps);
-            let _ = ended.send(maintenance::drain(&context, wait_limits, &reporter).await);
+            let result = match mode {
+                Mode::Normal => maintenance::drain(&context, wait_limits, &reporter).await,
+                Mode::Stopping => stopping::stop(&context, wait_limits, &reporter).await,
+                Mode::Removal => stopping::before_removal(&context, wait_limits, &reporter).await,
+                Mode::Force => {
+                    stopping::force(&context, wait_limits, &reporter).await;
+                    Ok(())
+                }
+            };
+            let _ = ended.send(result);
         });
         let end = async move {
             match end.await {
@@ -154,10 +175,11 @@ fn wait_limits(request: &DrainRequest) -> Result<WaitLimits, Status> {
         0 => maintenance::TIMEOUT,
         seconds => Duration::from_secs(u64::from(seconds)),
     };
-    if timeout > maintenance::TIMEOUT_MAX {
+    let delay = Duration::from_secs(u64::from(request.delay_seconds));
+    if timeout.max(delay) > maintenance::TIMEOUT_MAX {
         let max = maintenance::TIMEOUT_MAX.as_secs();
         return Err(Status::invalid_argument(format!(
-            "the drain timeout must be at most {max} s"
+            "the drain timeout and delay must be at most {max} s"
         )));
     }
     let lease_seconds = match request.lease_seconds {
@@ -172,6 +194,7 @@ fn wait_limits(request: &DrainRequest) -> Result<WaitLimits, Status> {
     Ok(WaitLimits {
         until: Instant::now() + timeout,
         lease_seconds,
+        delay,
     })
 }
 
@@ -185,6 +208,7 @@ mod tests {
             wait_limits(&DrainRequest {
                 timeout_seconds,
                 lease_seconds,
+                ..DrainRequest::default()
             })
         };
         assert_eq!(

@@ -23,12 +23,13 @@ pub(super) enum DrainState {
     Drained {
         priority: i32,
         lease_seconds: u32,
-        renew_at: Instant,
+        /// `None` if the drain needs no lease.
+        renew_at: Option<Instant>,
     },
 }
 
 impl Maintenance {
-    /// Returns true if the node has the lease of a drain.
+    /// Returns true if the node is drained.
     pub(crate) fn is_drained(&self) -> bool {
         matches!(*self.state.lock(), DrainState::Drained { .. })
     }

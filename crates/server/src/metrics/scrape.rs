@@ -80,6 +80,8 @@ impl Metrics {
         inner.scavenge.refresh(node.store());
         inner.operation.refresh(&context.logs);
         inner.backups.refresh(node.store());
+        let drain_waiting = node.stop_intent().waiting_seconds();
+        inner.drain_waiting.set(gauge(drain_waiting));
         inner.lease_held.set(i64::from(
             node.held_lease()
                 .is_some_and(|lease| lease.node == status.node),

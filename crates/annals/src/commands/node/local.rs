@@ -13,6 +13,11 @@ use crate::failure::Failure;
 use crate::layers::{self, Flags};
 
 pub(super) fn client(local: &Local) -> Result<Client, Failure> {
+    Ok(Client::new(read_settings(local)?))
+}
+
+/// Returns the settings for the node on this machine. They have exactly one host.
+pub(super) fn read_settings(local: &Local) -> Result<Settings, Failure> {
     let mut flags = Flags::default();
     flags.set_some(
         "data",
@@ -21,7 +26,7 @@ pub(super) fn client(local: &Local) -> Result<Client, Failure> {
     flags.set_some("listen", local.listen.clone());
     let figment = layers::layers(&local.config, flags)?;
     let config: Config = layers::read(&figment)?;
-    Ok(Client::new(settings(&config)?))
+    settings(&config)
 }
 
 fn settings(config: &Config) -> Result<Settings, Failure> {
