@@ -27,6 +27,12 @@ impl Cluster {
         Cluster { client }
     }
 
+    /// Drops the connection, so that the next request chooses a node again. Use it when the
+    /// connected node is leaving the cluster.
+    pub async fn disconnect(&self) {
+        self.client.disconnect().await;
+    }
+
     /// Returns the state of the cluster as the connected node sees it. If no preferred node can be
     /// reached, for example without a leader, any configured host responds.
     ///

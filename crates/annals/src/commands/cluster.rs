@@ -112,10 +112,15 @@ Examples:
     #[command(after_help = "\
 Scaling down removes the nodes whose names sort last, one at a time, and only while the
 others have a quorum. Scaling up prints how to start more nodes and waits until they vote.
+Each node is drained before it is removed, so that its clients move to the other nodes.
+
+On Kubernetes, use `helm upgrade --set replicaCount=N`, which runs this command when it scales
+down. With plain manifests, run this command first and then lower `replicas`.
 
 Examples:
-  annals cluster scale 3 --yes && kubectl scale statefulset annals --replicas=3
-  kubectl scale statefulset annals --replicas=5 && annals cluster scale 5")]
+  annals cluster scale 3 --yes
+  annals cluster scale 3 --yes --delay 20s
+  annals cluster scale 5")]
     Scale {
         /// Desired number of nodes.
         #[arg(value_name = "N")]
@@ -125,6 +130,10 @@ Examples:
         /// Do not wait for new nodes.
         #[arg(long)]
         no_wait: bool,
+        /// How long each node reports itself as not ready, while still serving, before it is
+        /// removed. Set it to the time that your load balancer needs to notice.
+        #[arg(long, value_name = "TIME", value_parser = time)]
+        delay: Option<Duration>,
         /// Timeout for the whole change.
         #[arg(long, value_name = "TIME", default_value = "10m", value_parser = time)]
         timeout: Duration,
@@ -224,12 +233,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             nodes,
             consent,
             no_wait,
+            delay,
             timeout,
         } => {
             let options = scale::ScaleOptions {
                 nodes,
                 consent,
                 no_wait,
+                delay: delay.unwrap_or_default(),
             };
             scale::run(
                 &cluster,

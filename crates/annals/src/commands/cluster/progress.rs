@@ -34,6 +34,11 @@ impl ChangeProgress {
         }
     }
 
+    /// The settings with which the command connects.
+    pub(super) fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
     /// Reports the state, and sleeps until the next status request is due.
     ///
     /// # Errors
@@ -71,6 +76,8 @@ impl ChangeProgress {
                 Err(error) if Code::of(&error) == Code::Unavailable => error.to_string(),
                 Err(error) => return Err(error.into()),
             };
+            // The connected node may have been removed, and would never know a leader again.
+            cluster.disconnect().await;
             self.wait(state).await?;
         }
     }

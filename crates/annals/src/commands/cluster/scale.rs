@@ -2,23 +2,34 @@
 //!
 //! Scaling down removes the nodes whose names sort last, one at a time, and only while the others
 //! have a quorum. A leader first transfers leadership, and a sole voter first promotes a remaining
-//! node. When scaling up, new nodes join automatically with `--join`; this command prints how to
+//! node. Each node is drained before it is removed.
+//!
+//! When scaling up, new nodes join automatically with `--join`; this command prints how to
 //! start them and waits. Read replicas are neither counted nor removed.
 
-use annals_client::Cluster;
+use std::time::Duration;
+
+use annals_client::{Cluster, DrainOptions, Maintenance};
+use annals_proto::annals::v1::drain_request::Mode;
 use annals_proto::annals::v1::{Node, StatusReply};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::progress::ChangeProgress;
+use crate::commands::direct_client;
 use crate::consent::Consent;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format};
+
+/// The timeout of each request to a node that is being removed, in addition to the delay.
+const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) struct ScaleOptions {
     pub(super) nodes: usize,
     pub(super) consent: Consent,
     pub(super) no_wait: bool,
+    /// How long a node is not ready, but still serves, before it is drained and removed.
+    pub(super) delay: Duration,
 }
 
 /// Size of the cluster after the change.
@@ -42,7 +53,7 @@ pub(super) async fn run(
     if options.nodes == 0 {
         return Err(Failure::usage("a cluster has at least one node"));
     }
-    let status = progress.status(cluster).await?;
+    let status = settled_status(cluster, options.nodes, &mut progress).await?;
     let members = sorted_members(&status);
     let mut removed = Vec::new();
     if members.len() > options.nodes {
@@ -67,7 +78,7 @@ pub(super) async fn run(
         );
         options.consent.ask(&what, &name)?;
         for node in leaving {
-            remove(cluster, &node, &mut progress).await?;
+            drain_and_remove(cluster, &node, options.delay, &mut progress).await?;
             eprintln!("{} (node {}) was removed", node.name, node.id);
             removed.push(node.id);
         }
@@ -96,7 +107,7 @@ pub(super) async fn run(
             if !removed.is_empty() {
                 output::line(
                     "stop the removed nodes now and delete their data directories \
-                     (Kubernetes: kubectl scale statefulset annals --replicas=N, then delete their PVCs)",
+                     (Kubernetes: lower the number of replicas, then delete their PVCs)",
                 )?;
             }
         }
@@ -104,12 +115,90 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Removes a node as soon as the others have a quorum without it.
+/// Returns a status from which the nodes to remove can be chosen. A node and its replacement would
+/// count as two, and one node too many would be removed.
+async fn settled_status(
+    cluster: &Cluster,
+    desired: usize,
+    progress: &mut ChangeProgress,
+) -> Result<StatusReply, Failure> {
+    loop {
+        let status = progress.status(cluster).await?;
+        let members = sorted_members(&status);
+        match members.iter().find(|node| node.replaces != 0) {
+            Some(node) if members.len() > desired => {
+                let state = format!("{} is still replacing node {}", node.name, node.replaces);
+                progress.wait(state).await?;
+            }
+            Some(_) | None => return Ok(status),
+        }
+    }
+}
+
+/// Removes a node. If that fails, the node serves clients again.
+async fn drain_and_remove(
+    cluster: &Cluster,
+    node: &Node,
+    delay: Duration,
+    progress: &mut ChangeProgress,
+) -> Result<(), Failure> {
+    let mut drained = None;
+    let removed = remove(cluster, node, delay, &mut drained, progress).await;
+    if removed.is_err()
+        && let Some(maintenance) = drained
+    {
+        let resumed = tokio::time::timeout(NODE_TIMEOUT, maintenance.resume()).await;
+        if !matches!(resumed, Ok(Ok(_))) {
+            eprintln!(
+                "{} may still be drained: run `annals node resume` on it",
+                node.name
+            );
+        }
+    }
+    removed
+}
+
+/// Moves the clients of a node to other nodes, because a removed node rejects their appends.
+/// Returns a client of the node, unless it does not respond or was already drained. Failures are
+/// only reported: it must be possible to remove a node that is down.
+async fn drain(node: &Node, delay: Duration, progress: &ChangeProgress) -> Option<Maintenance> {
+    let maintenance = direct_client(progress.settings(), &node.address).maintenance();
+    let info = match tokio::time::timeout(NODE_TIMEOUT, maintenance.info()).await {
+        // Another node may have the address by now.
+        Ok(Ok(info)) if info.node == node.id => info,
+        Ok(_) | Err(_) => {
+            eprintln!("{} does not respond, so it is not drained", node.name);
+            return None;
+        }
+    };
+    if info.drained {
+        return None;
+    }
+    let options = DrainOptions {
+        mode: Mode::Removal,
+        timeout: NODE_TIMEOUT,
+        lease: None,
+        delay,
+    };
+    let draining = maintenance.drain_with(options, |_| ());
+    match tokio::time::timeout(delay.saturating_add(2 * NODE_TIMEOUT), draining).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => eprintln!("{} could not be drained: {error}", node.name),
+        Err(_) => eprintln!("{} was not drained in time", node.name),
+    }
+    Some(maintenance)
+}
+
+/// Removes a node as soon as the others have a quorum without it. Drains it before the first
+/// attempt, and leaves its client in `drained`.
 async fn remove(
     cluster: &Cluster,
     node: &Node,
+    delay: Duration,
+    drained: &mut Option<Maintenance>,
     progress: &mut ChangeProgress,
 ) -> Result<(), Failure> {
+    let mut needs_drain = true;
     loop {
         let status = progress.status(cluster).await?;
         if !status.nodes.iter().any(|member| member.id == node.id) {
@@ -135,6 +224,13 @@ async fn remove(
                 Err(error) => format!("{} cannot transfer leadership yet: {error}", node.name),
             };
             progress.wait(state).await?;
+            continue;
+        }
+        if needs_drain {
+            needs_drain = false;
+            *drained = drain(node, delay, progress).await;
+            // This command may be one of its clients.
+            cluster.disconnect().await;
             continue;
         }
         match cluster.remove(node.id, false).await {
@@ -174,7 +270,7 @@ fn print_instructions(status: &StatusReply, desired: usize) {
     let seeds: Vec<&str> = members.iter().map(|node| node.address.as_str()).collect();
     eprintln!(
         "The cluster has {} of {desired} nodes. Start {} more with empty data directories:\n  \
-         Kubernetes  kubectl scale statefulset annals --replicas={desired}\n  \
+         Kubernetes  helm upgrade --set replicaCount={desired}, or `replicas: {desired}` in the manifest\n  \
          elsewhere   annals serve --data DIR --listen IP:PORT --node-address HOST:PORT --join {}",
         members.len(),
         desired - members.len(),
