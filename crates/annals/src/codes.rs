@@ -22,7 +22,7 @@ pages!(
     "ANN-2005", "ANN-2006", "ANN-2007", "ANN-2008", "ANN-2009", "ANN-2010", "ANN-2011", "ANN-2012",
     "ANN-2013", "ANN-2014", "ANN-3001", "ANN-3002", "ANN-3003", "ANN-3004", "ANN-3005", "ANN-3006",
     "ANN-3007", "ANN-3008", "ANN-3009", "ANN-3010", "ANN-3011", "ANN-3012", "ANN-3013", "ANN-3014",
-    "ANN-3015", "ANN-3016", "ANN-3017", "ANN-3018", "ANN-3019", "ANN-3020", "ANN-3021",
+    "ANN-3015", "ANN-3016", "ANN-3017", "ANN-3018", "ANN-3019", "ANN-3020", "ANN-3021", "ANN-3022",
 );
 
 /// Returns the code of an error, if it has one.

@@ -131,6 +131,8 @@ error_codes! {
     DoctorProjections = "ANN-3020",
     /// A connector needs attention.
     DoctorConnectors = "ANN-3021",
+    /// A drain or a stop hook is waiting for its turn.
+    DoctorDrain = "ANN-3022",
 }
 
 impl fmt::Display for ErrorCode {

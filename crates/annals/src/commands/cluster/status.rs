@@ -1,11 +1,14 @@
 //! `annals cluster status`.
 
+use std::time::Duration;
+
 use annals_proto::annals::v1::node::Role;
 use annals_proto::annals::v1::{Node, StatusReply};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::commands::node::{Lease, lease_text};
+use crate::duration;
 use crate::output::{self, Format};
 
 pub(super) fn print(status: &StatusReply, format: Format) -> std::io::Result<()> {
@@ -107,6 +110,9 @@ pub(crate) struct Member {
     /// True if it rejects appends as leader because its disk is nearly full (ANN-2010); null if it
     /// has not reported recently.
     rejects_appends: Option<bool>,
+    /// Seconds for which a drain or a stop hook has been waiting on it, as last reported; 0 if none
+    /// is waiting.
+    drain_waiting_seconds: u64,
 }
 
 impl Member {
@@ -126,6 +132,7 @@ impl Member {
             version: (!node.version.is_empty()).then(|| node.version.clone()),
             disk_free_bytes: node.disk.map(|disk| disk.free_bytes),
             rejects_appends: node.disk.map(|disk| disk.rejects_appends),
+            drain_waiting_seconds: node.drain_waiting_seconds,
         }
     }
 }
@@ -213,6 +220,15 @@ fn table(status: &StatusReply) -> std::io::Result<()> {
             let name = named(node.id);
             output::line(&format!(
                 "disk      NEARLY FULL: {name} has {free} left and rejects appends (ANN-2010)"
+            ))?;
+        }
+    }
+    for node in &status.nodes {
+        if node.drain_waiting_seconds > 0 {
+            let waited = duration::text(Duration::from_secs(node.drain_waiting_seconds));
+            let name = named(node.id);
+            output::line(&format!(
+                "drain     WAITING: {name} has waited {waited} for its turn to stop; its log says why"
             ))?;
         }
     }

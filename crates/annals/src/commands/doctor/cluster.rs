@@ -13,6 +13,7 @@ use super::clocks::{self, Clock};
 use super::machine::gib;
 use super::{Check, Finding, certificates, names};
 use crate::commands::{direct_client, host};
+use crate::duration;
 
 /// Time between two status requests, long enough to notice frequent elections.
 const RECHECK_DELAY: Duration = Duration::from_secs(2);
@@ -22,6 +23,9 @@ const CONSOLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Replication lag, in log entries, that is still normal under load.
 const LAG_MAX: u64 = 10_000;
+
+/// A shorter wait of a drain is part of every restart.
+const DRAIN_WAITING_SECONDS_MIN: u64 = 10;
 
 const SERVER: Check = Check {
     name: "server",
@@ -72,6 +76,7 @@ pub(super) async fn check(settings: &Settings) -> Vec<Finding> {
     ));
     findings.push(leader(&status));
     findings.push(voters(&status));
+    findings.extend(waiting_drains(&status));
 
     // Check each member at its advertised address, which clients connect to directly.
     let mut advertised: Vec<Host> = status
@@ -164,6 +169,7 @@ pub(super) async fn check_from_node(
         .filter_map(|member| Some((member.node.id, member.clock?)))
         .collect();
     let mut findings = vec![leader(&status), voters(&status)];
+    findings.extend(waiting_drains(&status));
     let advice = "check that it is running and that the other nodes can reach it";
     findings.extend(
         reachable(&members)
@@ -236,6 +242,32 @@ fn voters(status: &StatusReply) -> Finding {
         ),
         _ => Finding::pass(CHECK, found),
     }
+}
+
+/// Reports the members on which a drain or a stop hook has been waiting for a while.
+fn waiting_drains(status: &StatusReply) -> Vec<Finding> {
+    const CHECK: Check = Check {
+        name: "drain",
+        code: ErrorCode::DoctorDrain,
+    };
+    let finding = |node: &Node| {
+        let waited = duration::text(Duration::from_secs(node.drain_waiting_seconds));
+        Finding::warn(
+            CHECK,
+            format!(
+                "{} (node {}) has waited {waited} for its turn to stop",
+                node.name, node.id
+            ),
+            "bring back or remove the missing voter, which that node's log names; \
+             `annals node drain --local --force` stops it anyway",
+        )
+    };
+    status
+        .nodes
+        .iter()
+        .filter(|node| node.drain_waiting_seconds >= DRAIN_WAITING_SECONDS_MIN)
+        .map(finding)
+        .collect()
 }
 
 /// A member and its response at its advertised address.
