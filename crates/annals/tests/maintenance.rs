@@ -1,5 +1,7 @@
 //! Draining, restarting and recovering real nodes.
 
+#[path = "maintenance/stop_hook.rs"]
+mod stop_hook;
 mod support;
 
 use std::fs;
@@ -15,25 +17,31 @@ use support::{
     wait_ready,
 };
 
-/// A cluster of three nodes, each a process that can be stopped and started alone.
-struct Trio {
+/// A cluster of voters, each a process that can be stopped and started alone.
+struct Voters {
     first: u16,
+    size: u16,
     processes: Vec<Option<Running>>,
     directory: tempfile::TempDir,
 }
 
-impl Trio {
-    fn start() -> Trio {
-        let first = free_ports(3);
+impl Voters {
+    fn start(size: u16) -> Voters {
+        let first = free_ports(size);
         let directory = tempfile::tempdir().expect("a directory");
-        let mut trio = Trio {
+        let mut voters = Voters {
             first,
-            processes: vec![None, None, None],
+            size,
+            processes: (0..size).map(|_| None).collect(),
             directory,
         };
-        (1..=3).for_each(|node| trio.begin(node));
-        (1..=3).for_each(|node| wait_ready(trio.port(node)));
-        trio
+        for node in 1..=u64::from(size) {
+            voters.begin(node);
+        }
+        for node in 1..=u64::from(size) {
+            wait_ready(voters.port(node));
+        }
+        voters
     }
 
     /// Returns the port of a node. Ids follow the sorted addresses, which these ports keep in
@@ -61,7 +69,7 @@ impl Trio {
     fn begin(&mut self, node: u64) {
         let process = Serve::new(self.port(node), self.data(node))
             .insecure()
-            .bootstrap(self.first..self.first + 3)
+            .bootstrap(self.first..self.first + self.size)
             .log_to(self.log(node))
             .kill_on_drop()
             .spawn();
@@ -114,7 +122,9 @@ impl Trio {
     }
 
     fn others(&self, node: u64) -> Vec<u64> {
-        (1..=3).filter(|other| *other != node).collect()
+        (1..=u64::from(self.size))
+            .filter(|other| *other != node)
+            .collect()
     }
 }
 
@@ -127,12 +137,12 @@ fn held(port: u16) -> bool {
 
 #[test]
 fn a_drained_leader_is_out_of_the_way_until_it_is_resumed() {
-    let trio = Trio::start();
-    let leader = trio.leader(1);
-    let [second, _] = trio.others(leader)[..] else {
+    let voters = Voters::start(3);
+    let leader = voters.leader(1);
+    let [second, _] = voters.others(leader)[..] else {
         unreachable!("two others")
     };
-    trio.append(leader, "1").exits(0);
+    voters.append(leader, "1").exits(0);
     let mut subscriber = support::annals()
         .args([
             "stream",
@@ -143,7 +153,7 @@ fn a_drained_leader_is_out_of_the_way_until_it_is_resumed() {
             "-o",
             "json",
             "--server",
-            &trio.url(leader),
+            &voters.url(leader),
         ])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -158,7 +168,7 @@ fn a_drained_leader_is_out_of_the_way_until_it_is_resumed() {
             .contains("\"revision\":0")
     );
 
-    let ran = trio.drain(leader, "60s").exits(0);
+    let ran = voters.drain(leader, "60s").exits(0);
     assert!(
         ran.out.contains("acquired the maintenance lease"),
         "{}",
@@ -175,41 +185,41 @@ fn a_drained_leader_is_out_of_the_way_until_it_is_resumed() {
 
     let busy =
         |line: &str| line.starts_with("annals_subscriptions_active{") && !line.ends_with(" 0");
-    let metrics = get(trio.port(leader), "/metrics").body;
+    let metrics = get(voters.port(leader), "/metrics").body;
     assert!(
         !metrics.lines().any(busy),
         "clients went elsewhere: {metrics}"
     );
-    let readiness = get(trio.port(leader), "/readyz");
+    let readiness = get(voters.port(leader), "/readyz");
     assert_eq!(readiness.status, 503);
     assert!(readiness.body.contains("[-]draining"), "{}", readiness.body);
     assert_eq!(
-        get(trio.port(leader), "/livez").status,
+        get(voters.port(leader), "/livez").status,
         200,
         "nobody is to kill it for that"
     );
-    let check = run(&["node", "check", "--server", &trio.url(leader)]).exits(6);
+    let check = run(&["node", "check", "--server", &voters.url(leader)]).exits(6);
     assert!(check.out.contains("[-]draining"), "{}", check.out);
-    run(&["node", "check", "--server", &trio.url(second)]).exits(0);
-    let gossip = get(trio.port(leader), "/gossip").json();
+    run(&["node", "check", "--server", &voters.url(second)]).exits(0);
+    let gossip = get(voters.port(leader), "/gossip").json();
     let own = gossip["members"]
         .as_array()
         .expect("a list")
         .iter()
-        .find(|member| member["httpEndPointPort"].as_u64() == Some(u64::from(trio.port(leader))));
+        .find(|member| member["httpEndPointPort"].as_u64() == Some(u64::from(voters.port(leader))));
     assert_eq!(own.expect("itself")["state"], "ShuttingDown");
-    assert_ne!(trio.leader(second), leader);
-    assert!(held(trio.port(leader)) && !held(trio.port(second)));
-    let seen = eventually("the lease is known elsewhere", || trio.holder(second));
+    assert_ne!(voters.leader(second), leader);
+    assert!(held(voters.port(leader)) && !held(voters.port(second)));
+    let seen = eventually("the lease is known elsewhere", || voters.holder(second));
     assert_eq!(seen, leader);
     assert!(
-        run(&["cluster", "status", "--server", &trio.url(second)])
+        run(&["cluster", "status", "--server", &voters.url(second)])
             .exits(0)
             .out
             .contains("holds the lease until")
     );
     // Clients that have not noticed are still served, but no subscription stays.
-    trio.append(leader, "2").exits(0);
+    voters.append(leader, "2").exits(0);
     assert!(
         lines
             .next()
@@ -220,7 +230,7 @@ fn a_drained_leader_is_out_of_the_way_until_it_is_resumed() {
     );
     subscriber.kill().expect("our child");
     subscriber.wait().expect("our child");
-    let here = format!("{}&nodePreference=follower", trio.url(leader));
+    let here = format!("{}&nodePreference=follower", voters.url(leader));
     let tail = || {
         run(&[
             "stream", "tail", "s", "--limit", "1", "--from", "start", "--server", &here,
@@ -228,9 +238,9 @@ fn a_drained_leader_is_out_of_the_way_until_it_is_resumed() {
     };
     tail().exits(5);
 
-    let again = trio.drain(leader, "10s").exits(0);
+    let again = voters.drain(leader, "10s").exits(0);
     assert!(again.out.contains("already drained"), "{}", again.out);
-    let rejected = trio.drain(second, "2s").exits(5);
+    let rejected = voters.drain(second, "2s").exits(5);
     assert!(
         rejected
             .err
@@ -239,7 +249,7 @@ fn a_drained_leader_is_out_of_the_way_until_it_is_resumed() {
         rejected.err
     );
     assert_eq!(
-        get(trio.port(second), "/readyz").status,
+        get(voters.port(second), "/readyz").status,
         200,
         "a drain that gives up has changed nothing"
     );
@@ -250,7 +260,7 @@ fn a_drained_leader_is_out_of_the_way_until_it_is_resumed() {
         "-o",
         "json",
         "--server",
-        &trio.url(leader),
+        &voters.url(leader),
     ])
     .exits(0)
     .json();
@@ -258,35 +268,35 @@ fn a_drained_leader_is_out_of_the_way_until_it_is_resumed() {
         (resumed["node"].as_u64(), resumed["wasDrained"].as_bool()),
         (Some(leader), Some(true))
     );
-    wait_ready(trio.port(leader));
+    wait_ready(voters.port(leader));
     let resumed = run(&[
         "node",
         "resume",
         "-o",
         "json",
         "--server",
-        &trio.url(leader),
+        &voters.url(leader),
     ])
     .exits(0)
     .json();
     assert_eq!(resumed["wasDrained"], false);
     eventually("the lease is given back", || {
-        trio.holder(second).is_none().then_some(())
+        voters.holder(second).is_none().then_some(())
     });
     tail().exits(0);
-    trio.drain(second, "60s").exits(0);
+    voters.drain(second, "60s").exits(0);
 }
 
 #[test]
 fn restarts_wait_for_each_other_and_for_voters_that_are_down() {
-    let mut trio = Trio::start();
-    let first = trio.leader(1);
-    let [second, third] = trio.others(first)[..] else {
+    let mut voters = Voters::start(3);
+    let first = voters.leader(1);
+    let [second, third] = voters.others(first)[..] else {
         unreachable!("two others")
     };
-    trio.drain(first, "60s").exits(0);
+    voters.drain(first, "60s").exits(0);
     // The second drain waits while the first node is restarted.
-    let url = trio.url(second);
+    let url = voters.url(second);
     let waiting = support::annals()
         .args([
             "node",
@@ -302,18 +312,18 @@ fn restarts_wait_for_each_other_and_for_voters_that_are_down() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("runs");
-    assert_eq!(trio.end(first, "TERM"), Some(0));
+    assert_eq!(voters.end(first, "TERM"), Some(0));
     assert_eq!(
-        get(trio.port(second), "/readyz").status,
+        get(voters.port(second), "/readyz").status,
         200,
         "it is not its turn while the other is down"
     );
     assert_eq!(
-        eventually("it is known who has the lease", || trio.holder(third)),
+        eventually("it is known who has the lease", || voters.holder(third)),
         first
     );
-    trio.begin(first);
-    wait_ready(trio.port(first));
+    voters.begin(first);
+    wait_ready(voters.port(first));
     let ran = CommandOutput::from_output(&waiting.wait_with_output().expect("it ends")).exits(0);
     let steps: Vec<_> = ran
         .lines()
@@ -331,22 +341,22 @@ fn restarts_wait_for_each_other_and_for_voters_that_are_down() {
         "{steps:?}"
     );
     assert_eq!(
-        eventually("it is known who has the lease", || trio.holder(third)),
+        eventually("it is known who has the lease", || voters.holder(third)),
         second
     );
     run(&["node", "resume", "--server", &url]).exits(0);
     eventually("the lease is given back", || {
-        trio.holder(third).is_none().then_some(())
+        voters.holder(third).is_none().then_some(())
     });
 
-    trio.end(third, "KILL");
-    let leader = trio.leader(first);
+    voters.end(third, "KILL");
+    let leader = voters.leader(first);
     eventually("it is noticed", || {
-        let status = trio.status(leader)?;
+        let status = voters.status(leader)?;
         let gone = |node: &Value| node["id"] == third && node["reachable"] == false;
         status["nodes"].as_array()?.iter().any(gone).then_some(())
     });
-    let rejected = trio.drain(first, "6s").exits(5);
+    let rejected = voters.drain(first, "6s").exits(5);
     assert!(
         rejected
             .err
@@ -354,25 +364,25 @@ fn restarts_wait_for_each_other_and_for_voters_that_are_down() {
         "{}",
         rejected.err
     );
-    trio.begin(third);
-    wait_ready(trio.port(third));
-    trio.drain(first, "60s").exits(0);
+    voters.begin(third);
+    wait_ready(voters.port(third));
+    voters.drain(first, "60s").exits(0);
 }
 
 #[test]
 fn a_node_that_is_told_to_terminate_keeps_others_from_being_drained() {
-    let mut trio = Trio::start();
-    let leader = trio.leader(1);
-    let [second, _] = trio.others(leader)[..] else {
+    let mut voters = Voters::start(3);
+    let leader = voters.leader(1);
+    let [second, _] = voters.others(leader)[..] else {
         unreachable!("two others")
     };
-    assert_eq!(trio.end(leader, "TERM"), Some(0));
-    assert_ne!(trio.leader(second), leader);
-    assert_eq!(trio.holder(second), Some(leader));
-    trio.begin(leader);
-    wait_ready(trio.port(leader));
+    assert_eq!(voters.end(leader, "TERM"), Some(0));
+    assert_ne!(voters.leader(second), leader);
+    assert_eq!(voters.holder(second), Some(leader));
+    voters.begin(leader);
+    wait_ready(voters.port(leader));
     eventually("the lease is given back", || {
-        trio.holder(second).is_none().then_some(())
+        voters.holder(second).is_none().then_some(())
     });
 }
 
@@ -469,10 +479,10 @@ fn the_node_on_this_machine_is_found_over_tls_too() {
 
 #[test]
 fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
-    let mut trio = Trio::start();
-    let leader = trio.leader(1);
+    let mut voters = Voters::start(3);
+    let leader = voters.leader(1);
     for number in 0..20 {
-        trio.append(leader, &number.to_string()).exits(0);
+        voters.append(leader, &number.to_string()).exits(0);
     }
     eventually("node 1 has all of it", || {
         run(&[
@@ -482,24 +492,24 @@ fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
             "-o",
             "json",
             "--server",
-            &format!("{}&nodePreference=follower", trio.url(1)),
+            &format!("{}&nodePreference=follower", voters.url(1)),
         ])
         .lines()
         .len()
         .eq(&20)
         .then_some(())
     });
-    let cluster = trio.status(1).expect("answers")["cluster"]
+    let cluster = voters.status(1).expect("answers")["cluster"]
         .as_str()
         .expect("a name")
         .to_owned();
     for node in 1..=3 {
-        trio.end(node, "KILL");
+        voters.end(node, "KILL");
     }
-    fs::remove_dir_all(trio.data(3)).expect("removed");
+    fs::remove_dir_all(voters.data(3)).expect("removed");
 
-    let data = trio.data(1);
-    let address = trio.address(1);
+    let data = voters.data(1);
+    let address = voters.address(1);
     let recover = |more: &[&str]| {
         let data = data.to_str().expect("text");
         run(&[
@@ -522,7 +532,7 @@ fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
         "{}",
         asked.out
     );
-    let two = format!("{address},{}", trio.address(2));
+    let two = format!("{address},{}", voters.address(2));
     run(&[
         "node",
         "recover",
@@ -536,9 +546,9 @@ fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
     assert!(done.out.contains("is the only member"), "{}", done.out);
     run(&["verify", "--data", data.to_str().expect("text")]).exits(0);
 
-    trio.begin(1);
-    wait_ready(trio.port(1));
-    let status = trio.status(1).expect("answers");
+    voters.begin(1);
+    wait_ready(voters.port(1));
+    let status = voters.status(1).expect("answers");
     assert_ne!(status["cluster"].as_str(), Some(cluster.as_str()));
     assert_eq!(status["leader"].as_u64(), Some(1));
     assert_eq!(status["nodes"].as_array().expect("a list").len(), 1);
@@ -549,7 +559,7 @@ fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
         "-o",
         "json",
         "--server",
-        &trio.url(1),
+        &voters.url(1),
     ])
     .exits(0)
     .lines();
@@ -561,7 +571,7 @@ fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
         "-o",
         "json",
         "--server",
-        &trio.url(1),
+        &voters.url(1),
     ])
     .exits(0)
     .lines();
@@ -571,41 +581,41 @@ fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
         .collect();
     assert_eq!(told.len(), 1);
     assert!(told[0].to_string().contains(&cluster), "{told:?}");
-    trio.append(1, "21").exits(0);
+    voters.append(1, "21").exits(0);
 
     // The second node still has its disk, which belongs to a cluster that no longer exists.
-    trio.begin(2);
-    let mut process = trio.processes[1].take().expect("it was started");
+    voters.begin(2);
+    let mut process = voters.processes[1].take().expect("it was started");
     let child = &mut process.child;
     let code = eventually("it ends by itself", || child.try_wait().expect("our child"));
     assert_eq!(code.code(), Some(1));
-    let said = fs::read_to_string(trio.log(2)).expect("readable");
+    let said = fs::read_to_string(voters.log(2)).expect("readable");
     assert!(
         said.contains("continued alone") && said.contains("annals cluster add"),
         "{said}"
     );
 
     // An empty directory is the way back.
-    fs::remove_dir_all(trio.data(2)).expect("removed");
-    trio.begin(2);
+    fs::remove_dir_all(voters.data(2)).expect("removed");
+    voters.begin(2);
     eventually("it listens", || {
-        support::http(trio.port(2), "GET", "/livez", &[]).map(|_| ())
+        support::http(voters.port(2), "GET", "/livez", &[]).map(|_| ())
     });
     let added = eventually("it is added", || {
         let ran = run(&[
             "cluster",
             "add",
-            &trio.address(2),
+            &voters.address(2),
             "-o",
             "json",
             "--server",
-            &trio.url(1),
+            &voters.url(1),
         ]);
         (ran.code == 0).then(|| ran.json()["node"].as_u64().expect("an id"))
     });
     assert!(added > 3, "node {added}: ids of old members are used up");
-    wait_ready(trio.port(2));
-    let read = format!("{}&nodePreference=follower", trio.url(2));
+    wait_ready(voters.port(2));
+    let read = format!("{}&nodePreference=follower", voters.url(2));
     eventually("it has all events", || {
         run(&["stream", "read", "s", "-o", "json", "--server", &read])
             .lines()
