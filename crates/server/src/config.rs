@@ -153,6 +153,16 @@ options! {
     /// that use TLS. If unset, certificate authentication is disabled.
     tls_ca: Option<PathBuf> = None,
 
+    /// A PEM file with a second certificate for clients, for example from a public CA, followed by
+    /// any intermediate certificates. The node presents it to clients that ask for a host name
+    /// (SNI) for which only this certificate is valid. All other clients, and all peers, get
+    /// `tls_cert`. Its CA is never trusted to authenticate users or nodes. It is reloaded like
+    /// `tls_cert`.
+    tls_public_cert: Option<PathBuf> = None,
+
+    /// A PEM file with the private key for `tls_public_cert`.
+    tls_public_key: Option<PathBuf> = None,
+
     /// The name of this cluster in certificates, the same on every node: letters, digits, `.`, `_`
     /// and `-`. Nodes reject certificates for another name, even from the same CA. Ignored without
     /// `tls_ca`.

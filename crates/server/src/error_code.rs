@@ -32,9 +32,11 @@ impl ConfigError {
             ConfigError::Insecure { .. } | ConfigError::InsecurePeer { .. } => {
                 ErrorCode::TlsRequired
             }
-            ConfigError::HalfTls | ConfigError::OnlyCa | ConfigError::NoCa { .. } => {
-                ErrorCode::TlsSetup
-            }
+            ConfigError::HalfTls
+            | ConfigError::HalfPublicTls
+            | ConfigError::OnlyPublicTls
+            | ConfigError::OnlyCa
+            | ConfigError::NoCa { .. } => ErrorCode::TlsSetup,
             _ => ErrorCode::InvalidConfiguration,
         }
     }

@@ -27,8 +27,9 @@ use crate::output::{self, Format};
 #[command(after_help = "\
 Checks the server from this machine, as a client would: host names must resolve, certificates
 must be valid, every member must respond at its advertised address, and clocks must agree.
-With --data it also checks whether this machine is suitable for a node. `annals explain CODE`
-describes a finding in detail. Exits with code 6 if a check fails.
+On a node with `tls_public_cert`, it also checks when that certificate expires. With --data it
+also checks whether this machine is suitable for a node. `annals explain CODE` describes a
+finding in detail. Exits with code 6 if a check fails.
 
 Examples:
   annals doctor --server 'kurrentdb://127.0.0.1:2113?tls=false'
@@ -137,6 +138,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     if let Some(data) = &arguments.data {
         findings.extend(machine::check(data));
     }
+    findings.extend(certificates::check_public());
     if !arguments.offline {
         findings.extend(cluster::check(&arguments.connection.settings()?).await);
     }

@@ -36,6 +36,15 @@ pub enum ConfigError {
          (--tls-cert, --tls-key)"
     )]
     OnlyCa,
+    /// Only one of the public certificate and its key is set.
+    #[error("`tls_public_cert` and `tls_public_key` must be set together")]
+    HalfPublicTls,
+    /// There is a public certificate but no node certificate.
+    #[error(
+        "`tls_public_cert` is set without `tls_cert`: it is a second certificate. If the node has \
+         only one, set `tls_cert` and `tls_key` (--tls-cert, --tls-key)"
+    )]
+    OnlyPublicTls,
     /// Without a CA, nodes of a cluster cannot identify each other.
     #[error(
         "`tls_ca` (--tls-ca) is missing: this node is in a cluster with {peer}, and nodes \

@@ -93,6 +93,12 @@ impl Config {
         if self.tls_ca.is_some() && !self.has_tls() {
             return Err(ConfigError::OnlyCa);
         }
+        if self.tls_public_cert.is_some() != self.tls_public_key.is_some() {
+            return Err(ConfigError::HalfPublicTls);
+        }
+        if self.tls_public_cert.is_some() && !self.has_tls() {
+            return Err(ConfigError::OnlyPublicTls);
+        }
         if !(1..=64).contains(&self.cluster_name.len())
             || !self.cluster_name.chars().all(is_name_char)
         {
@@ -427,6 +433,24 @@ mod tests {
         assert!(matches!(with(false, false, true), Err(ConfigError::OnlyCa)));
         with(true, true, false).expect("a node that is alone");
         with(true, true, true).expect("a node of a cluster");
+    }
+
+    #[test]
+    fn a_public_certificate_needs_its_key_and_a_node_certificate() {
+        let half = Config {
+            tls_public_cert: Some("c".into()),
+            ..Config::default()
+        };
+        let both = Config {
+            tls_public_key: Some("k".into()),
+            ..half.clone()
+        };
+        assert!(matches!(
+            with_tls(half).validate(),
+            Err(ConfigError::HalfPublicTls)
+        ));
+        assert!(matches!(both.validate(), Err(ConfigError::OnlyPublicTls)));
+        with_tls(both).validate().expect("complete");
     }
 
     #[test]

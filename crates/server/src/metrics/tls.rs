@@ -11,6 +11,8 @@ pub(crate) enum TlsFile {
     Certificate,
     /// The certificates of the CA.
     Ca,
+    /// The second certificate for clients.
+    Public,
 }
 
 impl TlsFile {
@@ -18,6 +20,7 @@ impl TlsFile {
         match self {
             TlsFile::Certificate => "certificate",
             TlsFile::Ca => "ca",
+            TlsFile::Public => "public",
         }
     }
 }
@@ -36,8 +39,8 @@ impl Tls {
             expiry: d.gauges(
                 "annals_tls_certificate_expiry_timestamp_seconds",
                 &["file"],
-                "When the certificate in use expires, in Unix seconds: the node's own (`certificate`), or the first \
-                 one of those in `tls_ca` (`ca`).",
+                "When the certificate in use expires, in Unix seconds: the node's own (`certificate`), the first \
+                 one of those in `tls_ca` (`ca`), or `tls_public_cert` (`public`).",
             ),
             reloads: d.counters(
                 "annals_tls_reloads_total",

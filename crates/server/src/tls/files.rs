@@ -17,12 +17,14 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::identity::{ClientIdentity, node_uri};
+use super::public::{Public, Resolver};
 use crate::address;
 use crate::config::Config;
 use crate::metrics::{Metrics, TlsFile};
@@ -153,6 +155,8 @@ struct Contents {
 /// Certificates that can be used.
 pub(super) struct Loaded {
     pub(super) server: Arc<ServerConfig>,
+    /// The node certificate with its key.
+    pub(super) certified: Arc<CertifiedKey>,
     /// For calls to peers. None without a CA.
     pub(super) client: Option<Arc<ClientConfig>>,
     /// The hash of the contents of all files.
@@ -183,16 +187,16 @@ impl Files {
         Ok(self.read()?.fingerprint())
     }
 
-    /// Reads and checks everything.
+    /// Reads and checks everything. The server presents `public` for the names that only it covers.
     ///
     /// # Errors
     /// The first error, and the file in which it is.
-    pub(super) fn load(&self) -> Result<Loaded, LoadError> {
+    pub(super) fn load(&self, public: Option<Arc<Public>>) -> Result<Loaded, LoadError> {
         let contents = self.read()?;
         let chain = certificates("tls_cert", &self.certificate, &contents.certificate)?;
         let key = PrivateKeyDer::from_pem_slice(&contents.key)
             .map_err(|error| content("tls_key", &self.key, "private key in PEM", error))?;
-        let certificate_expires = self.check_time(&chain[0])?;
+        let certificate_expires = check_time("tls_cert", &self.certificate, &chain[0])?;
         self.check_host(&chain[0])?;
         let roots = match self.ca.as_ref().zip(contents.ca.as_ref()) {
             Some((path, ca)) => Some(roots(path, ca)?),
@@ -201,13 +205,19 @@ impl Files {
         if let Some((roots, _)) = &roots {
             self.check_peer(&chain, roots)?;
         }
-        let server = self.server(&chain, &key, roots.as_ref().map(|(roots, _)| roots))?;
+        let certified = self.certified(&chain, &key)?;
+        let resolver = Resolver {
+            node: certified.clone(),
+            public,
+        };
+        let server = server(resolver, roots.as_ref().map(|(roots, _)| roots))?;
         let client = match &roots {
             Some((roots, _)) => Some(Arc::new(client(chain, key, roots)?)),
             None => None,
         };
         Ok(Loaded {
             server: Arc::new(server),
+            certified,
             client,
             fingerprint: contents.fingerprint(),
             certificate_expires,
@@ -220,22 +230,6 @@ impl Files {
             certificate: read("tls_cert", &self.certificate)?,
             key: read("tls_key", &self.key)?,
             ca: self.ca.as_ref().map(|ca| read("tls_ca", ca)).transpose()?,
-        })
-    }
-
-    /// Checks that the certificate is currently valid. Returns its expiry time, in Unix seconds.
-    fn check_time(&self, certificate: &CertificateDer<'_>) -> Result<i64, LoadError> {
-        let (from, to) = validity("tls_cert", &self.certificate, certificate)?;
-        let now = UnixTime::now().as_secs().cast_signed();
-        if (from..=to).contains(&now) {
-            return Ok(to);
-        }
-        let certificate = self.certificate.clone();
-        Err(LoadError::Time {
-            certificate,
-            from: format_time(from),
-            to: format_time(to),
-            now: format_time(now),
         })
     }
 
@@ -289,30 +283,39 @@ impl Files {
         }
     }
 
-    fn server(
+    /// Checks that the key belongs to the certificate, and returns the pair.
+    fn certified(
         &self,
         chain: &[CertificateDer<'static>],
         key: &PrivateKeyDer<'static>,
-        roots: Option<&Arc<RootCertStore>>,
-    ) -> Result<ServerConfig, LoadError> {
-        let builder = ServerConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()?;
-        let builder = match roots {
-            Some(roots) => builder.with_client_cert_verifier(verifier(roots)?),
-            None => builder.with_no_client_auth(),
-        };
-        let mut server = builder
-            .with_single_cert(chain.to_vec(), key.clone_key())
+    ) -> Result<Arc<CertifiedKey>, LoadError> {
+        let certified = CertifiedKey::from_der(chain.to_vec(), key.clone_key(), &provider())
             .map_err(|source| LoadError::Key {
                 key: self.key.clone(),
                 certificate: self.certificate.clone(),
                 source,
             })?;
-        server.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
-        server.session_storage = Arc::new(NoServerSessionStorage {});
-        server.send_tls13_tickets = 0;
-        Ok(server)
+        Ok(Arc::new(certified))
     }
+}
+
+/// Returns the configuration for incoming connections. Whichever certificate the node presents,
+/// it verifies those of clients only with `roots`.
+fn server(
+    resolver: Resolver,
+    roots: Option<&Arc<RootCertStore>>,
+) -> Result<ServerConfig, LoadError> {
+    let builder =
+        ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
+    let builder = match roots {
+        Some(roots) => builder.with_client_cert_verifier(verifier(roots)?),
+        None => builder.with_no_client_auth(),
+    };
+    let mut server = builder.with_cert_resolver(Arc::new(resolver));
+    server.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
+    server.session_storage = Arc::new(NoServerSessionStorage {});
+    server.send_tls13_tickets = 0;
+    Ok(server)
 }
 
 fn client(
@@ -339,13 +342,18 @@ fn verifier(roots: &Arc<RootCertStore>) -> Result<Arc<dyn ClientCertVerifier>, L
 
 impl Contents {
     fn fingerprint(&self) -> u128 {
-        let mut hash = Xxh3::new();
-        for part in [&self.certificate, &self.key].into_iter().chain(&self.ca) {
-            hash.update(&(part.len() as u64).to_le_bytes());
-            hash.update(part);
-        }
-        hash.digest128()
+        fingerprint([&self.certificate, &self.key].into_iter().chain(&self.ca))
     }
+}
+
+/// Returns a hash of the contents of several files.
+pub(super) fn fingerprint<'a>(contents: impl IntoIterator<Item = &'a Vec<u8>>) -> u128 {
+    let mut hash = Xxh3::new();
+    for part in contents {
+        hash.update(&(part.len() as u64).to_le_bytes());
+        hash.update(part);
+    }
+    hash.digest128()
 }
 
 impl Loaded {
@@ -363,7 +371,7 @@ impl Loaded {
     }
 }
 
-fn read(option: &'static str, path: &Path) -> Result<Vec<u8>, LoadError> {
+pub(super) fn read(option: &'static str, path: &Path) -> Result<Vec<u8>, LoadError> {
     let failed = |source| LoadError::Read {
         option,
         path: path.to_owned(),
@@ -378,7 +386,7 @@ fn read(option: &'static str, path: &Path) -> Result<Vec<u8>, LoadError> {
     fs::read(path).map_err(failed)
 }
 
-fn content(
+pub(super) fn content(
     option: &'static str,
     path: &Path,
     expected: &'static str,
@@ -393,7 +401,7 @@ fn content(
 }
 
 /// Returns the certificates of a file, at least one.
-fn certificates(
+pub(super) fn certificates(
     option: &'static str,
     path: &Path,
     pem: &[u8],
@@ -425,8 +433,27 @@ fn roots(path: &Path, pem: &[u8]) -> Result<(Arc<RootCertStore>, i64), LoadError
     Ok((Arc::new(roots), first))
 }
 
+/// Checks that a certificate is currently valid. Returns its expiry time, in Unix seconds.
+pub(super) fn check_time(
+    option: &'static str,
+    path: &Path,
+    certificate: &CertificateDer<'_>,
+) -> Result<i64, LoadError> {
+    let (from, to) = validity(option, path, certificate)?;
+    let now = UnixTime::now().as_secs().cast_signed();
+    if (from..=to).contains(&now) {
+        return Ok(to);
+    }
+    Err(LoadError::Time {
+        certificate: path.to_owned(),
+        from: format_time(from),
+        to: format_time(to),
+        now: format_time(now),
+    })
+}
+
 /// Returns the first and the last second of a certificate's validity, in Unix seconds.
-fn validity(
+pub(super) fn validity(
     option: &'static str,
     path: &Path,
     certificate: &CertificateDer<'_>,
@@ -440,7 +467,7 @@ fn validity(
     ))
 }
 
-fn format_time(seconds: i64) -> String {
+pub(super) fn format_time(seconds: i64) -> String {
     let since = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
     rfc3339(
         UNIX_EPOCH
@@ -450,6 +477,6 @@ fn format_time(seconds: i64) -> String {
 }
 
 /// Returns the only implementation of cryptography in this program.
-fn provider() -> Arc<CryptoProvider> {
+pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -1,7 +1,7 @@
 //! TLS for clients and between nodes.
 //!
-//! A node has one certificate, which it presents to clients and other nodes, both as a server and
-//! as a client. There are two modes:
+//! A node presents its node certificate to clients and other nodes, both as a server and as a
+//! client. It may have a second one for additional host names ([`public`]). There are two modes:
 //!
 //! - *with a CA* (`tls_ca`): all node and user certificates are issued by the cluster's CA, and
 //!   their names identify the holder ([`identity`]). Nodes authenticate each other (mutual TLS).
@@ -27,6 +27,7 @@ pub(crate) mod guard;
 pub mod identity;
 pub(crate) mod mismatch;
 pub(crate) mod peers;
+mod public;
 mod reload;
 
 use std::sync::Arc;
@@ -34,12 +35,13 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use crate::config::Config;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, TlsFile};
 
 pub use files::LoadError;
 pub use identity::ClientIdentity;
 
 use files::{Files, Loaded};
+use public::Public;
 
 /// The current certificates of a node. Clones share them.
 #[derive(Clone)]
@@ -49,6 +51,7 @@ struct Inner {
     files: Files,
     metrics: Metrics,
     current: ArcSwap<Loaded>,
+    public: Option<Arc<Public>>,
 }
 
 impl Tls {
@@ -60,13 +63,26 @@ impl Tls {
         let Some(files) = Files::of(config) else {
             return Ok(None);
         };
-        let loaded = files.load()?;
+        let public = Public::open(config)?.map(Arc::new);
+        let loaded = files.load(public.clone())?;
         loaded.update_metrics(metrics);
+        if let Some(public) = &public {
+            metrics.tls_expires(TlsFile::Public, public.current.load().expires);
+        }
         let inner = Inner {
             files,
             metrics: metrics.clone(),
             current: ArcSwap::from_pointee(loaded),
+            public,
         };
-        Ok(Some(Tls(Arc::new(inner))))
+        let tls = Tls(Arc::new(inner));
+        tls.warn_if_public_is_shadowed();
+        Ok(Some(tls))
+    }
+
+    fn warn_if_public_is_shadowed(&self) {
+        if let Some(public) = &self.0.public {
+            public.warn_if_shadowed(&self.0.current.load().certified);
+        }
     }
 }

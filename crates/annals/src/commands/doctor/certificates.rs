@@ -5,7 +5,7 @@
 //! Nothing is sent over that connection.
 
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -24,6 +24,7 @@ use tokio_rustls::TlsConnector;
 use x509_parser::extensions::GeneralName;
 
 use super::{Check, Finding};
+use crate::layers::{self, Flags};
 
 const CHECK: Check = Check {
     name: "certificate",
@@ -74,6 +75,19 @@ pub(super) async fn check_hosts(settings: &Settings, hosts: &[Host]) -> Vec<Find
         .into_iter()
         .flatten()
         .collect()
+}
+
+/// Checks the public certificate of the node on this machine. A handshake shows that certificate
+/// only for one of its own names, which is rarely the name in an operator's connection string.
+pub(super) fn check_public() -> Option<Finding> {
+    let files: Vec<PathBuf> = std::env::var_os("ANNALS_CONFIG")
+        .map(PathBuf::from)
+        .into_iter()
+        .collect();
+    // A machine without a usable configuration runs no node.
+    let figment = layers::layers(&files, Flags::default()).ok()?;
+    let config = layers::read(&figment).ok()?;
+    Some(check_file(&config.tls_public_cert?, now()))
 }
 
 /// Returns the client's certificate files: the CA and the user certificate.
