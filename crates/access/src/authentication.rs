@@ -5,11 +5,26 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use annals_core::Principal;
-use annals_log::{Caller, Failure, Identity};
+use annals_log::{Caller, Failure, Identity, IdentityKind};
 
 use crate::{Access, credentials, local_token, session_token};
 
+/// The name of a caller that acts as a node. No account can have it, because it starts with `$`.
+pub const NODE_LOGIN: &str = "$node";
+
 impl Access {
+    /// Returns the caller of a request that acts as a node. It is an administrator without an
+    /// account. The server must have verified a node certificate of this cluster.
+    pub fn as_node(&self, address: Option<SocketAddr>) -> Caller {
+        Caller::Known(Arc::new(Identity {
+            name: NODE_LOGIN.to_owned(),
+            address,
+            proved: None,
+            session: None,
+            kind: IdentityKind::NodeCertificate,
+        }))
+    }
+
     /// Authenticates a caller with the node's local token. Here and below, `address` is the
     /// client's address.
     ///
@@ -30,7 +45,7 @@ impl Access {
                 address,
                 proved: None,
                 session: None,
-                local: true,
+                kind: IdentityKind::LocalToken,
             })));
         }
         let unauthenticated = known(String::new(), None, address);
@@ -124,7 +139,7 @@ impl Access {
             address,
             proved: None,
             session: Some(id),
-            local: false,
+            kind: IdentityKind::Account,
         })))
     }
 
@@ -151,10 +166,9 @@ impl Access {
     pub fn revocation_check(&self) -> impl FnMut(&Caller) -> bool {
         let mut revoked = HashMap::<String, bool>::new();
         move |caller| {
-            let name = caller.name();
-            if name.is_empty() || name == local_token::NAME {
+            let Some(name) = caller.login() else {
                 return false;
-            }
+            };
             if !revoked.contains_key(name) {
                 let is_revoked = matches!(self.principal_named(name), Ok(None));
                 revoked.insert(name.to_owned(), is_revoked);
@@ -183,6 +197,6 @@ fn known(name: String, proved: Option<Arc<str>>, address: Option<SocketAddr>) ->
         address,
         proved,
         session: None,
-        local: false,
+        kind: IdentityKind::Account,
     }))
 }

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use annals_core::access::OPS;
+use annals_core::access::{ADMINS, OPS};
 use annals_core::{Principal, Proof};
-use annals_log::{Failure, Identity, Log, Principals};
+use annals_log::{Failure, Identity, IdentityKind, Log, Principals};
 
 use crate::account::Accounts;
 use crate::session_token::LocalSessions;
@@ -22,12 +22,17 @@ impl Principals for Directory {
         if identity.name.is_empty() {
             return Ok(Arc::new(Principal::anonymous()));
         }
-        if identity.local {
-            return Ok(Arc::new(Principal {
+        let without_account = |group: &str, proof| {
+            Arc::new(Principal {
                 name: identity.name.clone(),
-                groups: vec![OPS.to_owned()],
-                proof: Proof::LocalToken,
-            }));
+                groups: vec![group.to_owned()],
+                proof,
+            })
+        };
+        match identity.kind {
+            IdentityKind::LocalToken => return Ok(without_account(OPS, Proof::LocalToken)),
+            IdentityKind::NodeCertificate => return Ok(without_account(ADMINS, Proof::Node)),
+            IdentityKind::Account => {}
         }
 
         // The account must still exist and be enabled.

@@ -14,6 +14,7 @@
 //!   them again, and lose their permissions when the account is disabled or its password changes.
 //! - A caller that presents the node's local token over loopback may operate this node
 //!   ([`local_token`]).
+//! - A caller that acts as a node, with a node's certificate, is the administrator [`NODE_LOGIN`].
 //! - Denials and administrative actions are recorded in the stream `$audit`
 //!   ([`annals_log::audit`]), without payloads or secrets.
 //! - This crate knows no protocol. The server finds the credentials in a request and passes them to [`Access`].
@@ -47,6 +48,7 @@ use annals_log::{Failure, Log};
 use zeroize::Zeroizing;
 
 pub use self::account::{Account, StoredAccount};
+pub use self::authentication::NODE_LOGIN;
 pub use self::directory::Directory;
 use self::local_token::LocalToken;
 use self::passwords::Passwords;

@@ -529,6 +529,11 @@ fn headers(settings: &Settings) -> MetadataMap {
         value.set_sensitive(true);
         headers.insert("authorization", value);
     }
+    // A node certificate has permissions only on request. The header has no effect with a user
+    // certificate.
+    if settings.user_certificate.is_some() && settings.credentials.is_none() {
+        headers.insert("annals-as-node", MetadataValue::from_static("true"));
+    }
     if let Some(mut token) = settings
         .local_token
         .as_ref()

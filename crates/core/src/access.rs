@@ -120,6 +120,10 @@ pub enum Proof {
     /// The token that a node keeps in its data directory. Only that node can check it, so it never
     /// authorizes a command in the log.
     LocalToken,
+    /// A node of the cluster vouches for the principal, which has no account. Nodes may propose any
+    /// command, so the admission gate proposes its commands without a principal. This proof
+    /// therefore never appears in the log.
+    Node,
 }
 
 impl Principal {
@@ -136,7 +140,7 @@ impl Principal {
     pub fn is_known(&self) -> bool {
         match self.proof {
             Proof::Anonymous => false,
-            Proof::Account(_) | Proof::LocalToken => true,
+            Proof::Account(_) | Proof::LocalToken | Proof::Node => true,
         }
     }
 
@@ -144,7 +148,7 @@ impl Principal {
     pub fn account_revision(&self) -> Option<Revision> {
         match self.proof {
             Proof::Account(revision) => Some(revision),
-            Proof::Anonymous | Proof::LocalToken => None,
+            Proof::Anonymous | Proof::LocalToken | Proof::Node => None,
         }
     }
 
@@ -422,7 +426,7 @@ fn is_current<H: Heads>(heads: &H, principal: &Principal) -> Result<bool, H::Err
         Proof::Account(revision) => revision,
         // It has no permissions that could be out of date.
         Proof::Anonymous => return Ok(true),
-        Proof::LocalToken => return Ok(false),
+        Proof::LocalToken | Proof::Node => return Ok(false),
     };
     let Some(stream) = account_stream(&principal.name) else {
         return Ok(false);

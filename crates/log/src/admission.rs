@@ -23,7 +23,7 @@ mod permissions;
 mod wait;
 
 use annals_core::access::Denied;
-use annals_core::{Command, Outcome, Principal};
+use annals_core::{Command, Outcome, Principal, Proof};
 use annals_raft::{Route, Ticket, WaitLimits};
 
 use self::auditing::PendingAudit;
@@ -171,6 +171,10 @@ impl Log {
         if let Some(principal) = &principal {
             links::check(self, author, principal, command, wait).await?;
         }
+
+        // A node has every permission and no account that could change, so `apply` has nothing to
+        // check. Its commands are proposed unwrapped, which every release applies identically.
+        let principal = principal.filter(|principal| principal.proof != Proof::Node);
         Ok(Admitted {
             principal: principal.map(std::sync::Arc::unwrap_or_clone),
         })

@@ -319,7 +319,7 @@ mod tests {
             address,
             proved: None,
             session: None,
-            local: false,
+            kind: crate::IdentityKind::Account,
         }));
         for _ in 0..DENIALS_PER_SECOND + 5 {
             audit.denied(

@@ -24,8 +24,20 @@ pub struct Identity {
     pub proved: Option<Arc<str>>,
     /// The console session that the caller presented. The identity becomes invalid when it ends.
     pub session: Option<SessionId>,
-    /// True if the caller presented the node's local token. Such a caller has no account.
-    pub local: bool,
+    /// The source of the caller's permissions. They never follow from `name` alone, which a
+    /// certificate can choose freely.
+    pub kind: IdentityKind,
+}
+
+/// The source of a caller's permissions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdentityKind {
+    /// The account with the caller's name. A caller without a name is anonymous.
+    Account,
+    /// The node's local token, which makes the caller an operator of that node.
+    LocalToken,
+    /// The certificate of a node of this cluster, which makes the caller an administrator.
+    NodeCertificate,
 }
 
 /// The identifier of a session: the SHA-256 of its token. It does not allow signing in.
@@ -40,6 +52,17 @@ impl Caller {
             Caller::Trusted => "",
             Caller::Known(identity) => &identity.name,
         }
+    }
+
+    /// Returns the login name of the caller's account. `None` for callers that have no account.
+    pub fn login(&self) -> Option<&str> {
+        let Caller::Known(identity) = self else {
+            return None;
+        };
+        if identity.kind != IdentityKind::Account || identity.name.is_empty() {
+            return None;
+        }
+        Some(&identity.name)
     }
 
     /// Returns the client's network address, if it is known.

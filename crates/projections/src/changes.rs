@@ -11,7 +11,7 @@ use annals_core::projection::{
 };
 use annals_core::{Command, Expected, Housekeeping, Position, Revision, Timestamp};
 use annals_log::audit::Decision;
-use annals_log::{Author, Caller, Component, Deadline, Failure, blocking};
+use annals_log::{Author, Caller, Component, Deadline, Failure, IdentityKind, blocking};
 use annals_projector::EMPTY_SCRIPT;
 use annals_projector::messages::{Define, OnError, Source};
 use annals_raft::{Route, WaitLimits};
@@ -98,9 +98,18 @@ pub(crate) fn check_length(definition: &Definition) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the login name with whose permissions the scripts of a caller run, or `None` without authentication.
+/// Returns the login name with whose permissions the scripts of a caller run.
+///
+/// `None` means that they have no owner, and the permissions of an administrator. This is the case without
+/// authentication, and for a caller that acts as a node. The caller must have passed
+/// [`crate::permissions::permit_deployer`].
 pub fn run_as(caller: &Caller) -> Option<String> {
-    Some(caller.name().to_owned()).filter(|name| !name.is_empty())
+    match caller {
+        Caller::Trusted => None,
+        Caller::Known(identity) if identity.kind == IdentityKind::NodeCertificate => None,
+        // The local token has no account either. Its name matches none, so its scripts are rejected.
+        Caller::Known(identity) => Some(identity.name.clone()),
+    }
 }
 
 /// Returns a definition with another script and the same owner.

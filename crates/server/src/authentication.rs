@@ -129,6 +129,9 @@ impl Context {
             return self.access.prove_local_token(token.as_bytes(), address);
         }
         let Some(header) = authorization(headers)? else {
+            if acts_as_node(|name| headers.contains_key(name), extensions) {
+                return Ok(self.access.as_node(address));
+            }
             let user = proved_by_certificate(headers, extensions);
             return Ok(self.access.without_secret(user, address));
         };
@@ -164,6 +167,27 @@ fn authorization(headers: &MetadataMap) -> Result<Option<&[u8]>, Failure> {
 /// The header in which a node names the user for whom it forwards a call.
 pub(crate) const FOR_USER: &str = "annals-for-user";
 
+/// The header with which the holder of a node certificate asks for the permissions of a node.
+pub(crate) const AS_NODE: &str = "annals-as-node";
+
+/// Returns true if a request is made with the permissions of a node. `has_header` reports whether
+/// the request has a header.
+///
+/// The certificate alone is not enough. Nodes also present it when they forward the call of an
+/// anonymous client, and when the console queries a member for its visitor. Those calls must remain
+/// anonymous, and release 0.2 does not mark all of them. No release forwards [`AS_NODE`] for a client
+/// that has no node certificate itself.
+pub(crate) fn acts_as_node(has_header: impl Fn(&str) -> bool, extensions: &Extensions) -> bool {
+    let has_node_certificate = matches!(extensions.get(), Some(ClientIdentity::Node { .. }));
+    if !has_node_certificate || !has_header(AS_NODE) {
+        return false;
+    }
+    // Other credentials take precedence, even if they are wrong.
+    ![AUTHORIZATION, LOCAL_TOKEN, FOR_USER]
+        .into_iter()
+        .any(has_header)
+}
+
 /// Returns the user that the certificate of a connection names. A node is trusted to name the user
 /// for whom it forwards a call.
 pub(crate) fn proved_by_certificate<'a>(
@@ -178,7 +202,32 @@ pub(crate) fn proved_by_certificate<'a>(
 
 #[cfg(test)]
 mod tests {
+    use annals_raft::NodeNames;
+
     use super::*;
+
+    #[test]
+    fn only_a_node_certificate_that_asks_for_it_acts_as_a_node() {
+        let acts = |identity: Option<ClientIdentity>, headers: &[&str]| {
+            let mut extensions = Extensions::new();
+            if let Some(identity) = identity {
+                extensions.insert(identity);
+            }
+            acts_as_node(|name| headers.contains(&name), &extensions)
+        };
+        let node = ClientIdentity::Node {
+            cluster: "prod".into(),
+            names: NodeNames::new(["a".to_owned()]),
+        };
+        assert!(acts(Some(node.clone()), &[AS_NODE]));
+        assert!(!acts(Some(node.clone()), &[]), "a forwarded anonymous call");
+        for other in [AUTHORIZATION, LOCAL_TOKEN, FOR_USER] {
+            assert!(!acts(Some(node.clone()), &[AS_NODE, other]), "{other}");
+        }
+        let user = ClientIdentity::User(annals_access::NODE_LOGIN.into());
+        assert!(!acts(Some(user), &[AS_NODE]));
+        assert!(!acts(None, &[AS_NODE]));
+    }
 
     #[test]
     fn duplicate_authorization_headers_are_rejected() {

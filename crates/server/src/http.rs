@@ -41,7 +41,7 @@ use tower_http::cors::{Any, CorsLayer};
 use self::held_responses::ResponseKind;
 use self::host_check::HostCheck;
 use self::problem::problem;
-use crate::authentication::AuthenticatedCaller;
+use crate::authentication::{AuthenticatedCaller, acts_as_node};
 use crate::calls::{self, Call};
 use crate::context::Context;
 use crate::grpc::{routes, streams};
@@ -232,8 +232,13 @@ fn sender_of(context: &Arc<Context>, request: &http::request::Parts) -> Option<M
         return None;
     }
     let authorization = request.headers.get(header::AUTHORIZATION).cloned();
+    let is_node = acts_as_node(
+        |name| request.headers.contains_key(name),
+        &request.extensions,
+    );
     let certified_user = match request.extensions.get() {
         Some(ClientIdentity::User(name)) => Some(name.clone()),
+        Some(ClientIdentity::Node { .. }) if is_node => Some(annals_access::NODE_LOGIN.into()),
         Some(ClientIdentity::Node { .. }) | None => None,
     };
     Some(MessageSender {

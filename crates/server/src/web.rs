@@ -41,8 +41,8 @@ pub(crate) struct ViaConsole;
 /// Creates the [`Site`] of a node, before the node listens.
 pub type MakeSite = Box<dyn FnOnce(&Shared) -> Site + Send>;
 
-/// Returns a connection to a member. It has this node's certificate: use it only for what needs no
-/// permissions.
+/// Returns a connection to a member. It has this node's certificate, so a member believes whom its
+/// requests claim to act for. Never pass on a visitor's headers other than `authorization`.
 pub fn member(context: &Context, address: &str) -> Option<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
     Some(context.node.connector().channel(&endpoint))

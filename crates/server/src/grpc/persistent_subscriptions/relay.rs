@@ -22,7 +22,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-use crate::authentication::{FOR_USER, proved_by_certificate};
+use crate::authentication::{AS_NODE, FOR_USER, acts_as_node, proved_by_certificate};
 use crate::consistency;
 use crate::context::Context;
 use crate::grpc::streams::ANSWER_BYTES_MAX;
@@ -30,7 +30,8 @@ use crate::status::ToStatus as _;
 
 const REQUIRES_LEADER: &str = "requires-leader";
 
-/// The headers of a client that are forwarded.
+/// The headers of a client that are forwarded unchecked. The leader believes [`FOR_USER`] and
+/// [`AS_NODE`] because of this node's certificate, so they must not be among them.
 const FORWARDED_HEADERS: [&str; 2] = ["connection-name", "authorization"];
 
 /// The time that a replaced leader has to finish a forwarded call. After a handover it still can.
@@ -88,6 +89,9 @@ pub(super) fn request<T>(context: &Context, request: Request<T>) -> Request<T> {
         && let Ok(user) = user.parse()
     {
         forwarded.insert(FOR_USER, user);
+    }
+    if acts_as_node(|name| headers.contains_key(name), &extensions) {
+        forwarded.insert(AS_NODE, MetadataValue::from_static("true"));
     }
     for name in FORWARDED_HEADERS {
         if let Some(value) = headers.get(name) {
