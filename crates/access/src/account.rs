@@ -23,7 +23,7 @@ pub(crate) const ACCOUNT_TYPE: &str = "$User";
 const CACHED_MAX: usize = 10_000;
 
 /// The stored form of an account.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Account {
     /// The name with which the user logs in. It is part of the name of the account's stream.

@@ -9,15 +9,33 @@ use annals_log::{Failure, Identity, IdentityKind, Log, Principals};
 
 use crate::account::Accounts;
 use crate::session_token::LocalSessions;
+use crate::users_file::UsersFile;
 
 /// The accounts and sessions that a node knows. A [`Log`] and its [`crate::Access`] must share one.
 #[derive(Default)]
 pub struct Directory {
     pub(crate) accounts: Accounts,
     pub(crate) local_sessions: LocalSessions,
+    pub(crate) users_file: Option<UsersFile>,
+}
+
+impl Directory {
+    /// Creates the directory of a node, which may have a file that declares accounts.
+    pub fn new(users_file: Option<UsersFile>) -> Self {
+        Directory {
+            users_file,
+            ..Directory::default()
+        }
+    }
 }
 
 impl Principals for Directory {
+    fn is_declared(&self, login: &str) -> bool {
+        self.users_file
+            .as_ref()
+            .is_some_and(|file| file.declares(login))
+    }
+
     fn principal(&self, log: &Log, identity: &Identity) -> Result<Arc<Principal>, Failure> {
         if identity.name.is_empty() {
             return Ok(Arc::new(Principal::anonymous()));
@@ -31,7 +49,9 @@ impl Principals for Directory {
         };
         match identity.kind {
             IdentityKind::LocalToken => return Ok(without_account(OPS, Proof::LocalToken)),
-            IdentityKind::NodeCertificate => return Ok(without_account(ADMINS, Proof::Node)),
+            IdentityKind::NodeCertificate | IdentityKind::UsersFile => {
+                return Ok(without_account(ADMINS, Proof::Node));
+            }
             IdentityKind::Account => {}
         }
 

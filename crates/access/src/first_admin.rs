@@ -3,7 +3,7 @@
 //! If the cluster has never had an account `admin`, the leader creates it, with the password from
 //! `admin_password_file` or with a random one. A random password is written to the file
 //! `admin-password` in the leader's data directory, readable only by the node's user. A deleted
-//! account is not created again.
+//! account is not created again. If the users file declares `admin`, the account comes from there.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -16,16 +16,16 @@ use std::time::Duration;
 use annals_core::State;
 use annals_core::access::{ADMINS, account_stream};
 use annals_log::{Caller, Failure, Log};
-use annals_raft::LeaderTask;
+use annals_raft::{LeaderTask, Leadership};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use zeroize::Zeroizing;
 
 use crate::account::Account;
-use crate::credentials::PASSWORD_BYTES_MAX;
-use crate::{Access, passwords, proofs, register};
+use crate::{Access, password_file, passwords, proofs, register};
 
-const ADMIN: &str = "admin";
+/// The login of the first administrator.
+pub(crate) const ADMIN: &str = "admin";
 const FILE: &str = "admin-password";
 
 /// The delay before a failed lookup of the account is retried.
@@ -48,18 +48,7 @@ impl FirstAdmin {
         let Some(file) = file else {
             return Ok(FirstAdmin::Generated);
         };
-        let text = Zeroizing::new(fs::read_to_string(file)?);
-        let password = text.trim_end_matches(['\r', '\n']);
-        if password.is_empty() || password.len() > PASSWORD_BYTES_MAX {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!(
-                    "the file must contain a password of 1 to {} bytes",
-                    PASSWORD_BYTES_MAX
-                ),
-            ));
-        }
-        Ok(FirstAdmin::Configured(Zeroizing::new(password.to_owned())))
+        password_file::read(file).map(FirstAdmin::Configured)
     }
 }
 
@@ -86,7 +75,7 @@ pub async fn mint(access: Arc<Access>, data: PathBuf, first: FirstAdmin) {
     let (found, ()) = tokio::join!(
         biased;
         wait_until_exists,
-        create_task.run(log.watch_status(), |_| create_admin(log, &data, &first))
+        create_task.run(log.watch_status(), |leadership| create_last(&access, leadership, &data, &first))
     );
     if found.is_some() {
         access.awaits_admin.store(false, Ordering::Relaxed);
@@ -108,6 +97,23 @@ async fn wait_for_admin(log: &Log) {
             }
         }
     }
+}
+
+/// Creates the administrator after the accounts of the users file, so that those exist when the
+/// nodes of a new cluster become ready.
+async fn create_last(
+    access: &Access,
+    leadership: Leadership,
+    data: &Path,
+    first: &FirstAdmin,
+) -> Result<(), Failure> {
+    if let Some(file) = access.users_file() {
+        let waiting = file.reconciled_without(ADMIN);
+        if leadership.stop.run_until_cancelled(waiting).await.is_none() {
+            return Ok(());
+        }
+    }
+    create_admin(&access.log, data, first).await
 }
 
 async fn create_admin(log: &Log, data: &Path, first: &FirstAdmin) -> Result<(), Failure> {

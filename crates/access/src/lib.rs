@@ -26,11 +26,13 @@ mod credentials;
 mod directory;
 pub mod first_admin;
 pub mod local_token;
+mod password_file;
 mod passwords;
 mod proofs;
 pub mod register;
 pub mod session_token;
 mod sessions;
+pub mod users_file;
 
 /// The limits of password checks.
 pub mod limits {
@@ -52,6 +54,7 @@ pub use self::authentication::NODE_LOGIN;
 pub use self::directory::Directory;
 use self::local_token::LocalToken;
 use self::passwords::Passwords;
+use self::users_file::UsersFile;
 
 /// The authentication state of a node. It lives as long as the process.
 pub struct Access {
@@ -78,6 +81,11 @@ impl Access {
     /// administrator.
     pub fn awaits_admin(&self) -> bool {
         self.awaits_admin.load(Ordering::Relaxed)
+    }
+
+    /// Returns the file that declares accounts, if this node has one.
+    pub fn users_file(&self) -> Option<&UsersFile> {
+        self.directory.users_file.as_ref()
     }
 
     /// Returns the token with which this node is operated from its own machine.

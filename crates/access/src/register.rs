@@ -65,16 +65,18 @@ pub fn check(account: &Account) -> Result<(), Failure> {
 /// [`Failure::UserConflict`] if the account already exists, [`Failure::Invalid`], or a failure to
 /// write it.
 pub async fn create(log: &Log, caller: &Caller, account: &Account) -> Result<(), Failure> {
+    create_expecting(log, caller, Expected::NoStream, account).await
+}
+
+/// As [`create`], for a stream that may hold events that are not an account.
+pub(crate) async fn create_expecting(
+    log: &Log,
+    caller: &Caller,
+    expected: Expected,
+    account: &Account,
+) -> Result<(), Failure> {
     check(account)?;
-    write(
-        log,
-        caller,
-        "users:create",
-        Expected::NoStream,
-        account,
-        true,
-    )
-    .await
+    write(log, caller, "users:create", expected, account, true).await
 }
 
 /// Replaces an account, if it has not changed since it was found. Durable on return.

@@ -289,7 +289,10 @@ pub(crate) fn server_flag(url: &str) -> String {
 /// Converts the error of a node that could not start, or failed.
 pub(crate) fn rejected(error: RunError) -> Failure {
     let code = match &error {
-        RunError::Config(_) | RunError::Tls(_) | RunError::AdminPassword { .. } => Code::Usage,
+        RunError::Config(_)
+        | RunError::Tls(_)
+        | RunError::AdminPassword { .. }
+        | RunError::UsersFile { .. } => Code::Usage,
         RunError::Listen { .. }
         | RunError::Open { .. }
         | RunError::LocalToken { .. }

@@ -18,6 +18,7 @@
 mod auditing;
 mod author;
 mod content;
+mod declared;
 mod links;
 mod permissions;
 mod wait;
@@ -167,6 +168,7 @@ impl Log {
         wait: Wait<'_>,
     ) -> Result<Admitted, Failure> {
         let principal = permissions::check(self, author, command)?;
+        declared::check(self, author, command)?;
         content::check(self, author, command, wait).await?;
         if let Some(principal) = &principal {
             links::check(self, author, principal, command, wait).await?;

@@ -20,6 +20,9 @@ pub trait Principals: Send + Sync {
     /// # Errors
     /// As [`Log::principal`].
     fn principal(&self, log: &Log, identity: &Identity) -> Result<Arc<Principal>, Failure>;
+
+    /// Returns true if this node's users file declares an account.
+    fn is_declared(&self, login: &str) -> bool;
 }
 
 impl Log {

@@ -38,6 +38,8 @@ pub enum IdentityKind {
     LocalToken,
     /// The certificate of a node of this cluster, which makes the caller an administrator.
     NodeCertificate,
+    /// The leader, while it applies the users file. Only this caller may change declared accounts.
+    UsersFile,
 }
 
 /// The identifier of a session: the SHA-256 of its token. It does not allow signing in.

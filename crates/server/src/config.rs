@@ -179,9 +179,17 @@ options! {
     authentication: Option<bool> = None,
 
     /// A file with the initial password of the `admin` account of a new cluster. It is read at
-    /// startup, and ignored once that account has been created. Default: the leader generates a
-    /// random password and writes it to the file `admin-password` in its data directory.
+    /// startup, and ignored once that account has been created, or if `users_file` declares it.
+    /// Default: the leader generates a random password and writes it to the file `admin-password`
+    /// in its data directory.
     admin_password_file: Option<PathBuf> = None,
+
+    /// A TOML file that declares accounts, each in a `[[user]]` table with `login`, `password_file`
+    /// and optionally `groups`, `full_name` and `disabled`. The leader creates these accounts and
+    /// keeps them as declared, and other changes to them are rejected. The file and the password
+    /// files are checked for changes every second. An account that is removed from the file is
+    /// kept. Use the same files on all nodes.
+    users_file: Option<PathBuf> = None,
 
     /// A list of additional host names, without ports, by which clients reach a node that does not
     /// use TLS, such as the name of a proxy. To prevent DNS rebinding, the node rejects requests

@@ -17,7 +17,7 @@ impl RunError {
             RunError::Config(invalid) => invalid.code(),
             RunError::Tls(_) => ErrorCode::TlsSetup,
             RunError::Listen { .. } => ErrorCode::CannotListen,
-            RunError::AdminPassword { .. } => ErrorCode::AdminPassword,
+            RunError::AdminPassword { .. } | RunError::UsersFile { .. } => ErrorCode::AdminPassword,
             RunError::LocalToken { .. } => ErrorCode::FileAccess,
             RunError::Outdated(_) => ErrorCode::OutdatedDisk,
             RunError::Open { source, .. } => open(source),

@@ -23,6 +23,7 @@ mod redaction;
 mod scavenge;
 mod scrape;
 mod tls;
+mod users_file;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,6 +49,7 @@ use self::raft::RaftMetrics;
 use self::scavenge::Scavenges;
 use self::tls::Tls;
 pub(crate) use self::tls::TlsFile;
+use self::users_file::UsersFileGauges;
 use crate::config::Signal;
 use crate::time::unix_seconds;
 use crate::version;
@@ -87,6 +89,7 @@ struct Inner {
     disk: DiskMetrics,
     scavenge: Scavenges,
     operation: Operation,
+    users_file: UsersFileGauges,
     backups: BackupGauges,
     otlp: Otlp,
     lease_held: IntGauge,
@@ -216,6 +219,7 @@ impl Metrics {
         let disk = DiskMetrics::declare(&mut d);
         let scavenge = Scavenges::declare(&mut d);
         let operation = Operation::declare(&mut d);
+        let users_file = UsersFileGauges::declare(&mut d);
         let backups = BackupGauges::declare(&mut d);
         let otlp = Otlp::declare(&mut d);
         d.group = "maintenance";
@@ -274,6 +278,7 @@ impl Metrics {
             disk,
             scavenge,
             operation,
+            users_file,
             backups,
             otlp,
             lease_held,

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use annals_access::first_admin::FirstAdmin;
 use annals_access::local_token::LocalToken;
+use annals_access::users_file::{UsersFile, UsersFileError};
 use annals_access::{Access, Directory};
 use annals_groups::Groups;
 use annals_log::{Log, ProposalTracer};
@@ -83,6 +84,15 @@ pub enum RunError {
         /// The cause.
         #[source]
         source: io::Error,
+    },
+    /// The users file, or a password file that it names, cannot be used.
+    #[error("cannot use `users_file` {file}")]
+    UsersFile {
+        /// The file.
+        file: String,
+        /// The cause.
+        #[source]
+        source: UsersFileError,
     },
     /// The certificates cannot be used.
     #[error(transparent)]
@@ -195,6 +205,7 @@ impl Server {
 
         // Load everything that the configuration refers to, then open the data directory.
         let first_admin = first_admin(&config)?;
+        let users_file = users_file(&config)?;
         let metrics = Metrics::new();
         let telemetry = Prepared::new(&config, &metrics).map_err(ConfigError::from)?;
         let tls = Tls::open(&config, &metrics)?;
@@ -227,7 +238,7 @@ impl Server {
         // Build the state that request handlers share.
         let stopping = CancellationToken::new();
         let tracing = telemetry.as_ref().and_then(Prepared::tracing);
-        let directory = Arc::new(Directory::default());
+        let directory = Arc::new(Directory::new(users_file));
         let log = log_of(
             &node,
             &config,
@@ -278,6 +289,7 @@ impl Server {
             .map(|prepared| prepared.start(&context))
             .unwrap_or_default();
 
+        tokio::spawn(annals_access::users_file::keep(access.clone()));
         if context.log.requires_authentication() {
             tokio::spawn(annals_access::first_admin::mint(
                 access,
@@ -398,6 +410,17 @@ fn first_admin(config: &Config) -> Result<FirstAdmin, RunError> {
             .unwrap_or_default(),
         source,
     })
+}
+
+fn users_file(config: &Config) -> Result<Option<UsersFile>, RunError> {
+    let Some(file) = &config.users_file else {
+        return Ok(None);
+    };
+    let opened = UsersFile::open(file).map_err(|source| RunError::UsersFile {
+        file: file.display().to_string(),
+        source,
+    })?;
+    Ok(Some(opened))
 }
 
 async fn open(

@@ -311,7 +311,18 @@ fn credentials() -> Vec<Limit> {
         FREE_FAILURES, IN_FLIGHT_MAX, IN_FLIGHT_PER_ADDRESS_MAX, PASSWORD_BYTES_MAX, PAUSE_MAX,
         WAITING_MAX, WAITING_PER_ADDRESS_MAX,
     };
+    use annals_access::users_file::{DECLARED_USERS_MAX, USERS_FILE_BYTES_MAX};
     vec![
+        limit(
+            "size of the users file",
+            format!(
+                "{}, {DECLARED_USERS_MAX} users",
+                bytes(USERS_FILE_BYTES_MAX as u64)
+            ),
+            None,
+            "`access/users_file`, before the passwords are read",
+            "the node does not start, or keeps the previous declaration",
+        ),
         limit(
             "size of a password",
             bytes(PASSWORD_BYTES_MAX as u64),

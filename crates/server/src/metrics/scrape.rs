@@ -79,6 +79,9 @@ impl Metrics {
         );
         inner.scavenge.refresh(node.store());
         inner.operation.refresh(&context.logs);
+        if let Some(file) = context.access.users_file() {
+            inner.users_file.refresh(file);
+        }
         inner.backups.refresh(node.store());
         let drain_waiting = node.stop_intent().waiting_seconds();
         inner.drain_waiting.set(gauge(drain_waiting));

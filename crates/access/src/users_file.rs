@@ -1,0 +1,153 @@
+//! The users file: accounts that the operator declares, with their passwords in separate files.
+//!
+//! Every node reads the files once a second (`parse`). It compares their contents, because a
+//! mounted secret changes no reliable modification time. The leader makes the stored accounts match
+//! its own copy (`reconcile`).
+//!
+//! # Invariants
+//! - The declaration in use is valid as a whole. An invalid file is an error at startup. Later it
+//!   is reported, and the previous declaration remains in use.
+//! - The admission gate rejects other changes to a declared account. A change that passes a node
+//!   with a different file is reverted, and that is logged and audited.
+//! - An account that leaves the file is neither changed nor deleted.
+//! - Passwords are never logged.
+
+mod parse;
+mod reconcile;
+
+use std::convert::Infallible;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use annals_raft::{LeaderTask, Leadership};
+use tokio::sync::watch;
+
+use self::parse::Declared;
+pub use self::parse::{DECLARED_USERS_MAX, USERS_FILE_BYTES_MAX, UsersFileError};
+use crate::Access;
+
+/// The interval at which the files are read, and at which the leader checks the accounts.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A users file, and its latest valid contents.
+pub struct UsersFile {
+    path: PathBuf,
+    declared: watch::Sender<Arc<Vec<Declared>>>,
+    /// True once this node, as the leader, has gone through all declared accounts.
+    has_reconciled: watch::Sender<bool>,
+    is_invalid: AtomicBool,
+    blocked_accounts: AtomicUsize,
+}
+
+impl UsersFile {
+    /// Reads a users file and the password files that it names. Blocking.
+    ///
+    /// # Errors
+    /// The first error found.
+    pub fn open(path: &Path) -> Result<UsersFile, UsersFileError> {
+        Ok(UsersFile {
+            path: path.to_owned(),
+            declared: watch::Sender::new(Arc::new(parse::load(path)?)),
+            has_reconciled: watch::Sender::new(false),
+            is_invalid: AtomicBool::new(false),
+            blocked_accounts: AtomicUsize::new(0),
+        })
+    }
+
+    /// Returns true while the files cannot be used, so that their changes have no effect.
+    pub fn is_invalid(&self) -> bool {
+        self.is_invalid.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of accounts that cannot be made to match their declaration. It is 0
+    /// unless this node is the leader.
+    pub fn blocked_accounts(&self) -> usize {
+        self.blocked_accounts.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn declares(&self, login: &str) -> bool {
+        contains(&self.declared.borrow(), login)
+    }
+
+    /// Waits until this node has created the declared accounts, and `login` is not among them.
+    pub(crate) async fn reconciled_without(&self, login: &str) {
+        // Neither wait can fail, because `self` holds the senders.
+        let mut has_reconciled = self.has_reconciled.subscribe();
+        let _ = has_reconciled.wait_for(|done| *done).await;
+        let mut declared = self.declared.subscribe();
+        let _ = declared
+            .wait_for(|accounts| !contains(accounts, login))
+            .await;
+    }
+
+    /// Reads the files repeatedly, and publishes each new valid declaration. Returns only when the
+    /// runtime shuts down.
+    async fn follow(&self) {
+        let mut last_logged = None;
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let path = self.path.clone();
+            let Ok(loaded) = tokio::task::spawn_blocking(move || parse::load(&path)).await else {
+                return;
+            };
+            let was_invalid = self.is_invalid.swap(loaded.is_err(), Ordering::Relaxed);
+            let file = self.path.display();
+            match loaded {
+                Ok(accounts) => {
+                    last_logged = None;
+                    let has_changed = **self.declared.borrow() != accounts;
+                    if has_changed || was_invalid {
+                        let users = accounts.len();
+                        self.declared.send_replace(Arc::new(accounts));
+                        tracing::info!(%file, users, "loaded the users file");
+                    }
+                }
+                Err(error) => {
+                    let error = error.to_string();
+                    if last_logged.as_ref() != Some(&error) {
+                        tracing::error!(
+                            %file,
+                            error,
+                            "the users file is invalid; keeping the previous declaration"
+                        );
+                        last_logged = Some(error);
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn contains(accounts: &[Declared], login: &str) -> bool {
+    accounts.iter().any(|account| account.login == login)
+}
+
+/// Keeps the accounts as the users file declares them, until the process stops. Returns immediately
+/// if the node has no users file.
+pub async fn keep(access: Arc<Access>) {
+    let Some(file) = access.users_file() else {
+        return;
+    };
+    let log = &access.log;
+    let task = LeaderTask {
+        name: "users file",
+        stop: log.stopping().clone(),
+        drained: None,
+    };
+    tokio::join!(
+        log.stopping().run_until_cancelled(file.follow()),
+        task.run(log.watch_status(), |leadership| lead(
+            &access, file, leadership
+        ))
+    );
+}
+
+async fn lead(access: &Access, file: &UsersFile, leadership: Leadership) -> Result<(), Infallible> {
+    // Cancelling a change is harmless: the next leader compares the accounts again.
+    let reconciling = reconcile::run(access, file);
+    leadership.stop.run_until_cancelled(reconciling).await;
+    file.blocked_accounts.store(0, Ordering::Relaxed);
+    Ok(())
+}

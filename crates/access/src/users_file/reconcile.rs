@@ -1,0 +1,244 @@
+//! Makes the stored accounts match the users file. This runs on the leader.
+//!
+//! # Invariants
+//! - Nothing is written for an account that matches its declaration. Its hash is kept as long as
+//!   the password is the same, so that subscriptions continue when only the groups change.
+//! - A password is verified once for each leadership, and again only if it or the stored hash
+//!   changes.
+//! - Each write expects the revision that was compared. A leader that was replaced therefore cannot
+//!   overwrite a change that it has not seen.
+//! - No write disables or demotes the last administrator.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use annals_core::access::account_stream;
+use annals_core::{Expected, State};
+use annals_log::{Caller, Failure, Identity, IdentityKind, blocking};
+use zeroize::Zeroizing;
+
+use super::parse::Declared;
+use super::{CHECK_INTERVAL, UsersFile};
+use crate::account::StoredAccount;
+use crate::first_admin::ADMIN;
+use crate::{Access, register};
+
+/// The name under which the audit trail records the changes.
+const NAME: &str = "$users-file";
+
+/// The reason why an account cannot be made to match its declaration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum Obstacle {
+    #[error("it is the last enabled administrator; declare or create another one first")]
+    LastAdministrator,
+    #[error("its stream is tombstoned, so the login can never be used again")]
+    Tombstoned,
+}
+
+/// The result of comparing one account with its declaration.
+enum Reconciled {
+    /// The account matches, or was changed to match.
+    Matches,
+    Blocked(Obstacle),
+}
+
+/// A password, and a hash that is known to match it.
+struct Verified {
+    password: Zeroizing<String>,
+    hash: Arc<str>,
+    /// The hash that was stored at the time. While a write fails or is blocked, it stays the same,
+    /// and the work is not repeated.
+    compared_with: Option<Arc<str>>,
+}
+
+struct Reconciler<'a> {
+    access: &'a Access,
+    caller: Caller,
+    /// The latest verified password of each declared account, by login.
+    verified: HashMap<String, Verified>,
+    /// The obstacles that the previous pass found, by login. They have been logged.
+    blocked: HashMap<String, Obstacle>,
+}
+
+/// Compares the accounts with the file now, after each change of the file, and once a second.
+/// Never returns.
+pub(super) async fn run(access: &Access, file: &UsersFile) {
+    let mut reconciler = Reconciler::new(access);
+    let mut declared = file.declared.subscribe();
+    let mut last_failure = None;
+    loop {
+        let accounts = declared.borrow_and_update().clone();
+        match reconciler.pass(&accounts).await {
+            Ok(()) => {
+                last_failure = None;
+                let blocked = reconciler.blocked.len();
+                file.blocked_accounts.store(blocked, Ordering::Relaxed);
+                file.has_reconciled.send_replace(true);
+            }
+            Err(failure) => {
+                if last_failure.as_ref() != Some(&failure) {
+                    tracing::warn!(error = %failure, "cannot apply the users file; retrying");
+                }
+                last_failure = Some(failure);
+            }
+        }
+        // A change and a timeout both start the next pass.
+        let _ = tokio::time::timeout(CHECK_INTERVAL, declared.changed()).await;
+    }
+}
+
+impl<'a> Reconciler<'a> {
+    fn new(access: &'a Access) -> Self {
+        let identity = Identity {
+            name: NAME.to_owned(),
+            address: None,
+            proved: None,
+            session: None,
+            kind: IdentityKind::UsersFile,
+        };
+        Reconciler {
+            access,
+            caller: Caller::Known(Arc::new(identity)),
+            verified: HashMap::new(),
+            blocked: HashMap::new(),
+        }
+    }
+
+    /// Reconciles every account once. Stops at the first failure.
+    async fn pass(&mut self, accounts: &[Declared]) -> Result<(), Failure> {
+        self.verified
+            .retain(|login, _| super::contains(accounts, login));
+
+        // Administrators come first, so that a successor exists before another one is demoted.
+        // `admin` comes last, because the nodes of a new cluster are ready once it exists.
+        let mut ordered: Vec<&Declared> = accounts.iter().collect();
+        ordered.sort_by_key(|account| (account.login == ADMIN, !account.is_active_admin()));
+
+        let mut blocked = HashMap::new();
+        for declared in ordered {
+            let Reconciled::Blocked(obstacle) = self.reconcile(declared).await? else {
+                continue;
+            };
+            if self.blocked.get(&declared.login) != Some(&obstacle) {
+                tracing::error!(
+                    login = declared.login,
+                    reason = %obstacle,
+                    "cannot apply the users file to an account"
+                );
+            }
+            blocked.insert(declared.login.clone(), obstacle);
+        }
+        self.blocked = blocked;
+        Ok(())
+    }
+
+    async fn reconcile(&mut self, declared: &Declared) -> Result<Reconciled, Failure> {
+        let store = self.access.log.store().clone();
+        let directory = self.access.directory.clone();
+        let login = declared.login.clone();
+
+        // The state is read first. If the stream changes afterwards, the write conflicts.
+        let (state, stored) = blocking(move || {
+            let stream = account_stream(&login).expect("the login was validated");
+            let state = store.head(&stream)?.state();
+            Ok::<_, Failure>((state, directory.accounts.find(&store, &login)?))
+        })
+        .await?;
+        match stored {
+            Some(stored) => self.update(declared, &stored).await,
+            None => self.create(declared, state).await,
+        }
+    }
+
+    /// Creates an account whose stream is in this state.
+    async fn create(&mut self, declared: &Declared, state: State) -> Result<Reconciled, Failure> {
+        let expected = match state {
+            State::Empty | State::SoftDeleted(_) => Expected::NoStream,
+            // The latest event of the stream is not a valid account.
+            State::Live(revision) => Expected::Exactly(revision),
+            State::Tombstoned => return Ok(Reconciled::Blocked(Obstacle::Tombstoned)),
+        };
+        let account = declared.to_account(self.hash_for(declared, None).await?);
+        register::create_expecting(&self.access.log, &self.caller, expected, &account).await?;
+        tracing::info!(
+            login = declared.login,
+            "created an account from the users file"
+        );
+        Ok(Reconciled::Matches)
+    }
+
+    async fn update(
+        &mut self,
+        declared: &Declared,
+        stored: &StoredAccount,
+    ) -> Result<Reconciled, Failure> {
+        let hash = self.hash_for(declared, Some(&stored.account.hash)).await?;
+        let account = declared.to_account(hash);
+        if account == *stored.account {
+            return Ok(Reconciled::Matches);
+        }
+
+        let loses_admin = is_active_admin(stored) && !declared.is_active_admin();
+        if loses_admin && !self.has_other_admin(&declared.login).await? {
+            return Ok(Reconciled::Blocked(Obstacle::LastAdministrator));
+        }
+
+        let log = &self.access.log;
+        register::replace(log, &self.caller, "users:update", stored, &account).await?;
+        tracing::info!(
+            login = declared.login,
+            password_changed = account.hash != stored.account.hash,
+            "changed an account to match the users file"
+        );
+        Ok(Reconciled::Matches)
+    }
+
+    /// Returns a hash of the declared password: `stored` if that is one, or else a new one.
+    async fn hash_for(
+        &mut self,
+        declared: &Declared,
+        stored: Option<&Arc<str>>,
+    ) -> Result<Arc<str>, Failure> {
+        let password = &declared.password;
+        if let Some(verified) = self.verified.get(&declared.login)
+            && verified.password == *password
+            && (stored == Some(&verified.hash) || stored == verified.compared_with.as_ref())
+        {
+            return Ok(verified.hash.clone());
+        }
+
+        let access = self.access;
+        let mut matching = None;
+        if let Some(stored) = stored
+            && access
+                .verify_password(password.clone(), stored.clone())
+                .await?
+        {
+            matching = Some(stored.clone());
+        }
+        let hash = match matching {
+            Some(hash) => hash,
+            None => access.hash_password(password.clone()).await?,
+        };
+        let verified = Verified {
+            password: password.clone(),
+            hash: hash.clone(),
+            compared_with: stored.cloned(),
+        };
+        self.verified.insert(declared.login.clone(), verified);
+        Ok(hash)
+    }
+
+    async fn has_other_admin(&self, login: &str) -> Result<bool, Failure> {
+        let store = self.access.log.store().clone();
+        let all = blocking(move || register::list(&store)).await?;
+        Ok(all
+            .iter()
+            .any(|other| other.account.login_name != login && is_active_admin(other)))
+    }
+}
+
+fn is_active_admin(stored: &StoredAccount) -> bool {
+    !stored.account.disabled && stored.principal.is_admin()
+}
