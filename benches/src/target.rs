@@ -69,11 +69,11 @@ impl Target {
         let mut connections = Vec::with_capacity(count);
         for settings in nodes.iter().cycle().take(count) {
             let client = Client::new(settings.clone());
-            let mut headers = client.headers().clone();
+            let channel = client.channel().await?;
+            let mut headers = client.headers();
             if self.spread {
                 headers.remove(REQUIRES_LEADER);
             }
-            let channel = client.channel().await?;
             // If one of several nodes fails, its connections fail over to another.
             let route = Route::new(self.settings.clone(), self.outages.clone(), channel.clone());
             connections.push(Connection::new(channel, headers, route));

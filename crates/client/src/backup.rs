@@ -72,8 +72,9 @@ impl Backups {
         let sent = stream::unfold(waiting, |mut waiting| async move {
             Some((waiting.recv().await?, waiting))
         });
-        let request = self.client.request(sent, Deadline::None);
+        // Connect first, which reads the password file.
         let channel = self.client.channel().await?;
+        let request = self.client.request(sent, Deadline::None);
         match service(channel).import(request).await {
             Ok(responses) => Ok(Importing {
                 batches,

@@ -4,6 +4,7 @@
 //! or to a node chosen from gossip. It moves when a node redirects to the leader, and is dropped
 //! when the node is unreachable.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_proto::event_store::client::Empty;
@@ -16,6 +17,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 use crate::error::find_cause;
+use crate::password_file::PasswordFile;
 use crate::{Error, Host, NodePreference, Settings};
 
 /// HTTP/2 flow control windows, large enough for full throughput on a high-latency link.
@@ -27,11 +29,14 @@ pub(crate) struct Connector {
     current: Mutex<Option<Channel>>,
     /// A connection that the caller has provided. If set, no other is used.
     given: Option<Channel>,
+    /// Shared with the connectors from [`Connector::another`].
+    password_file: Option<Arc<PasswordFile>>,
 }
 
 impl Connector {
     pub(crate) fn new(settings: Settings) -> Self {
         Connector {
+            password_file: PasswordFile::of(&settings).map(Arc::new),
             settings,
             current: Mutex::new(None),
             given: None,
@@ -49,6 +54,7 @@ impl Connector {
     pub(crate) fn another(&self) -> Self {
         Connector {
             given: self.given.clone(),
+            password_file: self.password_file.clone(),
             ..Connector::new(self.settings.clone())
         }
     }
@@ -62,6 +68,10 @@ impl Connector {
         &self.settings
     }
 
+    pub(crate) fn password_file(&self) -> Option<&PasswordFile> {
+        self.password_file.as_deref()
+    }
+
     /// Returns the connection, opening it if necessary.
     pub(crate) async fn channel(&self) -> Result<Channel, Error> {
         if let Some(channel) = &self.given {
@@ -71,6 +81,9 @@ impl Connector {
         let mut current = self.current.lock().await;
         if let Some(channel) = &*current {
             return Ok(channel.clone());
+        }
+        if let Some(file) = &self.password_file {
+            file.reload().await?;
         }
         let channel = if self.settings.discover {
             self.discover().await?

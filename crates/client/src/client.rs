@@ -13,8 +13,6 @@ use annals_proto::event_store::client::streams::{
 use annals_proto::event_store::client::{
     Empty, StreamIdentifier, Uuid as WireUuid, uuid as wire_uuid,
 };
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::transport::Channel;
@@ -22,6 +20,7 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::channel::Connector;
 use crate::event::{BINARY, JSON};
+use crate::password_file::{PasswordFile, basic_authorization};
 use crate::read::{Cursor, Direction, Item, ReadOptions, Source, WINDOW};
 use crate::subscribe::Wanted;
 use crate::{
@@ -386,9 +385,25 @@ impl Client {
     }
 
     /// Returns the headers of every request, such as the credentials and whether it requires the
-    /// leader.
-    pub fn headers(&self) -> &MetadataMap {
-        &self.headers
+    /// leader. The password from a `passwordFile` is among them once the client has connected.
+    pub fn headers(&self) -> MetadataMap {
+        let mut headers = MetadataMap::clone(&self.headers);
+        if let Some(authorization) = self.authorization_from_file() {
+            headers.insert("authorization", authorization);
+        }
+        headers
+    }
+
+    /// Returns true if the password comes from a file. After [`Error::Unauthenticated`], a later
+    /// request may then succeed, because the file may be about to change.
+    pub fn has_password_file(&self) -> bool {
+        self.connector.password_file().is_some()
+    }
+
+    fn authorization_from_file(&self) -> Option<MetadataValue<Ascii>> {
+        self.connector
+            .password_file()
+            .and_then(PasswordFile::authorization)
     }
 
     /// The diagnostic log of the connected node. Annals only.
@@ -444,12 +459,27 @@ impl Client {
     {
         let started = Instant::now();
         let mut redirects = 0;
+        let mut has_reloaded_password = false;
         loop {
             let channel = self.connector.channel().await?;
+            let sent_authorization = self.authorization_from_file();
             let status = match call(channel).await {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => status,
             };
+
+            // The password may have been rotated. If the file has another one, retry once with it.
+            if let Some(file) = self.connector.password_file()
+                && status.code() == Code::Unauthenticated
+                && !has_reloaded_password
+            {
+                has_reloaded_password = true;
+                file.reload().await?;
+                if file.authorization() != sent_authorization {
+                    continue;
+                }
+            }
+
             // A request that found no leader was certainly not applied, so it is safe to retry.
             let error = match error::leader(&status) {
                 Some((host, port)) if redirects < REDIRECTS_MAX => {
@@ -508,7 +538,7 @@ impl Client {
 
     pub(crate) fn request<T>(&self, message: T, deadline: Deadline) -> Request<T> {
         let mut request = Request::new(message);
-        *request.metadata_mut() = MetadataMap::clone(&self.headers);
+        *request.metadata_mut() = self.headers();
         match deadline {
             Deadline::Default => request.set_timeout(self.settings().default_deadline),
             Deadline::Long => {
@@ -522,11 +552,10 @@ impl Client {
 
 fn headers(settings: &Settings) -> MetadataMap {
     let mut headers = MetadataMap::new();
-    if let Some(credentials) = &settings.credentials {
-        let plain = format!("{}:{}", credentials.user, credentials.password);
-        let mut value = MetadataValue::try_from(format!("Basic {}", BASE64.encode(plain)))
-            .expect("base64 is made of characters that a header may hold");
-        value.set_sensitive(true);
+    if let Some(credentials) = &settings.credentials
+        && settings.password_file.is_none()
+    {
+        let value = basic_authorization(&credentials.user, &credentials.password);
         headers.insert("authorization", value);
     }
     // A node certificate has permissions only on request. The header has no effect with a user

@@ -26,6 +26,9 @@ pub struct Settings {
     pub discover: bool,
     /// User and password, percent-decoded.
     pub credentials: Option<Credentials>,
+    /// `passwordFile`: a file with the password of the user in `credentials`, whose own password is
+    /// then not used. It is read for each new connection, and when the server rejects the password.
+    pub password_file: Option<PathBuf>,
     /// `tls` [true].
     pub tls: bool,
     /// `tlsVerifyCert` [true].
@@ -132,6 +135,11 @@ pub enum InvalidConnectionString {
     /// Only one of `userCertFile` and `userKeyFile` is set.
     #[error("userCertFile and userKeyFile must be set together")]
     HalfCertificate,
+    /// `passwordFile` is set without a user, or together with a password.
+    #[error(
+        "passwordFile needs a user without a password, as in kurrentdb://USER@HOST?passwordFile=PATH"
+    )]
+    PasswordFile,
 }
 
 use InvalidConnectionString as Invalid;
@@ -222,6 +230,13 @@ impl Settings {
         let mut settings = Settings::defaults(hosts, discover);
         settings.credentials = user_information.map(credentials).transpose()?;
         settings.options(query)?;
+        let has_only_user = settings
+            .credentials
+            .as_ref()
+            .is_some_and(|given| !given.user.is_empty() && given.password.is_empty());
+        if settings.password_file.is_some() && !has_only_user {
+            return Err(Invalid::PasswordFile);
+        }
         Ok(settings)
     }
 
@@ -230,6 +245,7 @@ impl Settings {
             discover: discover || hosts.len() > 1,
             hosts,
             credentials: None,
+            password_file: None,
             tls: true,
             tls_verify_cert: true,
             tls_ca_file: None,
@@ -261,6 +277,7 @@ impl Settings {
                 "tls" => self.tls = boolean("tls", &value)?,
                 "tlsverifycert" => self.tls_verify_cert = boolean("tlsVerifyCert", &value)?,
                 "tlscafile" => self.tls_ca_file = Some(PathBuf::from(value)),
+                "passwordfile" => self.password_file = Some(PathBuf::from(value)),
                 "usercertfile" => certificate = Some(PathBuf::from(value)),
                 "userkeyfile" => key = Some(PathBuf::from(value)),
                 "nodepreference" => self.node_preference = preference(&value)?,
@@ -501,6 +518,16 @@ mod tests {
         assert_eq!(reject("kurrentdb://u:%zz@h"), Invalid::UserInformation);
         assert_eq!(reject("kurrentdb://u:%f@h"), Invalid::UserInformation);
         assert_eq!(reject("kurrentdb://u:%ff@h"), Invalid::UserInformation);
+    }
+
+    #[test]
+    fn a_password_file_needs_a_user_without_a_password() {
+        let settings = parse("kurrentdb://ann@h?passwordFile=/run/a%20b");
+        assert_eq!(settings.password_file, Some(PathBuf::from("/run/a b")));
+        for authority in ["h", "@h", "ann:secret@h"] {
+            let text = format!("kurrentdb://{authority}?passwordFile=/p");
+            assert_eq!(reject(&text), Invalid::PasswordFile, "{text}");
+        }
     }
 
     #[test]

@@ -48,6 +48,14 @@ pub enum Error {
     /// The TLS settings are invalid.
     #[error("invalid TLS configuration: {0}")]
     Tls(String),
+    /// The file that `passwordFile` names cannot be read, or contains no password.
+    #[error("cannot use passwordFile {}: {why}", path.display())]
+    PasswordFile {
+        /// The file.
+        path: std::path::PathBuf,
+        /// The cause.
+        why: String,
+    },
     /// Another node is the leader.
     #[error("the node is not the leader; the leader is {leader}")]
     NotLeader {
@@ -86,6 +94,7 @@ impl Error {
             }
             Error::StreamDeleted(_)
             | Error::Tls(_)
+            | Error::PasswordFile { .. }
             | Error::Protocol(_)
             | Error::Unauthenticated
             | Error::AccessDenied(_) => Kind::Failed,

@@ -21,7 +21,7 @@ impl Error {
             Error::WrongExpectedVersion { .. } => ErrorCode::WrongExpectedRevision,
             Error::StreamNotFound(_) => ErrorCode::NotFound,
             Error::StreamDeleted(_) => ErrorCode::StreamDeleted,
-            Error::Unauthenticated => ErrorCode::Unauthenticated,
+            Error::Unauthenticated | Error::PasswordFile { .. } => ErrorCode::Unauthenticated,
             Error::AccessDenied(_) => ErrorCode::AccessDenied,
             Error::NoNode(_) => ErrorCode::Unavailable,
             Error::NoLeader { .. } => ErrorCode::NoLeader,

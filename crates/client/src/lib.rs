@@ -15,6 +15,7 @@ mod events;
 mod groups;
 mod logs;
 mod maintenance;
+mod password_file;
 pub mod printable;
 mod projections;
 mod read;

@@ -103,6 +103,10 @@ impl Subscription {
                 Err(error) if error.kind() == Kind::Unavailable || is_broken(&error) => {
                     self.resume(error).await?
                 }
+                // The server ends a subscription when its password changes.
+                Err(error @ Error::Unauthenticated) if self.client.has_password_file() => {
+                    self.resume(error).await?
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -40,12 +40,15 @@ struct ConnectorWorker {
     /// The current definition of each connector. Dropping a sender ends the connector's task.
     entries: BTreeMap<String, watch::Sender<ConnectorEntry>>,
     tasks: TaskTracker,
+    /// True once the cluster has accepted the worker's credentials.
+    has_subscribed: bool,
 }
 
 /// Runs connectors until `stop` completes. If the cluster is unreachable, it keeps retrying.
 ///
 /// # Errors
-/// The cluster rejects the worker's credentials, or TLS is misconfigured.
+/// The cluster rejects the worker's credentials, or TLS is misconfigured. A password file that has worked
+/// before is retried instead.
 pub fn run(
     client: Client,
     options: WorkerOptions,
@@ -71,6 +74,7 @@ async fn work(
         webhooks,
         entries: BTreeMap::new(),
         tasks: TaskTracker::new(),
+        has_subscribed: false,
     };
 
     // Watch the definitions until shutdown, or an error that a retry cannot fix.
@@ -78,7 +82,10 @@ async fn work(
         let mut last_logged = String::new();
         loop {
             let Err(error) = worker.follow().await;
-            if matches!(error, Error::Unauthenticated | Error::Tls(_)) {
+            // When a password is rotated, the cluster and the worker's file change at different times.
+            let may_be_rotating = worker.has_subscribed && worker.client.has_password_file();
+            let is_rejected = matches!(error, Error::Unauthenticated | Error::PasswordFile { .. });
+            if matches!(error, Error::Tls(_)) || (is_rejected && !may_be_rotating) {
                 return error;
             }
             if last_logged != error.to_string() {
@@ -106,6 +113,7 @@ impl ConnectorWorker {
             resolve_links: false,
         };
         let mut changes = self.client.subscribe(source).await?;
+        self.has_subscribed = true;
         tracing::info!(worker = self.options.name, "waiting for connectors");
         loop {
             // The confirmation of each new connection is an item too, so no change is missed.

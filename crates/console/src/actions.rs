@@ -132,7 +132,7 @@ async fn execute(context: &RequestContext, name: &str, plan: &mut ActionPlan<'_>
     plan.check_confirmation(&context.params)?;
 
     // Record the action first, because it can take effect even if this request is cancelled.
-    let credentials = context.client.headers().clone().into_headers();
+    let credentials = context.client.headers().into_headers();
     let action = format!("console:{name}");
     let node = &context.console.node;
     node.audit(credentials, context.peer, action, plan.object.clone())

@@ -117,7 +117,8 @@ impl FairSemaphore {
         if count == 0 {
             return None;
         }
-        let authorization = client.headers().get("authorization")?;
+        let headers = client.headers();
+        let authorization = headers.get("authorization")?;
         let login = (self.login_of)(authorization.as_bytes())?;
 
         let mut accounts = self.accounts.lock();

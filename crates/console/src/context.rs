@@ -169,7 +169,7 @@ impl RequestContext {
 
     /// Like [`RequestContext::metrics_of`], but with the names that the caller may see.
     pub(crate) async fn named_metrics_of(&self, node: u64) -> Scraped {
-        let credentials = self.client.headers().clone().into_headers();
+        let credentials = self.client.headers().into_headers();
         Scraped::fetch(self.channel_to(node).await, credentials).await
     }
 

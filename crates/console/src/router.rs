@@ -261,7 +261,7 @@ async fn sign_in(context: &RequestContext, request: &Parts) -> Result<Response> 
         ));
     }
 
-    let credentials = client.headers().clone().into_headers();
+    let credentials = client.headers().into_headers();
     let Some(token) = context
         .console
         .node
