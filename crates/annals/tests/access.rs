@@ -2,6 +2,8 @@
 
 mod support;
 
+#[path = "access/declared.rs"]
+mod declared;
 #[allow(dead_code, reason = "the hostile tests use the rest")]
 #[path = "hostile/raw.rs"]
 mod raw;

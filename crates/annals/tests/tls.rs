@@ -885,13 +885,8 @@ fn a_users_certificate_is_what_its_account_may_do() {
     });
     append(&admin, "s").exits(0);
     run(&["psub", "create", "s", "group", "--server", &admin]).exits(0);
-    for nobody in [
-        certs.url(node.port),
-        certs.url_as(node.port, &certs.of(NODE)),
-    ] {
-        let ran = append(&nobody, "s");
-        assert!(ran.code != 0 && ran.err.contains("credentials"), "{ran:?}");
-    }
+    let ran = append(&certs.url(node.port), "s");
+    assert!(ran.code != 0 && ran.err.contains("credentials"), "{ran:?}");
     let ran = append(&certs.url_as(node.port, &certs.of("user-eve")), "s");
     assert!(
         ran.code != 0 && ran.err.contains("credentials"),
@@ -969,4 +964,148 @@ fn a_cluster_gets_a_new_ca_and_keeps_its_leader() {
     three.nodes[follower] = three.serve(follower);
     three.certs.wait_ready(three.ports[follower]);
     append(&three.certs.url(three.ports[follower]), "s").exits(0);
+}
+
+#[test]
+fn a_node_certificate_is_an_administrator_through_every_node() {
+    let three = Three::start_with(&["--set", "authentication=true"]);
+    three.certs.make(&["--user", "eve"]).exits(0);
+    let named_like_a_node = Forged {
+        common_name: "$node",
+        ..Forged::default()
+    };
+    let impostor = three.certs.forge("impostor", &named_like_a_node);
+    for port in three.ports {
+        // Without a preference for the leader, a follower forwards appends and relays group calls.
+        let url_as =
+            |identity: &Identity| three.certs.url_as(port, identity) + "&nodePreference=random";
+        let node = url_as(&three.certs.of(NODE));
+        let group = format!("group-{port}");
+        append(&node, "s").exits(0);
+        eventually("the node creates a group", || {
+            let ran = run(&["psub", "create", "s", &group, "--server", &node]);
+            (ran.code == 0).then_some(())
+        });
+
+        // The leader sees a node certificate on the relayed calls of these callers too.
+        for other in [
+            three.certs.url(port) + "&nodePreference=random",
+            url_as(&three.certs.of("user-eve")),
+            url_as(&impostor),
+            node.replace("://", "://admin:wrong@"),
+        ] {
+            let ran = run(&["psub", "create", "s", "stolen", "--server", &other]);
+            assert!(
+                ran.code != 0 && ran.err.contains("credentials"),
+                "{other}: {ran:?}"
+            );
+        }
+    }
+
+    let node = three.certs.url_as(three.ports[0], &three.certs.of(NODE));
+    run(&["stream", "delete", "s", "--yes", "--server", &node]).exits(0);
+    eventually("the audit trail names the node", || {
+        let entries = run(&["stream", "read", "$audit", "-o", "json", "--server", &node]).lines();
+        entries.into_iter().find(|entry| {
+            entry["data"]["who"] == "$node" && entry["data"]["act"] == "streams:delete"
+        })
+    });
+}
+
+/// Returns the options for a public certificate.
+fn public_options(public: &Identity) -> [String; 4] {
+    [
+        "--set".to_owned(),
+        format!("tls_public_cert={}", public.certificate.display()),
+        "--set".to_owned(),
+        format!("tls_public_key={}", public.key.display()),
+    ]
+}
+
+#[test]
+fn the_public_certificate_serves_only_its_own_names_and_is_never_trusted() {
+    let certs = Certs::new("127.0.0.1", "admin");
+    // `annals certs` would add the name localhost, which is the public name here.
+    let only_address = Forged {
+        uris: &["annals://annals/node/127.0.0.1"],
+        ..Forged::default()
+    };
+    certs.forge(NODE, &only_address);
+    let public_ca = Certs::new("localhost", "admin");
+    let public = public_ca.of("node-localhost");
+    let place = directory();
+    let options = public_options(&public);
+    let node = secure::one_with(
+        &certs,
+        place.path(),
+        &options.each_ref().map(String::as_str),
+    );
+    let by_name = |url: String| url.replace("127.0.0.1:", "localhost:");
+    let public_url = by_name(public_ca.url(node.port));
+
+    // The name selects the certificate.
+    append(&public_url, "s").exits(0);
+    append(&certs.url(node.port), "s").exits(0);
+    append(&by_name(certs.url(node.port)), "s").exits(5);
+    let expiry = "annals_tls_certificate_expiry_timestamp_seconds{file=\"public\"}";
+    assert!(metric(&certs, node.port, expiry).is_some());
+
+    // Clients authenticate only with certificates of the cluster's CA.
+    let url_as = |identity: &Identity| by_name(public_ca.url_as(node.port, identity));
+    append(&url_as(&certs.of("user-admin")), "s").exits(0);
+    assert_ne!(append(&url_as(&public_ca.of("user-admin")), "s").code, 0);
+    assert_ne!(append(&url_as(&public), "s").code, 0);
+
+    // Invalid files keep the old public certificate, and do not block the node certificate.
+    fs::write(&public.key, "").expect("written");
+    let rejected = "annals_tls_reloads_total{result=\"rejected\"}";
+    eventually("the files are rejected", || {
+        metric(&certs, node.port, rejected).filter(|count| *count >= 1.0)
+    });
+    let renewed = certs.forge("renewed", &only_address);
+    exchange(&certs.of(NODE), &renewed);
+    eventually("the node certificate is renewed", || {
+        let presented = certs.server_certificate(node.port)?;
+        (presented == secure::certificate_in(&renewed.certificate)).then_some(())
+    });
+    append(&public_url, "s").exits(0);
+
+    // Valid files replace it.
+    let next_ca = Certs::new("localhost", "admin");
+    exchange(&public, &next_ca.of("node-localhost"));
+    eventually("the public certificate is renewed", || {
+        (append(&by_name(next_ca.url(node.port)), "s").code == 0).then_some(())
+    });
+}
+
+#[test]
+fn a_public_certificate_that_cannot_be_presented_is_reported() {
+    let certs = Certs::new("127.0.0.1,a.example", "admin");
+    let start = |public: &Identity| {
+        let Identity { certificate, key } = certs.of(NODE);
+        let certificate = certificate.display().to_string();
+        let key = key.display().to_string();
+        let listen = format!("127.0.0.1:{}", free_ports(1));
+        let options = public_options(public);
+        let mut arguments = vec![
+            "--listen",
+            &listen,
+            "--tls-cert",
+            &certificate,
+            "--tls-key",
+            &key,
+        ];
+        arguments.extend(options.iter().map(String::as_str));
+        rejected(&arguments)
+    };
+    let said = start(&certs.forge("only-address", &Forged::default()));
+    assert!(said.contains("contains no DNS name"), "{said}");
+    let said = start(&Identity {
+        key: certs.of(NODE).key,
+        ..certs.of("node-a.example")
+    });
+    assert!(
+        said.contains("cannot be used with the certificate"),
+        "{said}"
+    );
 }

@@ -43,7 +43,7 @@ impl Response {
 /// response is read, because many never end, unless `reads_all`.
 pub(crate) async fn rpc(
     channel: Channel,
-    authorization: Option<&str>,
+    header: Option<(&'static str, &str)>,
     method: &MethodDescriptor,
     messages: &str,
     reads_all: bool,
@@ -58,10 +58,10 @@ pub(crate) async fn rpc(
     };
     let messages: Vec<_> = messages.split(" ; ").map(encode).collect();
     let mut request = tonic::Request::new(futures::stream::iter(messages));
-    if let Some(authorization) = authorization {
+    if let Some((name, value)) = header {
         request
             .metadata_mut()
-            .insert("authorization", authorization.parse().expect("ASCII"));
+            .insert(name, value.parse().expect("ASCII"));
     }
     let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
 

@@ -18,6 +18,11 @@ const PASSWORD: &str = "the-same-for-all";
 /// The console's token against forged forms. Any value works if cookie and form agree.
 const FORM_TOKEN: &str = "matrix";
 
+/// In place of a login: a caller with the node certificate that acts as a node.
+pub(crate) const AS_NODE: &str = "$node";
+/// In place of a login: a node that presents its certificate on behalf of an anonymous client.
+pub(crate) const VIA_NODE: &str = "$via-node";
+
 pub(crate) struct TestNode {
     running: Running,
     channel: Channel,
@@ -234,14 +239,28 @@ impl TestNode {
 
     fn rpc(&self, login: Option<&str>, method: &str, messages: &str, reads_all: bool) -> Response {
         let authorization = login.map(basic);
+        let (channel, header) = match login {
+            Some(AS_NODE) => (self.node_channel(), Some(("annals-as-node", "true"))),
+            Some(VIA_NODE) => (self.node_channel(), None),
+            Some(_) | None => {
+                let header = authorization
+                    .as_deref()
+                    .map(|value| ("authorization", value));
+                (self.channel.clone(), header)
+            }
+        };
         let method = table::method(method);
-        self.runtime.block_on(callers::rpc(
-            self.channel.clone(),
-            authorization.as_deref(),
-            &method,
-            messages,
-            reads_all,
-        ))
+        self.runtime
+            .block_on(callers::rpc(channel, header, &method, messages, reads_all))
+    }
+
+    /// Returns a new connection with the node certificate.
+    fn node_channel(&self) -> Channel {
+        let url = self
+            .certs
+            .url_as(self.running.port, &self.certs.of("node-127.0.0.1"));
+        let client = Client::from_connection_string(&url).expect("valid");
+        self.runtime.block_on(client.channel()).expect("connected")
     }
 
     fn http(&self, request_line: &str, headers: &[String], body: &str) -> Response {

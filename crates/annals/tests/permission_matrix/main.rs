@@ -105,6 +105,33 @@ fn the_matrix_holds_under_closed_defaults() {
     check(2, Some("$admins"));
 }
 
+#[test]
+fn a_node_certificate_is_an_administrator_only_on_request() {
+    let mut node = TestNode::start(None);
+    let mut differences = Vec::new();
+    for row in table::rows() {
+        // A node has no account of its own, and may call the node-to-node services in any case.
+        let is_comparable = row.protocol == Protocol::Rpc
+            && !row.body.contains("<me>")
+            && !row.method().full_name().starts_with("annals.internal.");
+        if !is_comparable {
+            continue;
+        }
+        for (letter, login) in [('n', cluster::VIA_NODE), ('a', cluster::AS_NODE)] {
+            let response = node.call(&row, Some(login));
+            let expected = if row.expected[0].contains(letter) {
+                letter
+            } else {
+                '-'
+            };
+            if cell(&row, &response, letter) != expected {
+                differences.push(format!("line {}, {login}: {response:?}", row.line));
+            }
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
 /// Runs all rows on a node whose `$settings` give every permission to `grantee`, and compares one column.
 fn check(column: usize, grantee: Option<&str>) {
     let mut node = TestNode::start(grantee);

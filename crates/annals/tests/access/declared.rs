@@ -1,0 +1,239 @@
+//! Accounts from `users_file`, and clients that read their password from a file.
+
+use annals_client::{Client, Cursor, Expected, Item, NewEvent, Source};
+use tempfile::TempDir;
+
+use super::*;
+use crate::support::{WAIT_TIMEOUT, get};
+
+const ANN: (&str, &str) = ("ann", "canary-of-ann");
+
+/// A users file that declares `ann`, and its password files.
+struct Files(TempDir);
+
+impl Files {
+    /// `more` follows the table of `ann`.
+    fn new(more: &str) -> Files {
+        let files = Files(tempfile::tempdir().expect("a directory"));
+        files.write("admin", ADMIN.1);
+        files.write("ann", &format!("{}\n", ANN.1));
+        files.declare(more);
+        files
+    }
+
+    /// Replaces a file atomically.
+    fn write(&self, name: &str, text: &str) {
+        let part = self.0.path().join("part");
+        fs::write(&part, text).expect("written");
+        fs::rename(part, self.0.path().join(name)).expect("renamed");
+    }
+
+    fn declare(&self, more: &str) {
+        let text = format!("[[user]]\nlogin = 'ann'\npassword_file = 'ann'\n{more}\n");
+        self.write("users.toml", &text);
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.0.path().join(name).display().to_string()
+    }
+
+    /// Starts a cluster in which the first `with_file` of `count` nodes have the users file. The
+    /// first node is the preferred leader.
+    fn start(&self, count: u16, with_file: u16) -> Nodes {
+        let directory = tempfile::tempdir().expect("a directory");
+        let first = free_ports(count);
+        let processes = spawn_cluster(first..first + count, |port| {
+            let node = Serve::new(port, directory.path().join(port.to_string()))
+                .admin_password_file(Path::new(&self.path("admin")))
+                .set(&format!("node_priority={}", u8::from(port == first)))
+                .log_level("info,annals_access=trace,annals_log=trace")
+                .append_log_to(self.path("log"))
+                .kill_on_drop();
+            if port < first + with_file {
+                node.set(&format!("users_file={}", self.path("users.toml")))
+            } else {
+                node
+            }
+        });
+        (first..first + count).for_each(wait_ready);
+        Nodes {
+            processes,
+            first,
+            directory,
+        }
+    }
+}
+
+fn wait_for_gauge(nodes: &Nodes, line: &str) {
+    eventually(line, || {
+        let metrics = get(nodes.first, "/metrics").body;
+        metrics.lines().any(|found| found == line).then_some(())
+    });
+}
+
+/// Returns the number of changes that the users file has caused to the account `ann`.
+fn changes_of_ann(nodes: &Nodes) -> usize {
+    let entries = nodes.audited();
+    let is_change =
+        |entry: &&serde_json::Value| entry["who"] == "$users-file" && entry["on"] == "ann";
+    entries.iter().filter(is_change).count()
+}
+
+fn wait_for_changes_of_ann(nodes: &Nodes, count: usize) {
+    eventually("the account has changed", || {
+        (changes_of_ann(nodes) >= count).then_some(())
+    });
+    assert_eq!(changes_of_ann(nodes), count);
+}
+
+#[test]
+fn declared_accounts_follow_their_files() {
+    let files = Files::new("");
+    let nodes = files.start(1, 1);
+    nodes.append(ANN, "s").exits(0);
+
+    // No API changes a declared account.
+    for arguments in [
+        &["user", "disable", "ann"][..],
+        &[
+            "stream",
+            "append",
+            "$user-ann",
+            "--type",
+            "T",
+            "--data",
+            "{}",
+        ],
+        &["stream", "delete", "$user-ann", "--yes"],
+    ] {
+        let ran = nodes.run(Some(ADMIN), arguments);
+        assert!(ran.code != 0 && ran.err.contains("users_file"), "{ran:?}");
+    }
+
+    // A new password replaces the old one.
+    let rotated = ("ann", "canary-rotated");
+    files.write("ann", rotated.1);
+    wait_for_changes_of_ann(&nodes, 2);
+    nodes.append(rotated, "s").exits(0);
+    assert_ne!(nodes.append(ANN, "s").code, 0);
+
+    // An invalid file changes nothing. Neither does the unchanged file when it returns.
+    files.declare("disabled = true\npassword = 'canary-misplaced'");
+    wait_for_gauge(&nodes, "annals_users_file_invalid 1");
+    nodes.append(rotated, "s").exits(0);
+    files.declare("");
+    wait_for_gauge(&nodes, "annals_users_file_invalid 0");
+
+    // An account that leaves the file is kept, and can be changed again.
+    files.write(
+        "users.toml",
+        "[[user]]\nlogin = 'bob'\npassword_file = 'ann'",
+    );
+    eventually("the new file is applied", || {
+        (nodes.run(Some(ADMIN), &["user", "show", "bob"]).code == 0).then_some(())
+    });
+    nodes.append(rotated, "s").exits(0);
+    nodes.admin(&["user", "disable", "ann"]);
+    assert_eq!(changes_of_ann(&nodes), 2);
+
+    let log = fs::read_to_string(files.path("log")).expect("a log");
+    assert!(log.contains("the users file is invalid"), "{log}");
+    assert!(!log.contains("canary"), "{log}");
+}
+
+#[test]
+fn a_change_through_a_node_without_the_file_is_reverted() {
+    let files = Files::new("");
+    let nodes = files.start(3, 1);
+    wait_for_changes_of_ann(&nodes, 1);
+    let other = nodes.url(nodes.first + 1, Some(ADMIN)) + "&nodePreference=random";
+    eventually("the other node knows the account", || {
+        let ran = run(&["user", "disable", "ann", "--server", &other]);
+        (ran.code == 0).then_some(())
+    });
+    wait_for_changes_of_ann(&nodes, 2);
+    nodes.append(ANN, "s").exits(0);
+}
+
+#[test]
+fn the_users_file_does_not_lock_out_the_last_administrator() {
+    let files = Files::new("groups = ['$admins']");
+    let nodes = files.start(1, 1);
+    nodes.run(Some(ANN), &["user", "disable", "admin"]).exits(0);
+
+    files.declare("");
+    wait_for_gauge(&nodes, "annals_users_file_accounts_blocked 1");
+    nodes.run(Some(ANN), &["user", "enable", "admin"]).exits(0);
+    wait_for_changes_of_ann(&nodes, 2);
+    wait_for_gauge(&nodes, "annals_users_file_accounts_blocked 0");
+    assert_ne!(nodes.run(Some(ANN), &["user", "ls"]).code, 0);
+}
+
+#[test]
+fn a_node_does_not_start_with_an_invalid_users_file() {
+    let files = Files::new("group = 'sales'");
+    let option = format!("users_file={}", files.path("users.toml"));
+    let listen = format!("127.0.0.1:{}", free_ports(1));
+    let data = files.path("data");
+    let ran = run(&[
+        "serve", "--listen", &listen, "--data", &data, "--set", &option,
+    ])
+    .exits(2);
+    assert!(ran.err.contains("line 4: unknown field `group`"), "{ran:?}");
+}
+
+#[test]
+fn a_client_follows_its_password_file() {
+    let files = Files::new("");
+    let nodes = files.start(1, 1);
+    let url = |name| {
+        let path = files.path(name);
+        format!(
+            "kurrentdb://ann@127.0.0.1:{}?tls=false&passwordFile={path}",
+            nodes.first
+        )
+    };
+    let ran = run(&["user", "show", "ann", "--server", &url("missing")]);
+    assert!(
+        ran.code != 0 && ran.err.contains("cannot use passwordFile"),
+        "{ran:?}"
+    );
+
+    // The clients have separate connections, so that each has to notice the rotation itself.
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let writer = Client::from_connection_string(&url("ann")).expect("valid");
+    let reader = Client::from_connection_string(&url("ann")).expect("valid");
+    let append = || {
+        let events = vec![NewEvent::new("T", true, "{}")];
+        runtime
+            .block_on(writer.append("s", Expected::Any, events))
+            .expect("appended")
+    };
+    let source = Source::Stream {
+        name: "s".to_owned(),
+        from: Cursor::Start,
+        resolve_links: false,
+    };
+    let mut subscription = runtime
+        .block_on(reader.subscribe(source))
+        .expect("subscribed");
+    let mut next_revision = || {
+        let next_event = async {
+            loop {
+                if let Item::Event(resolved) = subscription.next().await.expect("it continues") {
+                    return resolved.event.expect("not a link").revision;
+                }
+            }
+        };
+        runtime
+            .block_on(async { tokio::time::timeout(WAIT_TIMEOUT, next_event).await })
+            .expect("an event")
+    };
+    append();
+    assert_eq!(next_revision(), 0);
+
+    files.write("ann", "rotated");
+    wait_for_changes_of_ann(&nodes, 2);
+    append();
+    assert_eq!(next_revision(), 1);
+}
