@@ -13,12 +13,20 @@ pub(super) fn id(status: &StatusReply, named: &str) -> Result<u64, Failure> {
     Ok(node(status, named)?.id)
 }
 
+/// Returns a name up to its first dot.
+fn first_label(name: &str) -> &str {
+    name.split_once('.').map_or(name, |(label, _)| label)
+}
+
 /// Returns the member with this id, name or address.
+///
+/// The first label of a name also matches. A restored node is named after its host, such as
+/// `annals-0.annals-headless.annals.svc`, but operators know it as `annals-0`.
 pub(super) fn node<'a>(status: &'a StatusReply, named: &str) -> Result<&'a Node, Failure> {
     let id: Option<u64> = named.parse().ok();
     let is_match = |node: &&Node| match id {
         Some(id) => node.id == id,
-        None => node.name == named || node.address == named,
+        None => node.name == named || node.address == named || first_label(&node.name) == named,
     };
     let matches: Vec<&Node> = status.nodes.iter().filter(is_match).collect();
     match matches[..] {
@@ -69,6 +77,18 @@ mod tests {
             assert_eq!(id(&status(), named).expect("known"), 1);
         }
         assert_eq!(id(&status(), "99").expect("the leader decides"), 99);
+    }
+
+    #[test]
+    fn a_restored_node_is_found_by_the_name_of_its_pod() {
+        let mut status = status();
+        status.nodes[0].name = "annals-0.annals-headless.annals.svc".to_owned();
+        assert_eq!(id(&status, "annals-0").expect("the first label"), 1);
+        node(&status, "annals").expect_err("only a part of the label");
+
+        // While the node is being replaced, the name must not silently select its successor.
+        status.nodes[1].name = "annals-0".to_owned();
+        node(&status, "annals-0").expect_err("ambiguous");
     }
 
     #[test]
