@@ -41,6 +41,12 @@ pub use generated::*;
 /// `google.protobuf.FileDescriptorSet` without comments. For gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
+/// The keepalive options of every connection string that Annals suggests for another machine.
+///
+/// The values are milliseconds, and are the defaults of most official clients. The Python client
+/// has no default, and without them waits for many minutes if its node's machine dies.
+pub const KEEP_ALIVE_OPTIONS: &str = "keepAliveInterval=10000&keepAliveTimeout=10000";
+
 // Docs come from the comments in proto/, which explain what needs explaining
 // rather than every field; shape and names come from the contract.
 #[allow(missing_docs, clippy::all, rustdoc::all)]

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use annals_core::limits;
+use annals_proto::KEEP_ALIVE_OPTIONS;
 use serde::de::{DeserializeOwned, IntoDeserializer};
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -558,7 +559,19 @@ impl Config {
     /// Returns the connection string for clients. Over TLS, they also need the CA, unless their
     /// system trusts it.
     pub fn url(&self) -> String {
-        format!("kurrentdb://{}?tls={}", self.own_address(), self.has_tls())
+        let address = self.own_address();
+        let tls = self.has_tls();
+
+        // A client on the same machine cannot outlive that machine, so it needs no keepalive.
+        let is_loopback = address
+            .parse::<SocketAddr>()
+            .is_ok_and(|address| address.ip().is_loopback());
+        let keep_alive = if is_loopback {
+            String::new()
+        } else {
+            format!("&{KEEP_ALIVE_OPTIONS}")
+        };
+        format!("kurrentdb://{address}?tls={tls}{keep_alive}")
     }
 
     /// Returns [`Config::request_timeout_ms`] as a duration.
@@ -614,6 +627,19 @@ mod tests {
     fn a_list_may_be_a_comma_separated_string() {
         let config: Config = serde_json::from_str(r#"{"bootstrap":"a:1, b:2"}"#).expect("reads");
         assert_eq!(config.bootstrap, ["a:1", "b:2"]);
+    }
+
+    #[test]
+    fn the_connection_string_for_another_machine_has_keepalive() {
+        let url = |json| serde_json::from_str::<Config>(json).expect("reads").url();
+        assert_eq!(
+            url(r#"{"listen":"127.0.0.1:2113"}"#),
+            "kurrentdb://127.0.0.1:2113?tls=false"
+        );
+        assert_eq!(
+            url(r#"{"node_address":"annals-1:2113"}"#),
+            "kurrentdb://annals-1:2113?tls=false&keepAliveInterval=10000&keepAliveTimeout=10000"
+        );
     }
 
     #[test]

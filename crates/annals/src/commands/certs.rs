@@ -12,6 +12,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use annals_proto::KEEP_ALIVE_OPTIONS;
 use annals_server::tls::identity::{node_uri, user_uri};
 use anyhow::Context as _;
 use rcgen::{
@@ -324,7 +325,7 @@ fn print_instructions(arguments: &Arguments, nodes: &[String]) {
         eprintln!(
             "  a node     annals serve {listen} --data DIR --bootstrap {address}{cluster} \\\n\
              \x20            --tls-cert {out}/node-{file}.crt --tls-key {out}/node-{file}.key --tls-ca {out}/ca.crt\n\
-             \x20 clients    kurrentdb://{address}?tls=true&tlsCaFile={out}/ca.crt"
+             \x20 clients    kurrentdb://{address}?tls=true&tlsCaFile={out}/ca.crt&{KEEP_ALIVE_OPTIONS}"
         );
     }
     if let Some(user) = arguments.user.first() {

@@ -1,5 +1,6 @@
 //! `/`: the health of the cluster, its members and its load.
 
+use annals_proto::KEEP_ALIVE_OPTIONS;
 use annals_proto::annals::v1::Node;
 use futures::future::{join, join_all};
 use maud::{Markup, html};
@@ -32,7 +33,7 @@ pub(super) async fn page(context: &RequestContext) -> WebPage {
         .map(|node| node.address.as_str())
         .collect();
     let connection_string = format!(
-        "kurrentdb://{}?tls={}",
+        "kurrentdb://{}?tls={}&{KEEP_ALIVE_OPTIONS}",
         addresses.join(","),
         console.options.has_tls
     );
