@@ -14,8 +14,8 @@ another has started:
     node-N/pid          its current process; a restart changes it
     node-N/data, log    its data directory, and the output of all its processes
 
-Nodes listen on 127.0.0.1. They do not inherit variables that start with ANNALS_, because a
-node would read those as settings.
+Nodes listen on 127.0.0.1 by default. They do not inherit variables that start with ANNALS_,
+because a node would read those as settings.
 """
 
 import argparse
@@ -102,7 +102,7 @@ class Node:
         definition = self._definition()
         self.port = definition["port"]
         self.ca_file = definition["ca_file"]
-        self.address = f"{HOST}:{self.port}"
+        self.address = f"{definition['host']}:{self.port}"
         self._child = None
 
     @classmethod
@@ -111,6 +111,8 @@ class Node:
         binary,
         directory,
         *,
+        host=HOST,
+        namespace=None,
         port=None,
         dev=False,
         bootstrap=(),
@@ -122,6 +124,8 @@ class Node:
     ):
         """Defines a node in a new directory, without starting it.
 
+        host:       the IP address to listen on
+        namespace:  the network namespace to run in, by the name that `ip netns` shows
         dev:        run `annals dev` instead of `annals serve`
         bootstrap:  the addresses of all initial members, including this node
         join:       addresses in an existing cluster. With neither this nor `bootstrap`, the
@@ -134,7 +138,7 @@ class Node:
         assert not (dev and (bootstrap or join or certs)), "annals dev runs alone and without TLS"
         directory = Path(directory).absolute()
         port = port or free_ports(1)[0]
-        address = f"{HOST}:{port}"
+        address = f"{host}:{port}"
         ca_file = f"{certs}/ca.crt" if certs else None
 
         if dev:
@@ -142,8 +146,8 @@ class Node:
         else:
             arguments = ["serve", "--listen", address, "--node-address", address]
             if certs:
-                arguments += ["--tls-cert", f"{certs}/node-{HOST}.crt"]
-                arguments += ["--tls-key", f"{certs}/node-{HOST}.key"]
+                arguments += ["--tls-cert", f"{certs}/node-{host}.crt"]
+                arguments += ["--tls-key", f"{certs}/node-{host}.key"]
                 arguments += ["--tls-ca", ca_file]
             else:
                 arguments += ["--insecure"]
@@ -160,6 +164,8 @@ class Node:
         definition = {
             "binary": os.path.abspath(shutil.which(binary) or binary),
             "arguments": arguments,
+            "host": host,
+            "namespace": namespace,
             "port": port,
             "ca_file": ca_file,
             "detached": detached,
@@ -227,9 +233,13 @@ class Node:
         """Starts the process and returns at once. The arguments apply to this start only."""
         assert not self.is_running(), f"{self.name} is already running"
         definition = self._definition()
+        command = [definition["binary"], *definition["arguments"], *extra_arguments]
+        if definition["namespace"]:
+            # `ip` replaces itself with the node, so the process id is that of the node.
+            command = ["ip", "netns", "exec", definition["namespace"], *command]
         with self.log.open("ab") as log:
             self._child = subprocess.Popen(
-                [definition["binary"], *definition["arguments"], *extra_arguments],
+                command,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
