@@ -4,6 +4,8 @@
 #   docker compose -f deploy/compose/cluster.yaml up --wait
 #   annals cluster status --server 'kurrentdb://172.30.113.11:2113,172.30.113.12:2113,172.30.113.13:2113?tls=false'
 #
+# Applications add the keepalive options to that string: see docs/guides/clients.md.
+#
 # Clients connect to each node's advertised address. The addresses are therefore fixed,
 # and reachable from the host (on Linux) and from other containers in the network.
 name: annals-cluster
