@@ -1,6 +1,6 @@
 //! Explains to an operator what a node is waiting for.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 
@@ -13,14 +13,13 @@ impl Node {
     ///
     /// This opens a new connection to each peer, and takes a few seconds if one is unreachable.
     pub async fn waiting_for(&self) -> Vec<String> {
-        let status = self.status();
-        let mut reasons = Vec::from_iter(self.pending_step(&status));
+        let mut status = self.status();
 
         // Before there is a membership, the peers are the other initial members.
         let mut peers: BTreeSet<String> = status
             .members
-            .into_iter()
-            .map(|member| member.address)
+            .iter()
+            .map(|member| member.address.clone())
             .collect();
         if peers.is_empty() {
             peers.extend(self.founders().list());
@@ -29,9 +28,20 @@ impl Node {
 
         let checks = peers.iter().map(|address| async move {
             let why = self.connector().check(address).await.err()?;
-            Some(format!("cannot reach {address} ({why})"))
+            Some((address, why))
         });
-        reasons.extend(join_all(checks).await.into_iter().flatten());
+        let unreachable: BTreeMap<&String, String> =
+            join_all(checks).await.into_iter().flatten().collect();
+
+        // A node that has just started still names the leader from before its restart.
+        status
+            .leader
+            .take_if(|(_, address)| unreachable.contains_key(&*address));
+
+        let mut reasons = Vec::from_iter(self.pending_step(&status));
+        for (address, why) in unreachable {
+            reasons.push(format!("cannot reach {address} ({why})"));
+        }
         reasons
     }
 
