@@ -331,6 +331,16 @@ impl AddressBook {
         if reply.address == address {
             return state.match_directory(address, &reply.incarnation);
         }
+
+        // The only node of a cluster may run with another address than its membership records.
+        let is_renamed_member = state
+            .members
+            .iter()
+            .any(|(member, recorded)| member == address && recorded[..] == reply.incarnation[..]);
+        if is_renamed_member {
+            return Match::Exact;
+        }
+
         let has_candidates = state
             .entries
             .get(address)
@@ -552,6 +562,7 @@ mod tests {
         assert_eq!(book.judge("b:1", &reply("b:1", 2)), Match::Exact);
         assert_eq!(book.judge("b:1", &reply("b:1", 3)), Match::AddressOnly);
         assert_eq!(book.judge("b:1", &reply("c:1", 3)), Match::OtherNode);
+        assert_eq!(book.judge("a:1", &reply("renamed:1", 1)), Match::Exact);
         assert_eq!(book.judge("d:1", &reply("d:1", 4)), Match::Exact);
         assert_eq!(book.judge("d:1", &reply("b:1", 2)), Match::Alias);
         book.learn(&from("d:1", 4, "10.0.0.4"), None);
