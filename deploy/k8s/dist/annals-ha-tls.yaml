@@ -820,7 +820,7 @@ spec:
       expr: |
         max by (cluster, job) (increase(annals_raft_leader_changes_total{cluster="annals/annals"}[15m]))
         - (
-          sum by (cluster, job) (changes(annals_start_timestamp_seconds{cluster="annals/annals"}[15m]))
+          2 * sum by (cluster, job) (changes(annals_start_timestamp_seconds{cluster="annals/annals"}[15m]))
           or max by (cluster, job) (annals_raft_leader_changes_total{cluster="annals/annals"}) * 0
         )
         >= 4
@@ -1186,7 +1186,7 @@ spec:
     - expr: |
         count by (cluster, job) (
           group by (cluster, job, instance) (annals_raft_is_leader{cluster="annals/annals"} == 1)
-          and on (cluster, job, instance) (annals_raft_quorum_acked_seconds{cluster="annals/annals"} < 10)
+          and on (cluster, job, instance) (annals_raft_quorum_acked_seconds{cluster="annals/annals"} < 10 or annals_raft_voters{cluster="annals/annals"} == 1)
         )
         or (max by (cluster, job) (annals_raft_voters{cluster="annals/annals"}) * 0)
       record: cluster:annals_leaders:count

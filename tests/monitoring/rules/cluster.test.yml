@@ -499,3 +499,17 @@ tests:
       - expr: ALERTS{alertname="AnnalsOutdatedDisk",severity="critical",alertstate="firing"}
         eval_time: 22m
         exp_samples: []
+
+  - name: a single voter is the leader without any acknowledgement
+    interval: 1m
+    input_series:
+      - series: 'annals_raft_voters{cluster="c",job="annals",instance="n1"}'
+        values: '1x20'
+      - series: 'annals_raft_is_leader{cluster="c",job="annals",instance="n1"}'
+        values: '1x20'
+      - series: 'annals_raft_quorum_acked_seconds{cluster="c",job="annals",instance="n1"}'
+        values: '0+60x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsNoLeader",severity="critical",alertstate="firing"}
+        eval_time: 10m
+        exp_samples: []

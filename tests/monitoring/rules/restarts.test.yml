@@ -271,3 +271,19 @@ tests:
       - expr: max_over_time(ALERTS{alertstate="firing"}[1h])
         eval_time: 34m
         exp_samples: []
+
+  - name: a rolling restart of release 0.2.0, as recorded on Kubernetes
+    interval: 15s
+    input_series:
+      - series: 'annals_raft_leader_changes_total{cluster="c",job="annals",instance="annals-2"}'
+        values: '0 0 1x10 stale 0x4 4 6x100'
+      - series: 'annals_start_timestamp_seconds{cluster="c",job="annals",instance="annals-2"}'
+        values: '0x12 stale 224x106'
+      - series: 'annals_start_timestamp_seconds{cluster="c",job="annals",instance="annals-1"}'
+        values: '0x16 268x103'
+      - series: 'annals_start_timestamp_seconds{cluster="c",job="annals",instance="annals-0"}'
+        values: '0x20 stale 320x98'
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertname="AnnalsFrequentElections",alertstate="firing"}[1h])
+        eval_time: 30m
+        exp_samples: []

@@ -115,7 +115,7 @@ spec:
         expr: |
           max by (cluster, job) (increase(annals_raft_leader_changes_total{cluster="annals/annals"}[15m]))
           - (
-            sum by (cluster, job) (changes(annals_start_timestamp_seconds{cluster="annals/annals"}[15m]))
+            2 * sum by (cluster, job) (changes(annals_start_timestamp_seconds{cluster="annals/annals"}[15m]))
             or max by (cluster, job) (annals_raft_leader_changes_total{cluster="annals/annals"}) * 0
           )
           >= 4

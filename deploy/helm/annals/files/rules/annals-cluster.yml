@@ -101,11 +101,12 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsNotReady.md
 
       - alert: AnnalsFrequentElections
-        # Each restart explains one change, so that a rolling restart does not count.
+        # A rolling restart must not count. Each restart explains two changes, because a node with a higher
+        # priority takes the leadership back, and because releases before 0.3.0 count every change twice.
         expr: |
           max by (cluster, job) (increase(annals_raft_leader_changes_total{cluster=~".*"}[15m]))
           - (
-            sum by (cluster, job) (changes(annals_start_timestamp_seconds{cluster=~".*"}[15m]))
+            2 * sum by (cluster, job) (changes(annals_start_timestamp_seconds{cluster=~".*"}[15m]))
             or max by (cluster, job) (annals_raft_leader_changes_total{cluster=~".*"}) * 0
           )
           >= 4

@@ -26,12 +26,13 @@ groups:
           )
           or (max by (cluster, job) (annals_raft_voters{cluster=~".*"}) * 0)
       # Leaders that a quorum has confirmed recently. A leader that has lost its quorum still
-      # reports itself as the leader.
+      # reports itself as the leader. A single voter needs no confirmation, although releases before
+      # 0.3.0 report that it is overdue.
       - record: cluster:annals_leaders:count
         expr: |
           count by (cluster, job) (
             group by (cluster, job, instance) (annals_raft_is_leader{cluster=~".*"} == 1)
-            and on (cluster, job, instance) (annals_raft_quorum_acked_seconds{cluster=~".*"} < 10)
+            and on (cluster, job, instance) (annals_raft_quorum_acked_seconds{cluster=~".*"} < 10 or annals_raft_voters{cluster=~".*"} == 1)
           )
           or (max by (cluster, job) (annals_raft_voters{cluster=~".*"}) * 0)
       # The number of distinct versions minus one: 0 when all nodes run the same version.
