@@ -306,6 +306,13 @@ def check_alerts(run):
         raise Failed("alerts about a healthy cluster: " + json.dumps(wrong, indent=1))
 
 
+def check_leader_changes(run):
+    """A term has at most one leader, so no node can have seen more leaders than terms."""
+    excess = run.query("annals_raft_leader_changes_total > annals_raft_term")
+    if excess:
+        raise Failed(f"nodes have counted more leader changes than there were terms: {excess}")
+
+
 def check_exposition(run):
     for node in run.nodes:
         text = get(f"http://{node}/metrics")
@@ -340,6 +347,7 @@ def main(root, binary, python):
         run.command("cluster", "transfer-leader")
         asked = check(run, root)
         check_alerts(run)
+        check_leader_changes(run)
         check_exposition(run)
         commands = check_runbooks(run, root)
     except (Failed, runbooks.Broken, launcher.LaunchError) as failed:

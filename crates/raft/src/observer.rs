@@ -32,7 +32,7 @@ pub trait Observer: Send + Sync + 'static {
     fn peer_round_trip(&self, peer: u64, took: Duration) {}
     /// This node started an election.
     fn election_started(&self) {}
-    /// The known leader changed, possibly to none.
+    /// This node has learned of a new leader. Losing a leader is not reported.
     fn leader_changed(&self) {}
     /// A transfer of missing records to a peer ended.
     fn catch_up_sent(&self, peer: u64, succeeded: bool) {}

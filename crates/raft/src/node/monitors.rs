@@ -156,7 +156,8 @@ pub(crate) async fn keep_status(node: Node) {
                 .set_members(running.identity.cluster, membership.membership());
         }
         let now = node.make_status();
-        if now.leader != before.leader {
+        // Every election passes through a time without a leader, which is not a change of its own.
+        if now.leader.is_some() && now.leader != before.leader {
             observer.leader_changed();
         }
         if now.role == Role::Candidate && before.role != Role::Candidate {

@@ -138,8 +138,12 @@ impl RaftMetrics {
         self.voters.set(gauge(voters as u64));
         self.learners
             .set(gauge((status.members.len() - voters) as u64));
-        self.quorum_acked_seconds
-            .set(status.quorum_acked_ago.unwrap_or_default().as_secs_f64());
+        // A single voter is its own quorum, and receives no acknowledgements.
+        let acked_ago = match status.quorum_acked_ago {
+            Some(ago) if voters > 1 => ago.as_secs_f64(),
+            _ => 0.0,
+        };
+        self.quorum_acked_seconds.set(acked_ago);
         // Removed peers must not keep their last values.
         self.peer_match_index.reset();
         self.peer_reachable.reset();
