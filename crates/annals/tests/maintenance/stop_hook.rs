@@ -1,7 +1,7 @@
 //! `annals node drain --local --stopping`, and the drain before a removal.
 
 use std::fs;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use super::support::{eventually, get, run, wait_ready};
 use super::{Voters, locally, ran};
@@ -76,6 +76,22 @@ fn a_hook_waits_while_stopping_would_cost_the_quorum() {
     hook.exits(0);
     assert_eq!(voters.holder(1), Some(1));
     assert_eq!(waiting_seconds(&voters, 1), 0);
+}
+
+#[test]
+fn a_voter_that_has_just_frozen_does_not_count_towards_the_quorum() {
+    let voters = Voters::start(3);
+    let leader = voters.leader(1);
+    let frozen = voters.others(leader)[0];
+    let process = voters.processes[frozen as usize - 1].as_ref();
+    let id = process.expect("it runs").child.id().to_string();
+    let stopped = Command::new("kill").args(["-STOP", &id]).status();
+    assert!(stopped.expect("runs").success());
+
+    // For three seconds, the leader still considers it present.
+    let mut hook = Hook::start(&voters, leader);
+    wait_until_blocked(&voters, leader);
+    assert!(hook.is_running());
 }
 
 #[test]

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use super::intent::StopState;
 
-/// The number of consecutive failed probes before a voter can count as down. One failure proves
-/// little, for example after this process was paused.
+/// The number of consecutive failed probes before anything is concluded from a voter's silence.
+/// Until then, this process may have been paused, and a recent message from the voter may have been
+/// its last.
 const FAILED_PROBES_MIN: u32 = 3;
 
 /// A voter that vanishes without having been stopped gets this many times longer to return. It has
@@ -39,7 +40,7 @@ pub(super) enum Presence {
     Responds(StopState),
     /// It did not respond, but this node or another voter has just heard from it.
     Heard,
-    /// No node has heard from it for a short time.
+    /// It stopped responding a short time ago.
     Silent,
     /// No node has heard from it for a long time.
     Down,
@@ -91,9 +92,11 @@ pub(super) fn presence_without_response(evidence: Evidence, thresholds: Threshol
         Some(StopState::Stopping | StopState::Cleared) | None => thresholds.down_after,
     };
     let was_cleared = evidence.last_state == Some(StopState::Cleared);
-    if silence < thresholds.heard_within && !was_cleared {
+    if evidence.failed_probes < FAILED_PROBES_MIN {
+        Presence::Silent
+    } else if silence < thresholds.heard_within && !was_cleared {
         Presence::Heard
-    } else if silence < down_after || evidence.failed_probes < FAILED_PROBES_MIN {
+    } else if silence < down_after {
         Presence::Silent
     } else {
         Presence::Down
@@ -291,13 +294,14 @@ mod tests {
             presence_without_response(evidence, thresholds)
         };
         assert_eq!(presence(100, None, Some(0)), Heard, "by the leader");
+        assert_eq!(presence(1, None, Some(0)), Silent, "it may have just died");
         assert_eq!(presence(100, None, Some(4)), Silent);
         assert_eq!(presence(2, None, None), Silent);
         assert_eq!(presence(3, None, None), Down);
         assert_eq!(presence(3, None, Some(5)), Down);
 
         let cleared = Some(StopState::Cleared);
-        assert_eq!(presence(1, cleared, Some(0)), Silent, "it has just exited");
+        assert_eq!(presence(3, cleared, Some(0)), Silent, "it has just exited");
         assert_eq!(presence(3, cleared, Some(5)), Down);
 
         let serving = Some(StopState::Serving);
