@@ -71,9 +71,11 @@ class Installation:
 
         def has_all_voters():
             try:
-                members = [node for node in self.status()["nodes"] if not node["replica"]]
+                # Only the leader is in contact with every node.
+                status = self.status(pod=self.leader()["metadata"]["name"])
             except Failure:
                 return False  # A pod's status can be outdated, for example just after its machine has booted.
+            members = [node for node in status["nodes"] if not node["replica"]]
             return len(members) == voters and all(node["voter"] and node["reachable"] for node in members)
 
         wait_for(f"{voters} ready pods of the latest revision", is_rolled_out, seconds, interval=1)
@@ -93,8 +95,8 @@ class Installation:
             pod = ready[0]["metadata"]["name"]
         return self.kubectl("exec", pod, "--", "annals", *arguments, seconds=300)
 
-    def status(self):
-        return json.loads(self.annals("cluster", "status", "--output=json"))
+    def status(self, pod=None):
+        return json.loads(self.annals("cluster", "status", "--output=json", pod=pod))
 
     def leader(self):
         """The leader's pod."""
@@ -103,7 +105,11 @@ class Installation:
             status = self.status()
             return next((node["name"] for node in status["nodes"] if node["id"] == status["leader"]), None)
 
-        return self.pod(wait_for("a leader", leader_name, interval=2))
+        # A restored node is named after its full host name.
+        name = wait_for("a leader", leader_name, interval=2)
+        pod = self.pod(name.split(".")[0])
+        require(pod, f"the leader {name} has no pod")
+        return pod
 
     def require_equal_logs(self):
         """Requires that all nodes have the same events. A client reads back from only one of them."""
