@@ -41,6 +41,17 @@ impl Wanted {
         }
     }
 
+    /// Returns true if the request starts at the end, wherever that is when it is sent. This is the
+    /// case until a subscription from [`Cursor::End`] has delivered an event.
+    fn starts_at_end(&self) -> bool {
+        match self {
+            Wanted::Source(Source::Stream { from, .. } | Source::All { from, .. }, _) => {
+                matches!(from, Cursor::End)
+            }
+            Wanted::Query(_) => false,
+        }
+    }
+
     /// Moves the start of the request past a delivered item.
     fn advance(&mut self, item: &Item) {
         let original = match item {
@@ -103,8 +114,11 @@ impl Subscription {
                 Err(error) if error.kind() == Kind::Unavailable || is_broken(&error) => {
                     self.resume(error).await?
                 }
-                // The server ends a subscription when its password changes.
-                Err(error @ Error::Unauthenticated) if self.client.has_password_file() => {
+                // The server ends a subscription when its password changes, at the latest with the
+                // next event. Starting at the end again would skip that event.
+                Err(error @ Error::Unauthenticated)
+                    if self.client.has_password_file() && !self.wanted.starts_at_end() =>
+                {
                     self.resume(error).await?
                 }
                 Err(error) => return Err(error),

@@ -232,8 +232,37 @@ fn a_client_follows_its_password_file() {
     append();
     assert_eq!(next_revision(), 0);
 
+    let from_end = Source::Stream {
+        name: "s".to_owned(),
+        from: Cursor::End,
+        resolve_links: false,
+    };
+    let mut without_position = runtime
+        .block_on(
+            Client::from_connection_string(&url("ann"))
+                .expect("valid")
+                .subscribe(from_end),
+        )
+        .expect("subscribed");
+
     files.write("ann", "rotated");
     wait_for_changes_of_ann(&nodes, 2);
     append();
     assert_eq!(next_revision(), 1);
+
+    // This one cannot resume without skipping the event, so it reports the error.
+    let failure = async {
+        loop {
+            if let Err(error) = without_position.next().await {
+                return error;
+            }
+        }
+    };
+    let error = runtime
+        .block_on(async { tokio::time::timeout(WAIT_TIMEOUT, failure).await })
+        .expect("an error");
+    assert!(
+        matches!(error, annals_client::Error::Unauthenticated),
+        "{error}"
+    );
 }
