@@ -6,7 +6,7 @@ use backon::{BackoffBuilder as _, ExponentialBuilder};
 
 use crate::error::Kind;
 use crate::events::{Place, Query};
-use crate::read::{Cursor, Item, Source};
+use crate::read::{Cursor, Direction, Item, ReadOptions, Source};
 use crate::{Client, Error, Reading};
 
 /// The delays before the attempts to resubscribe. Together they take about half a minute, which is longer than an
@@ -22,6 +22,9 @@ pub struct Subscription {
     client: Client,
     /// The request with which to resubscribe. It starts after the last delivered item.
     wanted: Wanted,
+    /// For a subscription from [`Cursor::End`]: where the end was just before it was opened. `None`
+    /// for other subscriptions, and if the end could not be read.
+    original_end: Option<Cursor>,
     reading: Reading,
 }
 
@@ -41,14 +44,16 @@ impl Wanted {
         }
     }
 
-    /// Returns true if the request starts at the end, wherever that is when it is sent. This is the
-    /// case until a subscription from [`Cursor::End`] has delivered an event.
-    fn starts_at_end(&self) -> bool {
+    /// Returns the start of the request if it is "the end", wherever that is when it is sent. This is
+    /// the case until a subscription from [`Cursor::End`] has delivered an event.
+    fn floating_start(&mut self) -> Option<&mut Cursor> {
         match self {
-            Wanted::Source(Source::Stream { from, .. } | Source::All { from, .. }, _) => {
-                matches!(from, Cursor::End)
+            Wanted::Source(Source::Stream { from, .. } | Source::All { from, .. }, _)
+                if *from == Cursor::End =>
+            {
+                Some(from)
             }
-            Wanted::Query(_) => false,
+            Wanted::Source(..) | Wanted::Query(_) => None,
         }
     }
 
@@ -85,11 +90,21 @@ impl Wanted {
 }
 
 impl Subscription {
-    pub(crate) async fn open(client: Client, wanted: Wanted) -> Result<Self, Error> {
+    pub(crate) async fn open(client: Client, mut wanted: Wanted) -> Result<Self, Error> {
+        // The protocol does not report where "the end" is. Look it up first, so that a failure before
+        // the first event can resume there. If the lookup fails, subscribing reports the reason.
+        let mut original_end = None;
+        if wanted.floating_start().is_some()
+            && let Wanted::Source(source, _) = &wanted
+        {
+            original_end = current_end(&client, source).await.ok();
+        }
+
         let reading = wanted.open(&client).await?;
         Ok(Subscription {
             client,
             wanted,
+            original_end,
             reading,
         })
     }
@@ -114,11 +129,8 @@ impl Subscription {
                 Err(error) if error.kind() == Kind::Unavailable || is_broken(&error) => {
                     self.resume(error).await?
                 }
-                // The server ends a subscription when its password changes, at the latest with the
-                // next event. Starting at the end again would skip that event.
-                Err(error @ Error::Unauthenticated)
-                    if self.client.has_password_file() && !self.wanted.starts_at_end() =>
-                {
+                // The server ends a subscription when its password changes.
+                Err(error @ Error::Unauthenticated) if self.client.has_password_file() => {
                     self.resume(error).await?
                 }
                 Err(error) => return Err(error),
@@ -127,6 +139,14 @@ impl Subscription {
     }
 
     async fn resume(&mut self, mut cause: Error) -> Result<(), Error> {
+        // Starting at the new end would skip the events that were appended in the meantime.
+        if let Some(start) = self.wanted.floating_start() {
+            match self.original_end {
+                Some(original_end) => *start = original_end,
+                None => return Err(cause),
+            }
+        }
+
         for delay in BACKOFF.build() {
             self.client.disconnect().await;
             tokio::time::sleep(delay).await;
@@ -141,6 +161,40 @@ impl Subscription {
             }
         }
         Err(cause)
+    }
+}
+
+/// Returns the cursor after which the next event of `source` will be.
+async fn current_end(client: &Client, source: &Source) -> Result<Cursor, Error> {
+    // Without the filter, the read ends at the first event that it finds.
+    let mut unfiltered = source.clone();
+    if let Source::All { filter, .. } = &mut unfiltered {
+        *filter = None;
+    }
+    let last_event = ReadOptions {
+        source: unfiltered,
+        direction: Direction::Backwards,
+        count: 1,
+    };
+
+    let mut reading = match client.read(last_event).await {
+        Err(Error::StreamNotFound(_)) => return Ok(Cursor::Start),
+        result => result?,
+    };
+    loop {
+        let resolved = match reading.next().await {
+            Ok(Some(Item::Event(resolved))) => resolved,
+            Ok(Some(_)) => continue,
+            Ok(None) | Err(Error::StreamNotFound(_)) => return Ok(Cursor::Start),
+            Err(error) => return Err(error),
+        };
+        let event = resolved
+            .original()
+            .ok_or(Error::Protocol("a read returned an empty event"))?;
+        return Ok(match source {
+            Source::Stream { .. } => Cursor::At(event.revision),
+            Source::All { .. } => Cursor::At(event.position),
+        });
     }
 }
 

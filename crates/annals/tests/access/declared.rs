@@ -250,19 +250,16 @@ fn a_client_follows_its_password_file() {
     append();
     assert_eq!(next_revision(), 1);
 
-    // This one cannot resume without skipping the event, so it reports the error.
-    let failure = async {
+    // This one had delivered nothing. It resumes where the end was, and not at the new end.
+    let first_event = async {
         loop {
-            if let Err(error) = without_position.next().await {
-                return error;
+            if let Item::Event(resolved) = without_position.next().await.expect("it continues") {
+                return resolved.event.expect("not a link").revision;
             }
         }
     };
-    let error = runtime
-        .block_on(async { tokio::time::timeout(WAIT_TIMEOUT, failure).await })
-        .expect("an error");
-    assert!(
-        matches!(error, annals_client::Error::Unauthenticated),
-        "{error}"
-    );
+    let revision = runtime
+        .block_on(async { tokio::time::timeout(WAIT_TIMEOUT, first_event).await })
+        .expect("an event");
+    assert_eq!(revision, 1);
 }
