@@ -123,7 +123,7 @@ def external_access():
     _wait_until_served(installation, host, public_ca)
 
     # The external client trusts only the public CA, and the internal one only the cluster's.
-    access = Access(documented.replace("+discover", "").replace("annals.annals.svc", host), public_ca)
+    access = Access(documented.replace("annals.annals.svc", host), public_ca)
     external = Load().start(access)
     with installation.under_load(), steps.all_pods_replaced(installation):
         guide.run("restart")
