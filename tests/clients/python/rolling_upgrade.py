@@ -1,7 +1,7 @@
 """Three nodes are rolled to a newer release, back, and forth again, while an application writes and reads.
 
 tests/upgrade/run starts it. The application does not repeat anything: each error that the official client
-passes on is a failure. The exception is a mistake of 0.1.0, which names its successor before that leads.
+passes on is a failure.
 """
 
 import os
@@ -13,11 +13,11 @@ from pathlib import Path
 
 import launcher
 from kurrentdbclient import KurrentDBClient, NewEvent, StreamState
-from kurrentdbclient.exceptions import NodeIsNotLeaderError
 
 URL, OLDER, NEWER = (os.environ[f"ANNALS_{name}"] for name in ("URL", "OLDER", "NEWER"))
 cluster = launcher.Cluster(os.environ["ANNALS_CLUSTER_DIR"])
-stop, older_leaves, durations, misled = threading.Event(), threading.Event(), [], []
+stop = threading.Event()
+durations = []
 
 
 def write(stream):
@@ -25,13 +25,7 @@ def write(stream):
     while not stop.is_set():
         event, began = NewEvent(type="Counted", data=b"{}"), time.monotonic()
         expected = len(ids) - 1 if ids else StreamState.NO_STREAM
-        try:
-            client.append_to_stream(stream, current_version=expected, events=event)
-        except NodeIsNotLeaderError:
-            if not older_leaves.is_set():
-                raise
-            misled.append(stream)
-            continue
+        client.append_to_stream(stream, current_version=expected, events=event)
         durations.append(time.monotonic() - began)
         ids.append(event.id)
         assert client.get_stream(stream, backwards=True, limit=1)[0].id == event.id
@@ -47,14 +41,11 @@ def runs(node, program):
 def roll(program):
     for node in cluster.nodes:
         time.sleep(2)
-        if runs(node, OLDER):
-            older_leaves.set()
         subprocess.run([NEWER, "node", "drain", "--server", node.url], check=True, stdout=subprocess.DEVNULL)
         node.stop(timeout=60)
         node.set_binary(program)
         cluster.start()
         assert runs(node, program)
-        older_leaves.clear()
 
 
 def phase(name, work):
@@ -74,8 +65,8 @@ with ThreadPoolExecutor() as pool:
         phase("to the newer release", lambda: roll(NEWER))
         phase("back", lambda: roll(OLDER))
         phase("to the newer one again", lambda: roll(NEWER))
-        phase("raising the rules", lambda: subprocess.check_output([NEWER, "cluster", "raise"]))
+        phase("raising the cluster version", lambda: subprocess.check_output([NEWER, "cluster", "raise"]))
     finally:
         stop.set()
         written = sum(writer.result() for writer in writers)
-print(f"{written:,} appends are there, once and in order; {len(misled)} more were rejected when 0.1.0 handed over")
+print(f"{written:,} appends are there, once and in order")
