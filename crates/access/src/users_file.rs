@@ -6,7 +6,8 @@
 //!
 //! # Invariants
 //! - The declaration in use is valid as a whole. An invalid file is an error at startup. Later it
-//!   is reported, and the previous declaration remains in use.
+//!   is reported, and this node changes no account until the file is valid again. Its previous
+//!   declaration may be outdated, and could undo a revocation that another leader has applied.
 //! - The admission gate rejects other changes to a declared account. A change that passes a node
 //!   with a different file is reverted, and that is logged and audited.
 //! - An account that leaves the file is neither changed nor deleted.
@@ -58,7 +59,7 @@ impl UsersFile {
 
     /// Returns true while the files cannot be used, so that their changes have no effect.
     pub fn is_invalid(&self) -> bool {
-        self.is_invalid.load(Ordering::Relaxed)
+        self.is_invalid.load(Ordering::Acquire)
     }
 
     /// Returns the number of accounts that cannot be made to match their declaration. It is 0
@@ -92,7 +93,7 @@ impl UsersFile {
             let Ok(loaded) = tokio::task::spawn_blocking(move || parse::load(&path)).await else {
                 return;
             };
-            let was_invalid = self.is_invalid.swap(loaded.is_err(), Ordering::Relaxed);
+            let was_invalid = self.is_invalid();
             let file = self.path.display();
             match loaded {
                 Ok(accounts) => {
@@ -103,14 +104,17 @@ impl UsersFile {
                         self.declared.send_replace(Arc::new(accounts));
                         tracing::info!(%file, users, "loaded the users file");
                     }
+                    // Only now, so that the leader cannot apply the previous declaration.
+                    self.is_invalid.store(false, Ordering::Release);
                 }
                 Err(error) => {
+                    self.is_invalid.store(true, Ordering::Release);
                     let error = error.to_string();
                     if last_logged.as_ref() != Some(&error) {
                         tracing::error!(
                             %file,
                             error,
-                            "the users file is invalid; keeping the previous declaration"
+                            "the users file is invalid; this node changes no account until it is fixed"
                         );
                         last_logged = Some(error);
                     }

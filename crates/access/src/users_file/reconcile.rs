@@ -7,6 +7,7 @@
 //!   changes.
 //! - Each write expects the revision that was compared. A leader that was replaced therefore cannot
 //!   overwrite a change that it has not seen.
+//! - No pass starts while this node's file is invalid.
 //! - No write disables or demotes the last administrator.
 
 use std::collections::HashMap;
@@ -68,6 +69,10 @@ pub(super) async fn run(access: &Access, file: &UsersFile) {
     let mut declared = file.declared.subscribe();
     let mut last_failure = None;
     loop {
+        if file.is_invalid() {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            continue;
+        }
         let accounts = declared.borrow_and_update().clone();
         match reconciler.pass(&accounts).await {
             Ok(()) => {

@@ -156,6 +156,29 @@ fn a_change_through_a_node_without_the_file_is_reverted() {
 }
 
 #[test]
+fn a_leader_with_an_invalid_file_does_not_undo_a_revocation() {
+    let files = Files::new("");
+    let nodes = files.start(3, 1);
+    wait_for_changes_of_ann(&nodes, 1);
+    files.write("users.toml", "garbage");
+    wait_for_gauge(&nodes, "annals_users_file_invalid 1");
+
+    let other = nodes.url(nodes.first + 1, Some(ADMIN)) + "&nodePreference=random";
+    eventually("the other node knows the account", || {
+        let ran = run(&["user", "disable", "ann", "--server", &other]);
+        (ran.code == 0).then_some(())
+    });
+
+    // The leader compares the accounts once a second, so this gives it three opportunities.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    assert_eq!(changes_of_ann(&nodes), 1);
+
+    // With a valid file, it applies the declaration again.
+    files.declare("");
+    wait_for_changes_of_ann(&nodes, 2);
+}
+
+#[test]
 fn the_users_file_does_not_lock_out_the_last_administrator() {
     let files = Files::new("groups = ['$admins']");
     let nodes = files.start(1, 1);
