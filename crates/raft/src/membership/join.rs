@@ -18,7 +18,8 @@
 //!
 //! The nodes that respond at `announce_to` are additional seeds ([`crate::membership::discovery`]).
 //! They can always lead to an existing cluster. They count as founders, and make up for a name
-//! without records, only once the census is complete ([`merge_census`]).
+//! without records, only once the census is complete ([`merge_census`]). A sole founder always
+//! waits for the records.
 //!
 //! This cannot detect an existing cluster if no seed leads to any of its members.
 
@@ -159,7 +160,10 @@ async fn discover(node: &Node) -> (String, Duration) {
     let is_complete = census.is_complete() && node.inner.census.borrow().is_complete();
     merge_census(&mut seen, sampled, is_complete);
     let mut missing = resolved.missing;
-    if !is_complete {
+    // A sole founder needs no other node's agreement, so it does not rely on the census: a few
+    // seconds in which `announce_to` leads only to itself would create a second cluster.
+    let is_sole_founder = node.config().expect == 1;
+    if !is_complete || is_sole_founder {
         missing.extend(resolved.empty);
     }
 

@@ -270,7 +270,7 @@ fn print_instructions(status: &StatusReply, desired: usize) {
     let seeds: Vec<&str> = members.iter().map(|node| node.address.as_str()).collect();
     eprintln!(
         "The cluster has {} of {desired} nodes. Start {} more with empty data directories:\n  \
-         Kubernetes  helm upgrade --set replicaCount={desired}, or `replicas: {desired}` in the manifest\n  \
+         Kubernetes  helm upgrade --set replicaCount={desired} (for manifests, see the Kubernetes guide)\n  \
          elsewhere   annals serve --data DIR --listen IP:PORT --node-address HOST:PORT --join {}",
         members.len(),
         desired - members.len(),
