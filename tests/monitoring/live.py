@@ -272,6 +272,10 @@ def check(run, root):
                 del left[where]
         return not left
 
+    # On a busy machine, the first pass over all queries can take longer than the timeout. A query
+    # that falls into an election would then never be repeated.
+    with contextlib.suppress(OSError):
+        filled()
     try:
         wait("data for every panel and recorded series", FILLED_TIMEOUT, filled)
     except Failed as failed:
