@@ -5,6 +5,7 @@
 //! entries. This node shows its own certificate for the same check by the peer.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use annals_raft::{Connect, Secured};
@@ -15,6 +16,7 @@ use tokio_rustls::TlsConnector;
 
 use super::mismatch::{Diagnosed, Mismatch, MismatchLog};
 use super::{ClientIdentity, Tls};
+use crate::address::is_loopback;
 use crate::config::Config;
 
 /// Returns the transport to other nodes: TLS, if that is configured. Without TLS, it connects
@@ -61,6 +63,16 @@ struct WithoutTls {
 }
 
 impl Connect for WithoutTls {
+    fn resolve<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        Box::pin(async move {
+            // The missing TLS is the reason to report, whether or not the name exists.
+            if self.is_loopback_only && !is_loopback(address) {
+                return Err(DialError::TlsRequired(address.to_owned()).into());
+            }
+            Ok(tokio::net::lookup_host(address).await?.collect())
+        })
+    }
+
     fn secure<'a>(
         &'a self,
         host: &'a str,
