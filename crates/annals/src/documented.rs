@@ -166,8 +166,9 @@ fn rejection(words: &[String]) -> Option<String> {
         .try_fold(Cli::command(), |command, word| {
             command.find_subcommand(word).cloned()
         });
+    let stands_for_any_command = matches!(words, [_, only] if only == "…");
     // The text names the command and does not run it.
-    if known.is_some() {
+    if known.is_some() || stands_for_any_command {
         return None;
     }
     let has_omission = words.iter().any(|word| word.contains('…'));
