@@ -609,11 +609,19 @@ fn of_members(commands: &mut Commands, directory: &Path) {
     lost.running.child.kill().expect("our child");
     lost.running.child.wait().expect("our child");
     let new = Node::serve(directory, "new", &[]);
-    commands.at(
-        &server,
-        "cluster replace",
-        &["lost", "--with", &new.address(), "--yes"],
-    );
+    // The command is rejected for as long as the cluster still considers the killed node running.
+    let address = new.address();
+    eventually("the lost node can be replaced", || {
+        let ran = run(&[
+            "cluster", "replace", "lost", "--with", &address, "--yes", "-o", "json", "--server",
+            &server,
+        ]);
+        if ran.code != 0 {
+            return None;
+        }
+        commands.check("cluster replace", ran);
+        Some(())
+    });
     // This removes the only voter, which first makes the other node a voter.
     wait_ready(new.running.port);
     commands.at(&url(new.running.port), "cluster scale", &["1", "--yes"]);
