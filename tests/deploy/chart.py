@@ -26,6 +26,38 @@ NO_TLS = "tls.mode=disabled"
 RESTORE = "restore.enabled=true,bootstrap=false,restore.source=s3://b"
 EXTERNAL = "externalAccess.hostnames={e.example.net},externalAccess.service.enabled=true"
 
+# Every value that names something, and the features that render it.
+NAMES = """
+nameOverride: NAME
+imagePullSecrets: [{ name: NAME }]
+serviceAccount: { name: NAME }
+priorityClassName: NAME
+persistence: { storageClass: NAME }
+tls: { mode: existingSecret, existingSecret: NAME, public: { existingSecret: NAME } }
+auth:
+  admin: { existingSecret: NAME, passwordKey: NAME }
+  users: [{ login: NAME, existingSecret: NAME, passwordKey: NAME }]
+externalAccess:
+  hostnames: [NAME]
+  service: { enabled: true, loadBalancerClass: NAME }
+  ingress: { enabled: true, className: NAME }
+  gateway: { enabled: true, parentRefs: [{ name: NAME }] }
+readReplicas: { count: 1, persistence: { storageClass: NAME } }
+backup: { enabled: true, existingSecret: NAME, account: { existingSecret: NAME } }
+bootstrap: false
+restore: { enabled: true, existingSecret: NAME, backupId: NAME }
+connectors:
+  enabled: true
+  account: { existingSecret: NAME }
+  filesSecret: NAME
+  envSecret: NAME
+  s3Buckets: [NAME]
+  extraArgs: [NAME]
+monitoring:
+  cluster: NAME
+  podMonitor: { enabled: true, basicAuthSecret: NAME }
+"""
+
 
 def setUpModule():
     shutil.copytree(ROOT / "deploy/helm/annals", CHART)
@@ -213,6 +245,21 @@ class Objects(unittest.TestCase):
         restore = render(values=ROOT / "tests/deploy/values/existing-secrets.yaml")
         arguments = pod(find(restore, "Job", "annals-restore"))["spec"]["containers"][0]["args"]
         self.assertIn("--to-position=10000000000", arguments)
+
+    def test_a_name_that_looks_like_another_type_stays_a_string(self):
+        def render_with(name, has_prefix):
+            values = yaml.safe_load(NAMES.replace("NAME", json.dumps(name)))
+            if has_prefix:
+                values["fullnameOverride"] = name
+            file = Path(WORK.name) / "names.json"
+            file.write_text(json.dumps(values))
+            return json.dumps(render(namespace=name, values=file))
+
+        # A prefix that starts with a digit is replaced, so only a word can be the whole name of an object.
+        for name, has_prefix in [("123", False), ("no", True), ("null", True)]:
+            with self.subTest(name):
+                expected = render_with("ordinary", has_prefix).replace("ordinary", name)
+                self.assertEqual(json.loads(render_with(name, has_prefix)), json.loads(expected))
 
     def test_releases_in_one_namespace_have_valid_names_and_share_nothing(self):
         names = set()

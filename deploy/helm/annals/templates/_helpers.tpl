@@ -1,6 +1,8 @@
 {{/*
 Names, labels and the parts that all pods share. Unless a template says otherwise, its argument is
 the root context. A template that answers a question returns "true" or the empty string.
+
+Quote every scalar that can consist of a value alone: 123, no and null are valid names.
 */}}
 
 {{- define "annals.name" -}}
@@ -60,7 +62,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{/* The name, namespace and labels of an object. Argument: (list ROOT SUFFIX COMPONENT). */}}
 {{- define "annals.metadata" -}}
 {{- $root := index . 0 -}}
-name: {{ include "annals.fullname" $root }}{{ index . 1 }}
+name: {{ print (include "annals.fullname" $root) (index . 1) | quote }}
 namespace: {{ $root.Release.Namespace | quote }}
 labels:
   {{- include "annals.labels" $root | nindent 2 }}
@@ -234,12 +236,12 @@ contain the node's key. Argument: (list ROOT LOGIN).
     defaultMode: 288 # 0440
     sources:
       - secret:
-          name: {{ include "annals.nodeSecret" $root }}
+          name: {{ include "annals.nodeSecret" $root | quote }}
           items: [{ key: ca.crt, path: ca.crt }]
       {{- range include "annals.accounts" $root | fromJsonArray }}
       {{- if eq .login $login }}
       - secret:
-          name: {{ .secret }}
+          name: {{ quote .secret }}
           items: [{ key: {{ quote .passwordKey }}, path: password }]
       {{- end }}
       {{- end }}
@@ -279,10 +281,11 @@ priorityClassName: {{ quote . }}
 {{/* The fields that all containers have. */}}
 {{- define "annals.container" -}}
 {{- $image := .Values.image }}
+{{- $tag := include "annals.text" ($image.tag | default .Chart.AppVersion) }}
 {{- if $image.digest -}}
-image: {{ $image.repository }}@{{ $image.digest }}
+image: {{ printf "%s@%s" $image.repository $image.digest | quote }}
 {{- else -}}
-image: {{ $image.repository }}:{{ include "annals.text" ($image.tag | default .Chart.AppVersion) }}
+image: {{ printf "%s:%s" $image.repository $tag | quote }}
 {{- end }}
 imagePullPolicy: {{ $image.pullPolicy }}
 securityContext:

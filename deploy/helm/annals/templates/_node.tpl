@@ -169,7 +169,7 @@ volumeMounts:
 {{- if include "annals.tls" $root }}
 - name: tls
   secret:
-    secretName: {{ include "annals.nodeSecret" $root }}
+    secretName: {{ include "annals.nodeSecret" $root | quote }}
     defaultMode: 288 # 0440
 {{- if eq (index . 1) "voter" }}
 - name: users
@@ -184,13 +184,13 @@ volumeMounts:
       {{- end }}
       {{- range include "annals.accounts" $root | fromJsonArray }}
       - secret:
-          name: {{ .secret }}
+          name: {{ quote .secret }}
           items: [{ key: {{ quote .passwordKey }}, path: "{{ .login }}.password" }]
       {{- end }}
 {{- with include "annals.publicSecret" $root }}
 - name: public
   secret:
-    secretName: {{ . }}
+    secretName: {{ quote . }}
     defaultMode: 288 # 0440
 {{- end }}
 {{- end }}

@@ -32,7 +32,7 @@ spec:
             app.kubernetes.io/component: backup
         spec:
           restartPolicy: Never
-          serviceAccountName: {{ include "annals.serviceAccountName" $ }}
+          serviceAccountName: {{ include "annals.serviceAccountName" $ | quote }}
           {{- include "annals.pod" (list $ $.Values) | nindent 10 }}
           containers:
             - name: backup
@@ -49,7 +49,7 @@ spec:
                 {{- end }}
               {{- with $settings.existingSecret }}
               envFrom:
-                - secretRef: { name: {{ . }} }
+                - secretRef: { name: {{ quote . }} }
               {{- end }}
               env:
                 {{- include "annals.namespaceEnv" $ | nindent 16 }}

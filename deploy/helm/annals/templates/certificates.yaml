@@ -44,7 +44,7 @@ kind: Certificate
 metadata:
   {{- include "annals.metadata" (list . "-node" "") | nindent 2 }}
 spec:
-  secretName: {{ include "annals.nodeSecret" . }}
+  secretName: {{ include "annals.nodeSecret" . | quote }}
   duration: {{ $settings.duration }}
   renewBefore: {{ $settings.renewBefore }}
   privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
@@ -91,7 +91,7 @@ kind: Certificate
 metadata:
   {{- include "annals.metadata" (list $ "-public" "") | nindent 2 }}
 spec:
-  secretName: {{ include "annals.publicSecret" $ }}
+  secretName: {{ include "annals.publicSecret" $ | quote }}
   privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
   usages: [digital signature, server auth]
   dnsNames:

@@ -27,7 +27,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ include "annals.serviceAccountName" . }}
+      serviceAccountName: {{ include "annals.serviceAccountName" . | quote }}
       {{- include "annals.pod" (list . $settings) | nindent 6 }}
       {{- with $settings.affinity }}
       affinity:
@@ -46,13 +46,13 @@ spec:
           args:
             - run
             - --listen=0.0.0.0:2120
-            - --log-format={{ .Values.config.log_format | default "text" }}
+            - {{ print "--log-format=" (.Values.config.log_format | default "text") | quote }}
             {{- range $settings.extraArgs }}
             - {{ quote . }}
             {{- end }}
           {{- with $settings.envSecret }}
           envFrom:
-            - secretRef: { name: {{ . }} }
+            - secretRef: { name: {{ quote . }} }
           {{- end }}
           env:
             {{- include "annals.namespaceEnv" . | nindent 12 }}
@@ -106,7 +106,7 @@ spec:
         # Definitions can read every file here, so the worker's own password is elsewhere.
         - name: secrets
           secret:
-            secretName: {{ . }}
+            secretName: {{ quote . }}
             defaultMode: 288 # 0440
             optional: true
         {{- end }}

@@ -55,7 +55,7 @@ spec:
           - path: /
             pathType: Prefix
             backend:
-              service: { name: {{ $fullname }}, port: { name: grpc } }
+              service: { name: {{ quote $fullname }}, port: { name: grpc } }
     {{- end }}
 {{- end }}
 {{- if $settings.gateway.enabled }}
@@ -74,7 +74,7 @@ spec:
   hostnames:
     {{- toYaml $settings.hostnames | nindent 4 }}
   rules:
-    - backendRefs: [{ name: {{ $fullname }}, port: 2113 }]
+    - backendRefs: [{ name: {{ quote $fullname }}, port: 2113 }]
 {{- end }}
 {{- if and .Values.networkPolicy.enabled (include "annals.externalAccess" .) }}
 ---

@@ -34,7 +34,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ include "annals.serviceAccountName" . }}
+      serviceAccountName: {{ include "annals.serviceAccountName" . | quote }}
       {{- include "annals.pod" (list . $settings) | nindent 6 }}
       # The quorum never depends on a replica, so it only needs time to redirect its clients.
       terminationGracePeriodSeconds: 120

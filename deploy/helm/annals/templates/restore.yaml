@@ -36,7 +36,7 @@ spec:
         app.kubernetes.io/component: backup
     spec:
       restartPolicy: Never
-      serviceAccountName: {{ include "annals.serviceAccountName" . }}
+      serviceAccountName: {{ include "annals.serviceAccountName" . | quote }}
       {{- include "annals.pod" (list . .Values) | nindent 6 }}
       {{- with .Values.affinity.nodeAffinity }}
       # This pod decides where the volume is created, and the first voter must be able to run there.
@@ -65,7 +65,7 @@ spec:
             {{- end }}
           {{- with $settings.existingSecret | default .Values.backup.existingSecret }}
           envFrom:
-            - secretRef: { name: {{ . }} }
+            - secretRef: { name: {{ quote . }} }
           {{- end }}
           env:
             {{- include "annals.namespaceEnv" . | nindent 12 }}

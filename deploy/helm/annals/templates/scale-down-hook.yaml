@@ -76,7 +76,7 @@ spec:
       volumes:
         - name: tls
           secret:
-            secretName: {{ include "annals.nodeSecret" . }}
+            secretName: {{ include "annals.nodeSecret" . | quote }}
             defaultMode: 288 # 0440
             # The revision that this hook precedes may be the one that creates the Secret.
             optional: true

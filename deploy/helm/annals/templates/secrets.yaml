@@ -6,7 +6,7 @@
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ .secret }}
+  name: {{ quote .secret }}
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "annals.labels" $ | nindent 4 }}

@@ -41,7 +41,7 @@ spec:
         {{- end }}
       {{- end }}
     spec:
-      serviceAccountName: {{ include "annals.serviceAccountName" . }}
+      serviceAccountName: {{ include "annals.serviceAccountName" . | quote }}
       {{- include "annals.pod" (list . .Values) | nindent 6 }}
       # The preStop hook waits for as long as stopping this node would cost the quorum.
       terminationGracePeriodSeconds: {{ int64 .Values.terminationGracePeriodSeconds }}

@@ -3,7 +3,7 @@
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: annals-backup-full
+  name: "annals-backup-full"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -33,7 +33,7 @@ spec:
             app.kubernetes.io/component: backup
         spec:
           restartPolicy: Never
-          serviceAccountName: annals
+          serviceAccountName: "annals"
           automountServiceAccountToken: false
           # Service variables that start with ANNALS_ would be read as options.
           enableServiceLinks: false
@@ -47,7 +47,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: annals/annals:0.3.0
+              image: "annals/annals:0.3.0"
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -63,7 +63,7 @@ spec:
                 # An interrupted backup resumes where it stopped.
                 - --resume
               envFrom:
-                - secretRef: { name: annals-backup }
+                - secretRef: { name: "annals-backup" }
               env:
                 - name: POD_NAMESPACE
                   valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
@@ -84,7 +84,7 @@ spec:
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: annals-backup-incremental
+  name: "annals-backup-incremental"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -114,7 +114,7 @@ spec:
             app.kubernetes.io/component: backup
         spec:
           restartPolicy: Never
-          serviceAccountName: annals
+          serviceAccountName: "annals"
           automountServiceAccountToken: false
           # Service variables that start with ANNALS_ would be read as options.
           enableServiceLinks: false
@@ -128,7 +128,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: annals/annals:0.3.0
+              image: "annals/annals:0.3.0"
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -145,7 +145,7 @@ spec:
                 - --resume
                 - --incremental
               envFrom:
-                - secretRef: { name: annals-backup }
+                - secretRef: { name: "annals-backup" }
               env:
                 - name: POD_NAMESPACE
                   valueFrom: { fieldRef: { fieldPath: metadata.namespace } }

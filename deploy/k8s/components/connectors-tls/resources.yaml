@@ -4,7 +4,7 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: annals-connector
+  name: "annals-connector"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -34,7 +34,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: annals-connector
+  name: "annals-connector"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -52,7 +52,7 @@ spec:
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: annals-connector
+  name: "annals-connector"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -75,7 +75,7 @@ spec:
         app.kubernetes.io/part-of: annals
         app.kubernetes.io/component: connector
     spec:
-      serviceAccountName: annals
+      serviceAccountName: "annals"
       automountServiceAccountToken: false
       # Service variables that start with ANNALS_ would be read as options.
       enableServiceLinks: false
@@ -97,7 +97,7 @@ spec:
               app.kubernetes.io/component: connector
       containers:
         - name: connector
-          image: annals/annals:0.3.0
+          image: "annals/annals:0.3.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -109,9 +109,9 @@ spec:
           args:
             - run
             - --listen=0.0.0.0:2120
-            - --log-format=json
+            - "--log-format=json"
           envFrom:
-            - secretRef: { name: annals-connector }
+            - secretRef: { name: "annals-connector" }
           env:
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
@@ -147,12 +147,12 @@ spec:
             defaultMode: 288 # 0440
             sources:
               - secret:
-                  name: annals-node
+                  name: "annals-node"
                   items: [{ key: ca.crt, path: ca.crt }]
         # Definitions can read every file here, so the worker's own password is elsewhere.
         - name: secrets
           secret:
-            secretName: annals-connector-files
+            secretName: "annals-connector-files"
             defaultMode: 288 # 0440
             optional: true
 ---

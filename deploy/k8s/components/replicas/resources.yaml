@@ -4,7 +4,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: annals-replica
+  name: "annals-replica"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -22,7 +22,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: annals-replica
+  name: "annals-replica"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -44,7 +44,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: annals-replica-headless
+  name: "annals-replica-headless"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -67,7 +67,7 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: annals-replica
+  name: "annals-replica"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -94,7 +94,7 @@ spec:
         app.kubernetes.io/part-of: annals
         app.kubernetes.io/component: replica
     spec:
-      serviceAccountName: annals
+      serviceAccountName: "annals"
       automountServiceAccountToken: false
       # Service variables that start with ANNALS_ would be read as options.
       enableServiceLinks: false
@@ -126,7 +126,7 @@ spec:
               app.kubernetes.io/component: replica
       containers:
         - name: annals
-          image: annals/annals:0.3.0
+          image: "annals/annals:0.3.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -15,7 +15,7 @@ metadata:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -35,7 +35,7 @@ spec:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -48,7 +48,7 @@ automountServiceAccountToken: false
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: annals-membership
+  name: "annals-membership"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -68,7 +68,7 @@ data:
 apiVersion: v1
 kind: Service
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -89,7 +89,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: annals-headless
+  name: "annals-headless"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -116,7 +116,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: annals-discovery
+  name: "annals-discovery"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -137,7 +137,7 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -169,7 +169,7 @@ spec:
         app.kubernetes.io/part-of: annals
         app.kubernetes.io/component: voter
     spec:
-      serviceAccountName: annals
+      serviceAccountName: "annals"
       automountServiceAccountToken: false
       # Service variables that start with ANNALS_ would be read as options.
       enableServiceLinks: false
@@ -206,7 +206,7 @@ spec:
               app.kubernetes.io/component: voter
       containers:
         - name: annals
-          image: annals/annals:0.3.0
+          image: "annals/annals:0.3.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

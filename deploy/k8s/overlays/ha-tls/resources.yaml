@@ -14,7 +14,7 @@ metadata:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -61,7 +61,7 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: annals-backup
+  name: "annals-backup"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -82,7 +82,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -102,7 +102,7 @@ spec:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -115,7 +115,7 @@ automountServiceAccountToken: false
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: annals-membership
+  name: "annals-membership"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -233,7 +233,7 @@ data:
 apiVersion: v1
 kind: Service
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -254,7 +254,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: annals-headless
+  name: "annals-headless"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -281,7 +281,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: annals-discovery
+  name: "annals-discovery"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -302,7 +302,7 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -334,7 +334,7 @@ spec:
         app.kubernetes.io/part-of: annals
         app.kubernetes.io/component: voter
     spec:
-      serviceAccountName: annals
+      serviceAccountName: "annals"
       automountServiceAccountToken: false
       # Service variables that start with ANNALS_ would be read as options.
       enableServiceLinks: false
@@ -369,7 +369,7 @@ spec:
               app.kubernetes.io/component: voter
       containers:
         - name: annals
-          image: annals/annals:0.3.0
+          image: "annals/annals:0.3.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -470,14 +470,14 @@ spec:
           emptyDir: { sizeLimit: 64Mi }
         - name: tls
           secret:
-            secretName: annals-node
+            secretName: "annals-node"
             defaultMode: 288 # 0440
         - name: users
           projected:
             defaultMode: 288 # 0440
             sources:
               - secret:
-                  name: annals-admin
+                  name: "annals-admin"
                   items: [{ key: "password", path: "admin.password" }]
   volumeClaimTemplates:
     # Immutable unless you delete the StatefulSet. To grow a volume, see docs/guides/kubernetes.md.
@@ -494,7 +494,7 @@ spec:
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
-  name: annals-ca
+  name: "annals-ca"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -517,14 +517,14 @@ spec:
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
-  name: annals-node
+  name: "annals-node"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
     app.kubernetes.io/instance: "annals"
     app.kubernetes.io/part-of: annals
 spec:
-  secretName: annals-node
+  secretName: "annals-node"
   duration: 2160h
   renewBefore: 720h
   privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
@@ -559,7 +559,7 @@ spec:
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
-  name: annals-root
+  name: "annals-root"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -571,7 +571,7 @@ spec:
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
-  name: annals-ca
+  name: "annals-ca"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"

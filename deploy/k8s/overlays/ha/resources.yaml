@@ -14,7 +14,7 @@ metadata:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -61,7 +61,7 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: annals-backup
+  name: "annals-backup"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -82,7 +82,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -102,7 +102,7 @@ spec:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -115,7 +115,7 @@ automountServiceAccountToken: false
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: annals-membership
+  name: "annals-membership"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -135,7 +135,7 @@ data:
 apiVersion: v1
 kind: Service
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -156,7 +156,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: annals-headless
+  name: "annals-headless"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -183,7 +183,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: annals-discovery
+  name: "annals-discovery"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -204,7 +204,7 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -236,7 +236,7 @@ spec:
         app.kubernetes.io/part-of: annals
         app.kubernetes.io/component: voter
     spec:
-      serviceAccountName: annals
+      serviceAccountName: "annals"
       automountServiceAccountToken: false
       # Service variables that start with ANNALS_ would be read as options.
       enableServiceLinks: false
@@ -271,7 +271,7 @@ spec:
               app.kubernetes.io/component: voter
       containers:
         - name: annals
-          image: annals/annals:0.3.0
+          image: "annals/annals:0.3.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

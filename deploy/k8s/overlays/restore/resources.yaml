@@ -14,7 +14,7 @@ metadata:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: annals
+  name: "annals"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -48,7 +48,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: annals-restore
+  name: "annals-restore"
   namespace: "annals"
   labels:
     app.kubernetes.io/name: "annals"
@@ -69,7 +69,7 @@ spec:
         app.kubernetes.io/component: backup
     spec:
       restartPolicy: Never
-      serviceAccountName: annals
+      serviceAccountName: "annals"
       automountServiceAccountToken: false
       # Service variables that start with ANNALS_ would be read as options.
       enableServiceLinks: false
@@ -83,7 +83,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: restore
-          image: annals/annals:0.3.0
+          image: "annals/annals:0.3.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -102,7 +102,7 @@ spec:
             - --node-address
             - annals-0.annals-headless.$(POD_NAMESPACE).svc:2113
           envFrom:
-            - secretRef: { name: annals-backup }
+            - secretRef: { name: "annals-backup" }
           env:
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }

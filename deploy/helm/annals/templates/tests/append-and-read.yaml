@@ -53,7 +53,7 @@ spec:
     {{- else }}
     - name: tls
       secret:
-        secretName: {{ include "annals.nodeSecret" . }}
+        secretName: {{ include "annals.nodeSecret" . | quote }}
         defaultMode: 288 # 0440
     {{- end }}
   {{- end }}
