@@ -83,11 +83,20 @@ def helm(settings="", installed=(), release="annals", namespace="annals", values
     return subprocess.run(command, input=stdin, capture_output=True, encoding="utf-8", check=False)
 
 
+class StrictLoader(yaml.CSafeLoader):
+    """Rejects a duplicate key, as Kustomize and strict field validation do."""
+
+    def construct_mapping(self, node, deep=False):
+        keys = [key.value for key, _ in node.value]
+        assert len(keys) == len(set(keys)), f"a key occurs twice: {keys}"
+        return super().construct_mapping(node, deep)
+
+
 def render(*arguments, **keywords):
     """Returns the objects that `helm` renders."""
     result = helm(*arguments, **keywords)
     assert result.returncode == 0, result.stderr
-    return [item for item in yaml.load_all(result.stdout, yaml.CSafeLoader) if item]
+    return [item for item in yaml.load_all(result.stdout, StrictLoader) if item]
 
 
 def install(settings=""):
@@ -127,6 +136,12 @@ class Rejections(unittest.TestCase):
             ("config.listen=x", [], "Remove listen from config"),
             ("readReplicas.config.replica=false", [], "Remove replica from config"),
             ("extraEnv[0].name=ANNALS_INSECURE", [], "from extraEnv"),
+            ("extraEnv[0].name=ANNALS_LOG_FORMAT", [], "already set"),
+            ("readReplicas.count=1,readReplicas.config.log=a,extraEnv[0].name=ANNALS_LOG", [], "already set"),
+            (r"commonLabels.app\.kubernetes\.io/name=a", [], "from commonLabels"),
+            (r"podLabels.app\.kubernetes\.io/component=a", [], "from podLabels"),
+            (r"connectors.podLabels.app\.kubernetes\.io/instance=a", [], "from connectors.podLabels"),
+            ("podAnnotations.annals/users=a", [], "from podAnnotations"),
             ("tls.mode=existingSecret", [], "Set both"),
             ("tls.existingSecret=s", [], "Set both"),
             (f"{NO_TLS},auth.users[0].login=a", [], "Accounts need TLS"),
@@ -260,6 +275,33 @@ class Objects(unittest.TestCase):
             with self.subTest(name):
                 expected = render_with("ordinary", has_prefix).replace("ordinary", name)
                 self.assertEqual(json.loads(render_with(name, has_prefix)), json.loads(expected))
+
+    def test_the_most_specific_label_replaces_the_others(self):
+        settings = [
+            r"commonLabels.app\.kubernetes\.io/part-of=shop",
+            r"commonLabels.app\.kubernetes\.io/version=v",
+            "commonLabels.team=all",
+            "podLabels.team=nodes",
+            "connectors.podLabels.team=",
+        ]
+        objects = render(",".join(settings), values=EVERYTHING)
+        for item in objects:
+            labels = item["metadata"]["labels"]
+            self.assertEqual(labels["app.kubernetes.io/part-of"], "shop")
+            self.assertEqual(labels["app.kubernetes.io/version"], "v")
+            self.assertEqual(labels["team"], "all")
+
+        for kind, name, team in [
+            ("StatefulSet", "annals", "nodes"),
+            ("StatefulSet", "annals-replica", "nodes"),
+            ("Deployment", "annals-connector", ""),
+            ("CronJob", "annals-backup-full", "all"),
+        ]:
+            self.assertEqual(pod(find(objects, kind, name))["metadata"]["labels"]["team"], team)
+
+    def test_labels_and_annotations_can_be_cleared(self):
+        cleared = "commonLabels=null,podLabels=null,podAnnotations=null,connectors.podLabels=null"
+        render(cleared, values=EVERYTHING)
 
     def test_releases_in_one_namespace_have_valid_names_and_share_nothing(self):
         names = set()

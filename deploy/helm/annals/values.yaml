@@ -9,7 +9,8 @@ nameOverride: ""
 fullnameOverride: ""
 # The DNS domain of the Kubernetes cluster. The node certificate must contain it.
 clusterDomain: cluster.local
-# Labels for all objects and pods.
+# Labels for all objects and pods. They replace labels of the chart, except app.kubernetes.io/name,
+# instance and component: selectors use those, so the chart rejects them here and in podLabels.
 commonLabels: {}
 # Omits app.kubernetes.io/instance from selectors, as the manifests of release 0.2.0 did. It cannot
 # be changed later, and allows only one release in the namespace.
@@ -78,7 +79,7 @@ topologySpreadConstraints: []
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
-# These five also apply to read replicas.
+# These five also apply to read replicas. podLabels take precedence over commonLabels.
 podLabels: {}
 podAnnotations: {}
 # For variables that are not node options, such as OTEL_EXPORTER_OTLP_HEADERS.

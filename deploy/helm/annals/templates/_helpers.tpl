@@ -41,22 +41,33 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 {{- end }}
 
-{{/* The labels of pods. They contain no version, so that a new chart alone restarts nothing. */}}
+{{/*
+The labels of pods, except the component. They contain no version, so that a new chart alone
+restarts nothing. checks.yaml keeps the values from replacing a label that a selector uses.
+*/}}
 {{- define "annals.podLabels" -}}
-app.kubernetes.io/name: {{ include "annals.name" . | quote }}
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
-app.kubernetes.io/part-of: annals
-{{- with .Values.commonLabels }}
-{{ toYaml . }}
+{{- $defaults := dict
+  "app.kubernetes.io/name" (include "annals.name" .)
+  "app.kubernetes.io/instance" .Release.Name
+  "app.kubernetes.io/part-of" "annals"
+}}
+{{- mergeOverwrite $defaults (.Values.commonLabels | default dict) | toYaml }}
 {{- end }}
+
+{{/* The same with the `podLabels` of the values, which take precedence. Argument: (list ROOT LABELS). */}}
+{{- define "annals.podLabelsWith" -}}
+{{- $defaults := include "annals.podLabels" (index . 0) | fromYaml }}
+{{- mergeOverwrite $defaults (index . 1 | default dict) | toYaml }}
 {{- end }}
 
 {{/* The labels of all other objects. */}}
 {{- define "annals.labels" -}}
-{{ include "annals.podLabels" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{- $defaults := dict
+  "app.kubernetes.io/version" .Chart.AppVersion
+  "app.kubernetes.io/managed-by" .Release.Service
+  "helm.sh/chart" (printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_")
+}}
+{{- mergeOverwrite $defaults (include "annals.podLabels" . | fromYaml) | toYaml }}
 {{- end }}
 
 {{/* The name, namespace and labels of an object. Argument: (list ROOT SUFFIX COMPONENT). */}}

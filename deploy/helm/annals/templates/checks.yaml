@@ -36,6 +36,29 @@ tests/deploy/chart.py has a test for each message.
     {{- fail (printf "Remove %s from extraEnv: the chart sets this option itself." .name) }}
   {{- end }}
 {{- end }}
+{{- range $component := ternary (list "voter") (list "voter" "replica") (empty $values.readReplicas.count) }}
+  {{- $variables := list }}
+  {{- range include "annals.nodeEnv" (list $ $component) | fromYamlArray }}
+    {{- if has .name $variables }}
+      {{- fail (printf "Remove %s from extraEnv: the variable is already set. Set node options in config." .name) }}
+    {{- end }}
+    {{- $variables = append $variables .name }}
+  {{- end }}
+{{- end }}
+
+{{- /* --- labels and annotations --- */}}
+
+{{- $labels := dict "commonLabels" $values.commonLabels "podLabels" $values.podLabels "connectors.podLabels" $values.connectors.podLabels }}
+{{- range $path, $map := $labels }}
+  {{- range list "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
+    {{- if hasKey ($map | default dict) . }}
+      {{- fail (printf "Remove %s from %s: the chart selects its pods by this label." . $path) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- if hasKey ($values.podAnnotations | default dict) "annals/users" }}
+  {{- fail "Remove annals/users from podAnnotations: the chart keeps the accounts in it. Use auth.users." }}
+{{- end }}
 
 {{- /* --- TLS and accounts --- */}}
 

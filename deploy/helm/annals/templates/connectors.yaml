@@ -17,11 +17,8 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "annals.podLabels" . | nindent 8 }}
+        {{- include "annals.podLabelsWith" (list . $settings.podLabels) | nindent 8 }}
         app.kubernetes.io/component: connector
-        {{- with $settings.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
       {{- with $settings.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}

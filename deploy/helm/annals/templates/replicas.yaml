@@ -24,11 +24,8 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "annals.podLabels" . | nindent 8 }}
+        {{- include "annals.podLabelsWith" (list . .Values.podLabels) | nindent 8 }}
         app.kubernetes.io/component: replica
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}

@@ -23,11 +23,8 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "annals.podLabels" . | nindent 8 }}
+        {{- include "annals.podLabelsWith" (list . .Values.podLabels) | nindent 8 }}
         app.kubernetes.io/component: voter
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
       {{- if or $usersFile .Values.podAnnotations }}
       annotations:
         {{- with $usersFile }}

@@ -6,8 +6,8 @@ metadata:
   name: "annals-backup-full"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: backup
   annotations:
@@ -27,8 +27,8 @@ spec:
       template:
         metadata:
           labels:
-            app.kubernetes.io/name: "annals"
-            app.kubernetes.io/instance: "annals"
+            app.kubernetes.io/instance: annals
+            app.kubernetes.io/name: annals
             app.kubernetes.io/part-of: annals
             app.kubernetes.io/component: backup
         spec:
@@ -93,8 +93,8 @@ metadata:
   name: "annals-backup-incremental"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: backup
   annotations:
@@ -114,8 +114,8 @@ spec:
       template:
         metadata:
           labels:
-            app.kubernetes.io/name: "annals"
-            app.kubernetes.io/instance: "annals"
+            app.kubernetes.io/instance: annals
+            app.kubernetes.io/name: annals
             app.kubernetes.io/part-of: annals
             app.kubernetes.io/component: backup
         spec:

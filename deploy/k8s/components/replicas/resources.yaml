@@ -7,8 +7,8 @@ metadata:
   name: "annals-replica"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: replica
 spec:
@@ -25,8 +25,8 @@ metadata:
   name: "annals-replica"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: replica
 spec:
@@ -47,8 +47,8 @@ metadata:
   name: "annals-replica-headless"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: replica
 spec:
@@ -70,8 +70,8 @@ metadata:
   name: "annals-replica"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: replica
 spec:
@@ -89,8 +89,8 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: "annals"
-        app.kubernetes.io/instance: "annals"
+        app.kubernetes.io/instance: annals
+        app.kubernetes.io/name: annals
         app.kubernetes.io/part-of: annals
         app.kubernetes.io/component: replica
     spec:

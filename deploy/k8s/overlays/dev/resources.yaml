@@ -18,8 +18,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -38,8 +38,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
 automountServiceAccountToken: false
 ---
@@ -51,8 +51,8 @@ metadata:
   name: "annals-membership"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 data:
@@ -71,8 +71,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -92,8 +92,8 @@ metadata:
   name: "annals-headless"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -119,8 +119,8 @@ metadata:
   name: "annals-discovery"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -140,8 +140,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -164,8 +164,8 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: "annals"
-        app.kubernetes.io/instance: "annals"
+        app.kubernetes.io/instance: annals
+        app.kubernetes.io/name: annals
         app.kubernetes.io/part-of: annals
         app.kubernetes.io/component: voter
     spec:

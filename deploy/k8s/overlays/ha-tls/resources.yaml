@@ -17,8 +17,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
 spec:
   podSelector:
@@ -64,8 +64,8 @@ metadata:
   name: "annals-backup"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: backup
 spec:
@@ -85,8 +85,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -105,8 +105,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
 automountServiceAccountToken: false
 ---
@@ -118,8 +118,8 @@ metadata:
   name: "annals-membership"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 data:
@@ -236,8 +236,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -257,8 +257,8 @@ metadata:
   name: "annals-headless"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -284,8 +284,8 @@ metadata:
   name: "annals-discovery"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -305,8 +305,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -329,8 +329,8 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: "annals"
-        app.kubernetes.io/instance: "annals"
+        app.kubernetes.io/instance: annals
+        app.kubernetes.io/name: annals
         app.kubernetes.io/part-of: annals
         app.kubernetes.io/component: voter
     spec:
@@ -497,8 +497,8 @@ metadata:
   name: "annals-ca"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
 spec:
   isCA: true
@@ -520,8 +520,8 @@ metadata:
   name: "annals-node"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
 spec:
   secretName: "annals-node"
@@ -562,8 +562,8 @@ metadata:
   name: "annals-root"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
 spec:
   selfSigned: {}
@@ -574,8 +574,8 @@ metadata:
   name: "annals-ca"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
 spec:
   ca: { secretName: annals-ca }

@@ -17,8 +17,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
 spec:
   podSelector:
@@ -64,8 +64,8 @@ metadata:
   name: "annals-backup"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: backup
 spec:
@@ -85,8 +85,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -105,8 +105,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
 automountServiceAccountToken: false
 ---
@@ -118,8 +118,8 @@ metadata:
   name: "annals-membership"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 data:
@@ -138,8 +138,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -159,8 +159,8 @@ metadata:
   name: "annals-headless"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -186,8 +186,8 @@ metadata:
   name: "annals-discovery"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -207,8 +207,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
 spec:
@@ -231,8 +231,8 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: "annals"
-        app.kubernetes.io/instance: "annals"
+        app.kubernetes.io/instance: annals
+        app.kubernetes.io/name: annals
         app.kubernetes.io/part-of: annals
         app.kubernetes.io/component: voter
     spec:

@@ -17,8 +17,8 @@ metadata:
   name: "annals"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
 automountServiceAccountToken: false
 ---
@@ -30,8 +30,8 @@ metadata:
   name: data-annals-0
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: voter
   # The claim holds the restored data, so no tool may delete it when the restore is over.
@@ -51,8 +51,8 @@ metadata:
   name: "annals-restore"
   namespace: "annals"
   labels:
-    app.kubernetes.io/name: "annals"
-    app.kubernetes.io/instance: "annals"
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
     app.kubernetes.io/part-of: annals
     app.kubernetes.io/component: backup
   annotations:
@@ -63,8 +63,8 @@ spec:
     metadata:
       # The network policy allows pods with these labels to reach the object store.
       labels:
-        app.kubernetes.io/name: "annals"
-        app.kubernetes.io/instance: "annals"
+        app.kubernetes.io/instance: annals
+        app.kubernetes.io/name: annals
         app.kubernetes.io/part-of: annals
         app.kubernetes.io/component: backup
     spec:
