@@ -349,6 +349,12 @@ impl Node {
         &self.inner.channels
     }
 
+    /// Returns the IP address at which the member with this `host:port` was last found. `None` if it
+    /// has not been found, or if its host is an IP address.
+    pub fn ip_of(&self, address: &str) -> Option<std::net::IpAddr> {
+        self.address_book().ip_of(address)
+    }
+
     pub(crate) fn address_book(&self) -> &AddressBook {
         self.inner.connector.book()
     }

@@ -160,10 +160,20 @@ fn nodes_that_all_move_find_each_other_although_their_names_lead_to_the_wrong_no
     }
     // An endpoint that is gone, two reused IP addresses and a new one.
     pods.network.endpoints.lock().insert(9, pods.at(99));
-    for (pod, host) in [(0, 11), (1, 12), (2, 30)] {
+    let moves = [(0, 11), (1, 12), (2, 30)];
+    for (pod, host) in moves {
         pods.start(pod, host);
     }
     pods.wait_until_all_append();
+
+    // Each node can tell an operator's tools where all of them are.
+    for server in pods.servers.values() {
+        for (pod, host) in moves {
+            eventually("the node knows the current IP address", || {
+                server.node.ip_of(&pods.name(pod)) == Some(pods.at(host).ip())
+            });
+        }
+    }
 }
 
 #[test]

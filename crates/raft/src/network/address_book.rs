@@ -325,6 +325,17 @@ impl AddressBook {
         with_port_of(address, ip)
     }
 
+    /// Returns the IP address of a node from first-hand knowledge. The node may be this one.
+    pub(crate) fn ip_of(&self, address: &str) -> Option<IpAddr> {
+        let state = self.state.lock();
+        if address == self.own_address {
+            let has_name = address.parse::<SocketAddr>().is_err();
+            return state.own_ip.filter(|_| has_name);
+        }
+        let entry = state.entries.get(address)?;
+        entry.located.or(entry.announced)
+    }
+
     /// Decides whether the node that sent `reply` is the one at `address`.
     pub(crate) fn judge(&self, address: &str, reply: &pb::ProbeReply) -> Match {
         let state = self.state.lock();

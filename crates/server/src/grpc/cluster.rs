@@ -1,6 +1,7 @@
 //! `annals.v1.Cluster`: cluster administration. Any node accepts requests, and the leader executes
 //! the changes.
 
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -65,7 +66,7 @@ impl Cluster for Service {
         let nodes = status
             .members
             .iter()
-            .map(|member| to_proto(&status, member))
+            .map(|member| to_proto(&status, member, self.context.node.ip_of(&member.address)))
             .collect();
         Ok(Response::new(StatusReply {
             cluster: status
@@ -415,7 +416,7 @@ fn listing((name, head): (StreamName, Head)) -> list_streams_reply::Stream {
     }
 }
 
-fn to_proto(status: &annals_raft::Status, member: &Member) -> ProtoNode {
+fn to_proto(status: &annals_raft::Status, member: &Member, ip: Option<IpAddr>) -> ProtoNode {
     let own = member.id == status.node;
     let leads = status
         .leader
@@ -443,6 +444,7 @@ fn to_proto(status: &annals_raft::Status, member: &Member) -> ProtoNode {
         applied_index: member.applied,
         replaces: member.replaces.unwrap_or(0),
         drain_waiting_seconds: member.drain_waiting_seconds,
+        ip: ip.map(|ip| ip.to_string()).unwrap_or_default(),
         disk: member.disk.map(|disk| Disk {
             free_bytes: disk.free,
             reserve_bytes: disk.reserve,
