@@ -27,8 +27,10 @@ pub struct StopIntent(watch::Sender<Drains>);
 struct Drains {
     next_id: u64,
     pending: BTreeMap<u64, Drain>,
-    /// True once a hook has finished or an operator has forced a drain.
+    /// True once an operator has forced a drain.
     is_released: bool,
+    /// True once a hook has finished, so that the process is about to be terminated.
+    has_finished_hook: bool,
 }
 
 struct Drain {
@@ -59,14 +61,28 @@ impl StopIntent {
         }
     }
 
-    /// Makes the state [`StopState::Cleared`] until [`StopIntent::resume`].
+    /// Makes the state [`StopState::Cleared`], and releases present and future hooks, until
+    /// [`StopIntent::resume`].
     pub fn release(&self) {
         self.0.send_modify(|drains| drains.is_released = true);
     }
 
-    /// Undoes [`StopIntent::release`].
+    /// Undoes [`StopIntent::release`] and [`PendingDrain::finish`].
     pub fn resume(&self) {
-        self.0.send_modify(|drains| drains.is_released = false);
+        self.0.send_modify(|drains| {
+            drains.is_released = false;
+            drains.has_finished_hook = false;
+        });
+    }
+
+    /// Waits until an operator has forced a drain, or a hook that is still running was cleared.
+    ///
+    /// A hook that has finished does not count. The node may have kept running for any time since,
+    /// and another voter may have failed.
+    pub async fn released(&self) {
+        let mut changes = self.0.subscribe();
+        // This cannot fail, because `self` holds the sender.
+        let _ = changes.wait_for(Drains::releases_hooks).await;
     }
 
     /// Waits until the state is [`StopState::Cleared`].
@@ -97,8 +113,13 @@ impl StopIntent {
 }
 
 impl Drains {
+    fn releases_hooks(&self) -> bool {
+        let mut states = self.pending.values().map(|drain| drain.state);
+        self.is_released || states.any(|state| state == StopState::Cleared)
+    }
+
     fn state(&self) -> StopState {
-        if self.is_released {
+        if self.is_released || self.has_finished_hook {
             return StopState::Cleared;
         }
         let states = self.pending.values().map(|drain| drain.state);
@@ -113,6 +134,13 @@ impl PendingDrain {
             let drain = drains.pending.get_mut(&self.id);
             drain.expect("it is registered until it is dropped").state = StopState::Cleared;
         });
+    }
+
+    /// Ends this hook. The state remains [`StopState::Cleared`] until [`StopIntent::resume`].
+    pub fn finish(self) {
+        self.intent
+            .0
+            .send_modify(|drains| drains.has_finished_hook = true);
     }
 }
 
@@ -151,6 +179,21 @@ mod tests {
         let _drain = intent.begin(StopState::Serving);
         assert_eq!(intent.state(), StopState::Serving);
         assert_ne!(intent.waiting_seconds(), 0);
+    }
+
+    #[test]
+    fn a_finished_hook_warns_other_nodes_but_releases_no_later_hook() {
+        let intent = StopIntent::default();
+        let hook = intent.begin(StopState::Stopping);
+        hook.clear();
+        assert!(intent.0.borrow().releases_hooks());
+
+        hook.finish();
+        assert_eq!(intent.state(), StopState::Cleared);
+        assert!(!intent.0.borrow().releases_hooks());
+
+        intent.resume();
+        assert_eq!(intent.state(), StopState::Serving);
     }
 
     #[test]

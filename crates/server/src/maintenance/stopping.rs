@@ -98,7 +98,7 @@ pub(crate) async fn stop(
             reporter.report(Step::NotAMember, "there is nothing to drain: this node is stopping").await;
             return Ok(());
         }
-        () = intent.cleared() => Clearance::Forced,
+        () = intent.released() => Clearance::Forced,
         clearance = survey_voters(context, decisions) => clearance,
         clearance = acquire_lease(context, limits, latest, reporter) => clearance,
     };
@@ -117,9 +117,9 @@ pub(crate) async fn stop(
     }
     complete(context, limits, clearance, reporter).await;
 
-    // The node remains cleared after the hook has exited, unless the hook was killed.
+    // Other nodes must not rely on this one after the hook has exited, unless the hook was killed.
     if !reporter.is_gone() {
-        intent.release();
+        hook.finish();
     }
     Ok(())
 }
