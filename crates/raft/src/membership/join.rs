@@ -160,10 +160,7 @@ async fn discover(node: &Node) -> (String, Duration) {
     let is_complete = census.is_complete() && node.inner.census.borrow().is_complete();
     merge_census(&mut seen, sampled, is_complete);
     let mut missing = resolved.missing;
-    // A sole founder needs no other node's agreement, so it does not rely on the census: a few
-    // seconds in which `announce_to` leads only to itself would create a second cluster.
-    let is_sole_founder = node.config().expect == 1;
-    if !is_complete || is_sole_founder {
+    if !census_replaces_records(is_complete, node.config().expect) {
         missing.extend(resolved.empty);
     }
 
@@ -183,6 +180,14 @@ async fn discover(node: &Node) -> (String, Duration) {
             (why, PAUSE_MAX)
         }
     }
+}
+
+/// True if a cluster may be formed although a seed's name has no DNS records.
+///
+/// A sole founder needs no other node's agreement, so it does not rely on the census: a few seconds
+/// in which `announce_to` leads only to itself would create a second cluster.
+fn census_replaces_records(is_complete: bool, expect: usize) -> bool {
+    is_complete && expect > 1
 }
 
 /// Probes each of these addresses once, except this node's.
@@ -602,6 +607,13 @@ mod tests {
                 JoinStep::Join(vec!["d:1".into()])
             );
         }
+    }
+
+    #[test]
+    fn a_sole_founder_does_not_rely_on_the_census() {
+        assert!(census_replaces_records(true, 3));
+        assert!(!census_replaces_records(false, 3));
+        assert!(!census_replaces_records(true, 1));
     }
 
     #[test]
