@@ -8,6 +8,8 @@
 //! - The declaration in use is valid as a whole. An invalid file is an error at startup. Later it
 //!   is reported, and this node changes no account until the file is valid again. Its previous
 //!   declaration may be outdated, and could undo a revocation that another leader has applied.
+//! - Files reach the nodes at different times. A new leader does not undo a recent change of its
+//!   predecessor while its own copy is older than that change (`reconcile::PROPAGATION_SECONDS`).
 //! - The admission gate rejects other changes to a declared account. A change that passes a node
 //!   with a different file is reverted, and that is logged and audited.
 //! - An account that leaves the file is neither changed nor deleted.
@@ -20,8 +22,9 @@ use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use annals_core::Timestamp;
 use annals_raft::{LeaderTask, Leadership};
 use tokio::sync::watch;
 
@@ -32,10 +35,26 @@ use crate::Access;
 /// The interval at which the files are read, and at which the leader checks the accounts.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The contents of a valid users file.
+struct Declaration {
+    accounts: Vec<Declared>,
+    /// When this node first read these contents.
+    read_at: Timestamp,
+}
+
+impl Declaration {
+    fn read_now(accounts: Vec<Declared>) -> Arc<Declaration> {
+        Arc::new(Declaration {
+            accounts,
+            read_at: SystemTime::now().into(),
+        })
+    }
+}
+
 /// A users file, and its latest valid contents.
 pub struct UsersFile {
     path: PathBuf,
-    declared: watch::Sender<Arc<Vec<Declared>>>,
+    declared: watch::Sender<Arc<Declaration>>,
     /// True once this node, as the leader, has gone through all declared accounts.
     has_reconciled: watch::Sender<bool>,
     is_invalid: AtomicBool,
@@ -50,7 +69,7 @@ impl UsersFile {
     pub fn open(path: &Path) -> Result<UsersFile, UsersFileError> {
         Ok(UsersFile {
             path: path.to_owned(),
-            declared: watch::Sender::new(Arc::new(parse::load(path)?)),
+            declared: watch::Sender::new(Declaration::read_now(parse::load(path)?)),
             has_reconciled: watch::Sender::new(false),
             is_invalid: AtomicBool::new(false),
             blocked_accounts: AtomicUsize::new(0),
@@ -69,7 +88,7 @@ impl UsersFile {
     }
 
     pub(crate) fn declares(&self, login: &str) -> bool {
-        contains(&self.declared.borrow(), login)
+        contains(&self.declared.borrow().accounts, login)
     }
 
     /// Waits until this node has created the declared accounts, and `login` is not among them.
@@ -79,7 +98,7 @@ impl UsersFile {
         let _ = has_reconciled.wait_for(|done| *done).await;
         let mut declared = self.declared.subscribe();
         let _ = declared
-            .wait_for(|accounts| !contains(accounts, login))
+            .wait_for(|declaration| !contains(&declaration.accounts, login))
             .await;
     }
 
@@ -98,10 +117,10 @@ impl UsersFile {
             match loaded {
                 Ok(accounts) => {
                     last_logged = None;
-                    let has_changed = **self.declared.borrow() != accounts;
+                    let has_changed = self.declared.borrow().accounts != accounts;
                     if has_changed || was_invalid {
                         let users = accounts.len();
-                        self.declared.send_replace(Arc::new(accounts));
+                        self.declared.send_replace(Declaration::read_now(accounts));
                         tracing::info!(%file, users, "loaded the users file");
                     }
                     // Only now, so that the leader cannot apply the previous declaration.

@@ -74,7 +74,7 @@ pub(super) struct Declared {
     pub(super) login: String,
     full_name: String,
     groups: Vec<String>,
-    disabled: bool,
+    pub(super) disabled: bool,
     pub(super) password: Zeroizing<String>,
 }
 

@@ -8,25 +8,32 @@
 //! - Each write expects the revision that was compared. A leader that was replaced therefore cannot
 //!   overwrite a change that it has not seen.
 //! - No pass starts while this node's file is invalid.
+//! - A change from before this leadership stands for [`PROPAGATION_SECONDS`] if this node's file is
+//!   older than the change. A declaration that disables the account is applied regardless.
 //! - No write disables or demotes the last administrator.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::SystemTime;
 
 use annals_core::access::account_stream;
-use annals_core::{Expected, State};
+use annals_core::{Expected, Revision, State, Timestamp};
 use annals_log::{Caller, Failure, Identity, IdentityKind, blocking};
 use zeroize::Zeroizing;
 
 use super::parse::Declared;
-use super::{CHECK_INTERVAL, UsersFile};
+use super::{CHECK_INTERVAL, Declaration, UsersFile};
 use crate::account::StoredAccount;
 use crate::first_admin::ADMIN;
 use crate::{Access, register};
 
 /// The name under which the audit trail records the changes.
 const NAME: &str = "$users-file";
+
+/// How long a changed file may take to reach all nodes. Kubernetes updates a mounted Secret within
+/// about two minutes.
+const PROPAGATION_SECONDS: u64 = 300;
 
 /// The reason why an account cannot be made to match its declaration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,6 +42,10 @@ enum Obstacle {
     LastAdministrator,
     #[error("its stream is tombstoned, so the login can never be used again")]
     Tombstoned,
+    #[error(
+        "it was changed after this node read its file, which may be outdated; waiting up to {PROPAGATION_SECONDS} s for a newer one"
+    )]
+    FileMayBeOutdated,
 }
 
 /// The result of comparing one account with its declaration.
@@ -60,6 +71,8 @@ struct Reconciler<'a> {
     verified: HashMap<String, Verified>,
     /// The obstacles that the previous pass found, by login. They have been logged.
     blocked: HashMap<String, Obstacle>,
+    /// The revision of each declared account when this leader first looked at it, by login.
+    inherited: HashMap<String, Option<Revision>>,
 }
 
 /// Compares the accounts with the file now, after each change of the file, and once a second.
@@ -73,8 +86,8 @@ pub(super) async fn run(access: &Access, file: &UsersFile) {
             tokio::time::sleep(CHECK_INTERVAL).await;
             continue;
         }
-        let accounts = declared.borrow_and_update().clone();
-        match reconciler.pass(&accounts).await {
+        let declaration = declared.borrow_and_update().clone();
+        match reconciler.pass(&declaration).await {
             Ok(()) => {
                 last_failure = None;
                 let blocked = reconciler.blocked.len();
@@ -107,12 +120,16 @@ impl<'a> Reconciler<'a> {
             caller: Caller::Known(Arc::new(identity)),
             verified: HashMap::new(),
             blocked: HashMap::new(),
+            inherited: HashMap::new(),
         }
     }
 
     /// Reconciles every account once. Stops at the first failure.
-    async fn pass(&mut self, accounts: &[Declared]) -> Result<(), Failure> {
+    async fn pass(&mut self, declaration: &Declaration) -> Result<(), Failure> {
+        let accounts = &declaration.accounts;
         self.verified
+            .retain(|login, _| super::contains(accounts, login));
+        self.inherited
             .retain(|login, _| super::contains(accounts, login));
 
         // Administrators come first, so that a successor exists before another one is demoted.
@@ -122,7 +139,9 @@ impl<'a> Reconciler<'a> {
 
         let mut blocked = HashMap::new();
         for declared in ordered {
-            let Reconciled::Blocked(obstacle) = self.reconcile(declared).await? else {
+            let Reconciled::Blocked(obstacle) =
+                self.reconcile(declared, declaration.read_at).await?
+            else {
                 continue;
             };
             if self.blocked.get(&declared.login) != Some(&obstacle) {
@@ -138,7 +157,11 @@ impl<'a> Reconciler<'a> {
         Ok(())
     }
 
-    async fn reconcile(&mut self, declared: &Declared) -> Result<Reconciled, Failure> {
+    async fn reconcile(
+        &mut self,
+        declared: &Declared,
+        read_at: Timestamp,
+    ) -> Result<Reconciled, Failure> {
         let store = self.access.log.store().clone();
         let directory = self.access.directory.clone();
         let login = declared.login.clone();
@@ -150,8 +173,12 @@ impl<'a> Reconciler<'a> {
             Ok::<_, Failure>((state, directory.accounts.find(&store, &login)?))
         })
         .await?;
+        let revision = stored.as_ref().map(|stored| stored.revision);
+        self.inherited
+            .entry(declared.login.clone())
+            .or_insert(revision);
         match stored {
-            Some(stored) => self.update(declared, &stored).await,
+            Some(stored) => self.update(declared, read_at, &stored).await,
             None => self.create(declared, state).await,
         }
     }
@@ -176,12 +203,20 @@ impl<'a> Reconciler<'a> {
     async fn update(
         &mut self,
         declared: &Declared,
+        read_at: Timestamp,
         stored: &StoredAccount,
     ) -> Result<Reconciled, Failure> {
         let hash = self.hash_for(declared, Some(&stored.account.hash)).await?;
         let account = declared.to_account(hash);
         if account == *stored.account {
             return Ok(Reconciled::Matches);
+        }
+
+        // The previous leader may have had a newer file, in which access was revoked.
+        let is_inherited = self.inherited.get(&declared.login) == Some(&Some(stored.revision));
+        let now = SystemTime::now().into();
+        if is_inherited && !declared.disabled && may_be_outdated(read_at, stored.changed, now) {
+            return Ok(Reconciled::Blocked(Obstacle::FileMayBeOutdated));
         }
 
         let loses_admin = is_active_admin(stored) && !declared.is_active_admin();
@@ -246,4 +281,27 @@ impl<'a> Reconciler<'a> {
 
 fn is_active_admin(stored: &StoredAccount) -> bool {
     !stored.account.disabled && stored.principal.is_admin()
+}
+
+/// True if the change of an account may come from a file that has yet to reach this node.
+fn may_be_outdated(read_at: Timestamp, changed: Timestamp, now: Timestamp) -> bool {
+    read_at < changed && now < changed.plus_seconds(PROPAGATION_SECONDS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_older_than_a_change_waits_for_a_limited_time() {
+        let at = |seconds| Timestamp::from_ticks(0).plus_seconds(seconds);
+        let changed = at(100);
+        assert!(may_be_outdated(at(99), changed, at(101)));
+        assert!(!may_be_outdated(at(101), changed, at(102)));
+        assert!(!may_be_outdated(
+            at(99),
+            changed,
+            at(100 + PROPAGATION_SECONDS)
+        ));
+    }
 }

@@ -40,6 +40,14 @@ impl Files {
     /// Starts a cluster in which the first `with_file` of `count` nodes have the users file. The
     /// first node is the preferred leader.
     fn start(&self, count: u16, with_file: u16) -> Nodes {
+        let mut names = vec![Some("users.toml"); with_file.into()];
+        names.resize(count.into(), None);
+        self.start_with(&names)
+    }
+
+    /// Starts a node for each entry of `names`, which is the name of its users file.
+    fn start_with(&self, names: &[Option<&str>]) -> Nodes {
+        let count = u16::try_from(names.len()).expect("a few");
         let directory = tempfile::tempdir().expect("a directory");
         let first = free_ports(count);
         let processes = spawn_cluster(first..first + count, |port| {
@@ -49,10 +57,9 @@ impl Files {
                 .log_level("info,annals_access=trace,annals_log=trace")
                 .append_log_to(self.path("log"))
                 .kill_on_drop();
-            if port < first + with_file {
-                node.set(&format!("users_file={}", self.path("users.toml")))
-            } else {
-                node
+            match names[usize::from(port - first)] {
+                Some(name) => node.set(&format!("users_file={}", self.path(name))),
+                None => node,
             }
         });
         (first..first + count).for_each(wait_ready);
@@ -176,6 +183,35 @@ fn a_leader_with_an_invalid_file_does_not_undo_a_revocation() {
     // With a valid file, it applies the declaration again.
     files.declare("");
     wait_for_changes_of_ann(&nodes, 2);
+}
+
+#[test]
+fn a_new_leader_with_an_outdated_file_does_not_undo_a_revocation() {
+    let files = Files::new("");
+    let enabled = fs::read_to_string(files.path("users.toml")).expect("readable");
+    files.write("late.toml", &enabled);
+    let mut nodes = files.start_with(&[Some("users.toml"), Some("late.toml"), Some("late.toml")]);
+    wait_for_changes_of_ann(&nodes, 1);
+
+    // The revocation reaches only the leader, which then fails.
+    files.declare("disabled = true");
+    wait_for_changes_of_ann(&nodes, 2);
+    drop(nodes.processes.remove(0));
+    let survivors = [nodes.first + 1, nodes.first + 2];
+    nodes.first = eventually("the new leader leaves the account unchanged", || {
+        survivors.into_iter().find(|port| {
+            let metrics = get(*port, "/metrics").body;
+            metrics
+                .lines()
+                .any(|line| line == "annals_users_file_accounts_blocked 1")
+        })
+    });
+    assert_ne!(nodes.append(ANN, "s").code, 0);
+
+    // A file that it reads after the revocation counts.
+    files.write("late.toml", &format!("{enabled}full_name = 'Ann'\n"));
+    wait_for_changes_of_ann(&nodes, 3);
+    nodes.append(ANN, "s").exits(0);
 }
 
 #[test]

@@ -321,7 +321,7 @@ fn credentials() -> Vec<Limit> {
             ),
             None,
             "`access/users_file`, before the passwords are read",
-            "the node does not start, or keeps the previous declaration",
+            "the node does not start, or changes no account until the file is valid",
         ),
         limit(
             "size of a password",

@@ -18,7 +18,7 @@ impl UsersFileGauges {
             invalid: d.gauge(
                 "annals_users_file_invalid",
                 "1 while `users_file` or one of its password files cannot be used, else 0. The \
-                 node keeps the previous declaration, but would not start again.",
+                 node changes no account meanwhile, and would not start again.",
             ),
             accounts_blocked: d.gauge(
                 "annals_users_file_accounts_blocked",
