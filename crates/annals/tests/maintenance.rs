@@ -128,6 +128,18 @@ impl Voters {
     }
 }
 
+#[test]
+fn a_hash_from_one_node_of_three_is_not_a_comparison() {
+    let mut voters = Voters::start(3);
+    let leader = voters.leader(1);
+    voters.append(leader, "1").exits(0);
+    for other in voters.others(leader) {
+        voters.end(other, "KILL");
+    }
+    let ran = run(&["cluster", "hash", "--server", &voters.url(leader)]).exits(5);
+    assert!(ran.err.contains("nothing was compared"), "{ran:?}");
+}
+
 fn held(port: u16) -> bool {
     get(port, "/metrics")
         .body

@@ -158,7 +158,8 @@ Examples:
   annals cluster raise
   annals cluster raise -o json")]
     Raise,
-    /// Compare the hash of the events on all nodes. Exits with code 4 if they differ.
+    /// Compare the hash of the events on all nodes. Exits with code 4 if they differ, and with
+    /// code 5 if too few nodes respond for a comparison.
     #[command(after_help = "\
 Examples:
   annals cluster hash

@@ -15,6 +15,7 @@ pub(crate) mod export;
 pub(crate) mod import;
 pub(crate) mod log;
 pub(crate) mod logs;
+pub(crate) mod member;
 pub(crate) mod metrics;
 pub(crate) mod new;
 pub(crate) mod node;
@@ -110,15 +111,6 @@ pub(crate) fn host(address: &str) -> Host {
         name: name.trim_matches(['[', ']']).to_owned(),
         port,
     }
-}
-
-/// Returns a client that connects only to this member, with otherwise unchanged settings.
-pub(crate) fn direct_client(settings: &Settings, address: &str) -> Client {
-    Client::new(Settings {
-        hosts: vec![host(address)],
-        discover: false,
-        ..settings.clone()
-    })
 }
 
 /// Returns the position of the latest event, for a progress bar. `None` if the caller may not read

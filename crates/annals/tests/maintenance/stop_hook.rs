@@ -133,6 +133,19 @@ fn a_drained_node_waits_for_a_voter_that_has_failed_since() {
 }
 
 #[test]
+fn a_finished_hook_does_not_release_a_later_one() {
+    let mut voters = Voters::start(3);
+    Hook::start(&voters, 1).exits(0);
+    voters.end(3, "KILL");
+    let mut later = Hook::start(&voters, 1);
+    wait_until_blocked(&voters, 1);
+    assert!(later.is_running());
+
+    voters.begin(3);
+    later.exits(0);
+}
+
+#[test]
 fn all_voters_stop_although_the_first_has_left_with_the_lease() {
     let mut voters = Voters::start(3);
     Hook::start(&voters, 1).exits(0);
@@ -195,4 +208,40 @@ fn scaling_down_drains_the_node_and_can_be_repeated() {
     let log = fs::read_to_string(voters.log(3)).expect("readable");
     assert!(log.contains("this node is being removed"), "{log}");
     Hook::start(&voters, 3).exits(0);
+}
+
+#[test]
+fn scaling_down_continues_when_its_only_server_is_removed() {
+    let voters = Voters::start(3);
+    let server = voters.url(3);
+    let ran = run(&[
+        "cluster", "scale", "1", "--yes", "-o", "json", "--server", &server,
+    ]);
+    assert_eq!(ran.exits(0).json()["removed"], serde_json::json!([3, 2]));
+}
+
+#[test]
+fn scaling_down_drains_no_node_that_cannot_be_removed() {
+    let mut voters = Voters::start(3);
+    voters.end(1, "KILL");
+    eventually("the leader has noticed", || {
+        let leader = Some(voters.leader(2)).filter(|leader| *leader != 1)?;
+        let status = voters.status(leader)?;
+        (status["nodes"][0]["reachable"] == false).then_some(())
+    });
+    let server = voters.url(2);
+    let ran = run(&[
+        "cluster",
+        "scale",
+        "2",
+        "--yes",
+        "--timeout",
+        "2s",
+        "--server",
+        &server,
+    ])
+    .exits(5);
+    assert!(ran.err.contains("cannot be removed yet"), "{ran:?}");
+    let log = fs::read_to_string(voters.log(3)).expect("readable");
+    assert!(!log.contains("this node is being removed"), "{log}");
 }

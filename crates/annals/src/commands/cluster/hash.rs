@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use annals_client::{Cluster, Settings};
 use annals_proto::annals::v1::ProjectionDigest;
+use futures::future::join_all;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::direct_client;
+use crate::commands::member::{self, Member};
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format};
 
@@ -39,7 +40,8 @@ pub(crate) struct NodeHash {
 struct ConnectedMember {
     id: u64,
     address: String,
-    cluster: Cluster,
+    /// `None` if it does not respond.
+    connection: Option<Member>,
 }
 
 pub(super) async fn run(
@@ -50,19 +52,26 @@ pub(super) async fn run(
     format: Format,
 ) -> Result<(), Failure> {
     // Connect to each member directly, so that each reports its own hash.
-    let members = cluster.status().await?.nodes;
+    let status = cluster.status().await?;
+    let connecting = status
+        .nodes
+        .iter()
+        .map(|node| member::connect(settings, &status, node));
+    let connections = join_all(connecting).await;
     let mut peers = Vec::new();
-    for member in members {
-        let cluster = direct_client(settings, &member.address).cluster();
+    for (node, connection) in status.nodes.iter().zip(connections) {
+        if let Err(why) = &connection {
+            eprintln!("warning: node {} at {}: {why}", node.id, node.address);
+        }
         peers.push(ConnectedMember {
-            id: member.id,
-            address: member.address,
-            cluster,
+            id: node.id,
+            address: node.address.clone(),
+            connection: connection.ok(),
         });
     }
     let position = match position {
         Some(position) => position,
-        None => common_tail(&peers).await?,
+        None => common_tail(&peers)?,
     };
     if position == 0 {
         return Err(Failure::new(
@@ -75,10 +84,15 @@ pub(super) async fn run(
     let mut hashes = Vec::new();
     let mut projections = Vec::new();
     for peer in &peers {
+        let Some(connection) = &peer.connection else {
+            hashes.push(None);
+            continue;
+        };
+        let member = connection.client.cluster();
         let reply = if views {
-            peer.cluster.hash_with_views(Some(position)).await
+            member.hash_with_views(Some(position)).await
         } else {
-            peer.cluster.hash(Some(position)).await
+            member.hash(Some(position)).await
         };
         if let Err(error) = &reply {
             eprintln!("warning: node {} at {}: {error}", peer.id, peer.address);
@@ -148,6 +162,15 @@ pub(super) async fn run(
             anyhow::anyhow!("no node returned its hash"),
         ));
     }
+    if received.len() == 1 && peers.len() > 1 {
+        return Err(Failure::new(
+            Code::Unavailable,
+            anyhow::anyhow!(
+                "nothing was compared: only one of {} nodes returned its hash",
+                peers.len()
+            ),
+        ));
+    }
     if !equal {
         return Err(Failure::new(
             Code::Conflict,
@@ -198,16 +221,9 @@ fn advancing(digests: &[ProjectionDigest]) -> BTreeSet<&str> {
 }
 
 /// Returns the latest position that all responding nodes have.
-async fn common_tail(peers: &[ConnectedMember]) -> Result<u64, Failure> {
-    let mut lowest = None;
-    for peer in peers {
-        match peer.cluster.status().await {
-            Ok(status) => {
-                lowest = Some(lowest.map_or(status.tail, |lowest: u64| lowest.min(status.tail)))
-            }
-            Err(error) => eprintln!("warning: node {} at {}: {error}", peer.id, peer.address),
-        }
-    }
+fn common_tail(peers: &[ConnectedMember]) -> Result<u64, Failure> {
+    let connections = peers.iter().filter_map(|peer| peer.connection.as_ref());
+    let lowest = connections.map(|member| member.status.tail).min();
     lowest.ok_or_else(|| Failure::new(Code::Unavailable, anyhow::anyhow!("no node responded")))
 }
 

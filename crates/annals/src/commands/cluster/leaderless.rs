@@ -6,7 +6,7 @@ use annals_client::Settings;
 use annals_proto::annals::v1::{Node, StatusReply};
 use futures::future::join_all;
 
-use crate::commands::direct_client;
+use crate::commands::member;
 
 /// Timeout for a node's status request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -15,27 +15,33 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// leader, or if the responding node has not joined a cluster. A node that cannot be elected keeps
 /// reporting the last leader, so that leader is probed first.
 pub(super) async fn describe(settings: &Settings, status: &StatusReply) -> Option<String> {
-    let responds = |node: &Node| {
-        let cluster = direct_client(settings, &node.address).cluster();
-        let is_responding_node = node.id == status.node;
-        async move {
-            is_responding_node
-                || matches!(
-                    tokio::time::timeout(STATUS_TIMEOUT, cluster.status()).await,
-                    Ok(Ok(_))
-                )
-        }
-    };
     if status.cluster.is_empty() {
         return None;
     }
     if let Some(leader) = status.nodes.iter().find(|node| node.id == status.leader)
-        && responds(leader).await
+        && responds(settings, status, leader).await
     {
         return None;
     }
-    let responds = join_all(status.nodes.iter().map(responds)).await;
-    Some(text(&status.nodes.iter().zip(responds).collect::<Vec<_>>()))
+    let probes = status
+        .nodes
+        .iter()
+        .map(|node| responds(settings, status, node));
+    let responses = join_all(probes).await;
+    Some(text(
+        &status.nodes.iter().zip(responses).collect::<Vec<_>>(),
+    ))
+}
+
+async fn responds(settings: &Settings, status: &StatusReply, node: &Node) -> bool {
+    if node.id == status.node {
+        return true;
+    }
+    let connecting = member::connect(settings, status, node);
+    matches!(
+        tokio::time::timeout(STATUS_TIMEOUT, connecting).await,
+        Ok(Ok(_))
+    )
 }
 
 /// Each entry of `members` is a node and whether it responded.

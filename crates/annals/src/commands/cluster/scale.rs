@@ -2,7 +2,8 @@
 //!
 //! Scaling down removes the nodes whose names sort last, one at a time, and only while the others
 //! have a quorum. A leader first transfers leadership, and a sole voter first promotes a remaining
-//! node. Each node is drained before it is removed.
+//! node. Each node is drained before it is removed, but only once the leader reaches a quorum of the
+//! others.
 //!
 //! When scaling up, new nodes join automatically with `--join`; this command prints how to
 //! start them and waits. Read replicas are neither counted nor removed.
@@ -16,7 +17,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::progress::ChangeProgress;
-use crate::commands::direct_client;
+use crate::commands::{member, patient};
 use crate::consent::Consent;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format};
@@ -55,6 +56,7 @@ pub(super) async fn run(
     }
     let status = settled_status(cluster, options.nodes, &mut progress).await?;
     let members = sorted_members(&status);
+    let mut cluster = cluster.clone();
     let mut removed = Vec::new();
     if members.len() > options.nodes {
         // Scale down, after one confirmation for all removals.
@@ -77,20 +79,26 @@ pub(super) async fn run(
             list.join(", then ")
         );
         options.consent.ask(&what, &name)?;
+        if let Some(remaining) = remaining_node(&status, &leaving, &progress).await {
+            cluster = remaining;
+        }
         for node in leaving {
-            drain_and_remove(cluster, &node, options.delay, &mut progress).await?;
+            drain_and_remove(&cluster, &node, options.delay, &mut progress).await?;
             eprintln!("{} (node {}) was removed", node.name, node.id);
             removed.push(node.id);
         }
-    } else if members.len() < options.nodes {
-        print_instructions(&status, options.nodes);
+    } else {
+        if members.len() < options.nodes {
+            print_instructions(&status, options.nodes);
+        }
+        // Nodes that have all joined may still be catching up.
         if !options.no_wait {
-            wait_for(cluster, options.nodes, &mut progress).await?;
+            wait_for(&cluster, options.nodes, &mut progress).await?;
         }
     }
 
     // Report the resulting membership.
-    let now = progress.status(cluster).await?;
+    let now = progress.status(&cluster).await?;
     let members = sorted_members(&now);
     let voters = members.iter().filter(|node| node.voter).count();
     match format {
@@ -135,6 +143,59 @@ async fn settled_status(
     }
 }
 
+/// Returns a connection to a node that stays, if the command's only host has led to one that leaves.
+/// A removed node no longer knows a leader, so the command could not continue through it.
+async fn remaining_node(
+    status: &StatusReply,
+    leaving: &[Node],
+    progress: &ChangeProgress,
+) -> Option<Cluster> {
+    let is_leaving = |id: u64| leaving.iter().any(|node| node.id == id);
+    if progress.settings().discover || !is_leaving(status.node) {
+        return None;
+    }
+    for node in sorted_members(status) {
+        if is_leaving(node.id) {
+            continue;
+        }
+        if let Ok(member) = member::connect(progress.settings(), status, &node).await {
+            return Some(patient(member.settings).cluster());
+        }
+    }
+    None
+}
+
+/// Returns the reason why the leader would reject the removal of a voter, if it would. `None` also
+/// if the leader cannot be asked directly; it checks again when it removes the node.
+async fn missing_quorum(
+    status: &StatusReply,
+    leaving: &Node,
+    progress: &ChangeProgress,
+) -> Option<String> {
+    // Only the leader knows which nodes are reachable.
+    let members = if status.node == status.leader {
+        status.nodes.clone()
+    } else {
+        let leader = status.nodes.iter().find(|node| node.id == status.leader)?;
+        let connected = member::connect(progress.settings(), status, leader).await;
+        connected.ok()?.status.nodes
+    };
+    let is_voter = members
+        .iter()
+        .any(|node| node.id == leaving.id && node.voter);
+    let remaining = members
+        .iter()
+        .filter(|node| node.voter && node.id != leaving.id);
+    let voters = remaining.clone().count();
+    let reachable = remaining.filter(|node| node.reachable).count();
+    let needed = voters / 2 + 1;
+    (is_voter && reachable < needed).then(|| {
+        format!(
+            "only {reachable} of the {voters} remaining voters respond, and a quorum needs {needed}"
+        )
+    })
+}
+
 /// Removes a node. If that fails, the node serves clients again.
 async fn drain_and_remove(
     cluster: &Cluster,
@@ -161,12 +222,25 @@ async fn drain_and_remove(
 /// Moves the clients of a node to other nodes, because a removed node rejects their appends.
 /// Returns a client of the node, unless it does not respond or was already drained. Failures are
 /// only reported: it must be possible to remove a node that is down.
-async fn drain(node: &Node, delay: Duration, progress: &ChangeProgress) -> Option<Maintenance> {
-    let maintenance = direct_client(progress.settings(), &node.address).maintenance();
+async fn drain(
+    status: &StatusReply,
+    node: &Node,
+    delay: Duration,
+    progress: &ChangeProgress,
+) -> Option<Maintenance> {
+    let maintenance = match member::connect(progress.settings(), status, node).await {
+        Ok(member) => member.client.maintenance(),
+        Err(why) => {
+            eprintln!(
+                "{} does not respond, so it is not drained: {why}",
+                node.name
+            );
+            return None;
+        }
+    };
     let info = match tokio::time::timeout(NODE_TIMEOUT, maintenance.info()).await {
-        // Another node may have the address by now.
-        Ok(Ok(info)) if info.node == node.id => info,
-        Ok(_) | Err(_) => {
+        Ok(Ok(info)) => info,
+        Ok(Err(_)) | Err(_) => {
             eprintln!("{} does not respond, so it is not drained", node.name);
             return None;
         }
@@ -201,15 +275,25 @@ async fn remove(
     let mut needs_drain = true;
     loop {
         let status = progress.status(cluster).await?;
-        if !status.nodes.iter().any(|member| member.id == node.id) {
+        // Use the current entry, because the node may have moved.
+        let Some(node) = status.nodes.iter().find(|member| member.id == node.id) else {
             return Ok(());
-        }
+        };
         // The last voter cannot leave, so promote a remaining node first.
         if let Some(successor) = successor(&status, node.id) {
             let state = match cluster.promote(successor.id).await {
                 Ok(_) => format!("{} is now a voter", successor.name),
                 Err(error) => format!("{} cannot be promoted yet: {error}", successor.name),
             };
+            progress.wait(state).await?;
+            continue;
+        }
+        // The node keeps its clients and its leadership while it cannot be removed.
+        if needs_drain && let Some(why) = missing_quorum(&status, node, progress).await {
+            let state = format!(
+                "{} (node {}) cannot be removed yet: {why}",
+                node.name, node.id
+            );
             progress.wait(state).await?;
             continue;
         }
@@ -228,7 +312,7 @@ async fn remove(
         }
         if needs_drain {
             needs_drain = false;
-            *drained = drain(node, delay, progress).await;
+            *drained = drain(&status, node, delay, progress).await;
             // This command may be one of its clients.
             cluster.disconnect().await;
             continue;

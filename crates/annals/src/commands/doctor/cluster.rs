@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::clocks::{self, Clock};
 use super::machine::gib;
 use super::{Check, Finding, certificates, names};
-use crate::commands::{direct_client, host};
+use crate::commands::{host, member};
 use crate::duration;
 
 /// Time between two status requests, long enough to notice frequent elections.
@@ -279,13 +279,12 @@ struct ProbedMember {
 
 async fn members(settings: &Settings, status: &StatusReply) -> Vec<ProbedMember> {
     let probes = status.nodes.iter().map(|node| async {
-        let cluster = direct_client(settings, &node.address).cluster();
-        let response = cluster.status().await.map_err(|error| error.to_string());
-        let clock = if response.is_ok() {
-            Clock::of(&cluster).await
-        } else {
-            None
+        let connected = member::connect_by_name(settings, status, node).await;
+        let clock = match &connected {
+            Ok(member) => Clock::of(&member.client.cluster()).await,
+            Err(_) => None,
         };
+        let response = connected.map(|member| member.status);
         ProbedMember {
             node: node.clone(),
             response,
