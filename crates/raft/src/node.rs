@@ -257,6 +257,22 @@ impl Node {
         }
     }
 
+    /// Transfers the leadership of this node to `to`. Returns false if this node is not the leader.
+    ///
+    /// Unlike [`Node::administer`], it never forwards the request. Several tasks may decide at once
+    /// that this node should not lead, and the later ones would depose its successor.
+    pub(crate) async fn step_down(&self, to: u64, deadline: Instant) -> Result<bool, AdminError> {
+        let Some(running) = self.running() else {
+            return Ok(false);
+        };
+        let request = AdminRequest::TransferLeadership { to: Some(to) };
+        match running.admin.execute(request, deadline).await {
+            Ok(_) => Ok(true),
+            Err(AdminError::NoLeader) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     async fn administer_at(
         &self,
         running: &Running,

@@ -1094,3 +1094,22 @@ fn the_last_voter_cannot_be_removed_and_unknown_nodes_are_not_found() {
         Err(annals_raft::AdminError::NotFound(_))
     ));
 }
+
+#[test]
+fn concurrent_hand_overs_transfer_the_leadership_once() {
+    let cluster = Cluster::start(3, |_| {});
+    let leader = cluster.server(cluster.await_leader());
+    eventually("the leader reaches all voters", || {
+        let members = leader.status().members;
+        members.iter().all(|member| member.reachable)
+    });
+
+    // Both start while the node leads. The second must not be forwarded to its successor.
+    let deadline = Instant::now() + Duration::from_secs(30);
+    let (first, second) = leader.run(futures::future::join(
+        leader.node.hand_leadership_over(deadline),
+        leader.node.hand_leadership_over(deadline),
+    ));
+    assert!(first.expect("it is transferred").is_some());
+    assert_eq!(second.expect("there is nothing to transfer"), None);
+}

@@ -273,11 +273,11 @@ impl Node {
         let Some(to) = successor(&status) else {
             return Ok(None);
         };
-        let request = AdminRequest::TransferLeadership { to: Some(to) };
         // A transfer is a single message that may be lost. Time out early so that the caller can
         // retry.
         let attempt_deadline = deadline.min(Instant::now() + Duration::from_secs(5));
-        self.administer(request, attempt_deadline).await.map(Some)
+        let has_stepped_down = self.step_down(to, attempt_deadline).await?;
+        Ok(has_stepped_down.then_some(to))
     }
 }
 

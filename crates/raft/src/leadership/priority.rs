@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 use annals_proto::annals::internal::v1 as pb;
 
 use crate::leadership::task::{LeaderTask, Leadership};
-use crate::membership::admin::AdminRequest;
 use crate::node::Node;
 use crate::status::Member;
 
@@ -54,12 +53,9 @@ async fn prefer(node: Node, leadership: Leadership) -> Result<(), Infallible> {
         let Some((to, priority)) = preferred(&node, own).await else {
             continue;
         };
-        let request = AdminRequest::TransferLeadership { to: Some(to) };
-        match node
-            .administer(request, Instant::now() + TRANSFER_TIMEOUT)
-            .await
-        {
-            Ok(_) => tracing::info!(
+        match node.step_down(to, Instant::now() + TRANSFER_TIMEOUT).await {
+            Ok(false) => {}
+            Ok(true) => tracing::info!(
                 to,
                 priority,
                 own,
