@@ -70,13 +70,13 @@ def side_by_side():
     main.annals("psub", "delete", "$all", "mailer", "--yes")
 
     # The pods return with the same names and new addresses.
-    load = Load().start(main.access())
+    load = Load().start(main.access("admin"))
     began = time.time()
     main.kubectl("rollout", "restart", "statefulset/annals", "deployment/annals-connector")
     main.wait_until_healthy()
     for cluster in clusters:
         monitoring.expect_quiet(prometheus, cluster, began)
-    load.finish(main.access())
+    load.finish(main.access("admin"))
     monitoring.check_queries(prometheus, clusters)
     require(clusters_without_backup() == [other.cluster_label], "the restart has changed which cluster has a backup")
 
