@@ -156,9 +156,16 @@ def missing_backups():
 
     steps.write_s3_keys()
     guide.run("backup")
+    missing = 'ALERTS{alertname="AnnalsBackupMissing"}'
+    wait_for("the backup to end the alert", lambda: not Prometheus().query(missing), interval=5)
+
     kube.patch("secrets", "annals-s3", {"stringData": {"AWS_SECRET_ACCESS_KEY": "revoked"}}, "annals")
     installation.helm("backup.incrementalSchedule=* * * * *", "monitoring.rules.backupMaxAgeSeconds=120")
     monitoring.expect_alert(Prometheus(), installation.cluster_label, "backup-fails")
+
+    # The alert would also fire if no job had run. Its runbook looks for the cause in the logs of the jobs.
+    log = installation.kubectl("logs", "--selector=app.kubernetes.io/component=backup", "--tail=20")
+    require("403 Forbidden" in log, f"the logs of the backups do not say that the keys were rejected:\n{log}")
 
 
 @scenario()
