@@ -46,9 +46,9 @@ class Load:
     def failures(self):
         return [attempt for attempt in self.attempts() if "error" in attempt]
 
-    def wait_for_progress(self, since=None, seconds=120):
-        """Waits for the acknowledgement of an append that started after `since`, by default now. Returns its time."""
-        since = since or time.time()
+    def wait_for_progress(self, seconds=120):
+        """Waits for the acknowledgement of an append that starts after this call. Returns its time."""
+        since = time.time()
 
         def first_acknowledgement():
             return next((attempt["ended"] for attempt in self.acknowledged() if attempt["started"] >= since), None)

@@ -23,12 +23,15 @@ def killed_pods(installation):
     """One pod is killed, and then all. Nobody waits for the DNS cache."""
     with installation.under_load(failures_allowed=True) as load:
         leader = installation.leader()
-        _kill(installation, [leader])
+        _kill([leader])
+        _wait_for_successors(installation, [leader])
         steps.measure_readiness([installation.pod(leader["metadata"]["name"])])
         load.wait_for_progress()
 
-        killed = _kill(installation, installation.pods())
-        resumed = load.wait_for_progress(since=killed)
+        pods = installation.pods()
+        killed = _kill(pods)
+        resumed = load.wait_for_progress()
+        _wait_for_successors(installation, pods)
         steps.measure_readiness(installation.pods())
 
         # Only the time after a majority of containers has started depends on Annals.
@@ -38,18 +41,20 @@ def killed_pods(installation):
         steps.measure("all pods killed, until an append succeeds", resumed - killed, target=5, limit=round(limit))
 
 
-def _kill(installation, pods):
-    """Kills pods whose addresses are in the DNS cache, and waits for their successors. Returns the time of the kill."""
+def _kill(pods):
+    """Kills pods whose addresses are in the DNS cache. Returns the time of the first signal."""
     for pod in pods:
         socket.gethostbyname(f"{pod['metadata']['name']}.annals-headless.annals.svc.cluster.local.")
-    machines.kill_and_delete(pods)
     killed = time.time()
+    machines.kill_and_delete(pods)
+    return killed
 
+
+def _wait_for_successors(installation, pods):
     installation.wait_until_healthy()
     for pod in pods:
         successor = installation.pod(pod["metadata"]["name"])
         require(successor["status"]["podIP"] != pod["status"]["podIP"], "the new pod has the old address")
-    return killed
 
 
 @scenario(shared=True)
@@ -63,9 +68,9 @@ def power_loss(installation):
             pod = installation.pod(name)
             machine = machines.of_pod(pod)
             say(f"{machine.name}, with {name}, loses power")
-            machine.power_off()
             lost = time.time()
-            resumed = load.wait_for_progress(since=lost, seconds=300)
+            machine.power_off()
+            resumed = load.wait_for_progress(seconds=300)
             steps.measure(
                 "power loss, until an append succeeds", resumed - lost, RECOVERY_TARGET_SECONDS, RECOVERY_LIMIT_SECONDS
             )
