@@ -18,6 +18,7 @@
 mod parse;
 mod reconcile;
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -36,18 +37,28 @@ use crate::Access;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The contents of a valid users file.
+#[derive(Default)]
 struct Declaration {
     accounts: Vec<Declared>,
-    /// When this node first read these contents.
-    read_at: Timestamp,
+    /// When this node first read the current declaration of each account, by login.
+    read_at: HashMap<String, Timestamp>,
 }
 
 impl Declaration {
-    fn read_now(accounts: Vec<Declared>) -> Arc<Declaration> {
-        Arc::new(Declaration {
-            accounts,
-            read_at: SystemTime::now().into(),
-        })
+    /// Returns the declaration that follows this one. An unchanged account keeps its time, because
+    /// a change of another account says nothing about how current it is.
+    fn followed_by(&self, accounts: Vec<Declared>) -> Declaration {
+        let now = Timestamp::from(SystemTime::now());
+        let mut read_at = HashMap::new();
+        for account in &accounts {
+            let time = if self.accounts.contains(account) {
+                self.read_at[&account.login]
+            } else {
+                now
+            };
+            read_at.insert(account.login.clone(), time);
+        }
+        Declaration { accounts, read_at }
     }
 }
 
@@ -67,9 +78,10 @@ impl UsersFile {
     /// # Errors
     /// The first error found.
     pub fn open(path: &Path) -> Result<UsersFile, UsersFileError> {
+        let declaration = Declaration::default().followed_by(parse::load(path)?);
         Ok(UsersFile {
             path: path.to_owned(),
-            declared: watch::Sender::new(Declaration::read_now(parse::load(path)?)),
+            declared: watch::Sender::new(Arc::new(declaration)),
             has_reconciled: watch::Sender::new(false),
             is_invalid: AtomicBool::new(false),
             blocked_accounts: AtomicUsize::new(0),
@@ -120,7 +132,8 @@ impl UsersFile {
                     let has_changed = self.declared.borrow().accounts != accounts;
                     if has_changed || was_invalid {
                         let users = accounts.len();
-                        self.declared.send_replace(Declaration::read_now(accounts));
+                        let declaration = self.declared.borrow().followed_by(accounts);
+                        self.declared.send_replace(Arc::new(declaration));
                         tracing::info!(%file, users, "loaded the users file");
                     }
                     // Only now, so that the leader cannot apply the previous declaration.

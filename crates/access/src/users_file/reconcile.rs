@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
 use annals_core::access::account_stream;
-use annals_core::{Expected, Revision, State, Timestamp};
+use annals_core::{Expected, State, Timestamp};
 use annals_log::{Caller, Failure, Identity, IdentityKind, blocking};
 use zeroize::Zeroizing;
 
@@ -43,7 +43,7 @@ enum Obstacle {
     #[error("its stream is tombstoned, so the login can never be used again")]
     Tombstoned,
     #[error(
-        "it was changed after this node read its file, which may be outdated; waiting up to {PROPAGATION_SECONDS} s for a newer one"
+        "it was changed or deleted after this node read its file, which may be outdated; waiting up to {PROPAGATION_SECONDS} s for a newer one"
     )]
     FileMayBeOutdated,
 }
@@ -71,8 +71,8 @@ struct Reconciler<'a> {
     verified: HashMap<String, Verified>,
     /// The obstacles that the previous pass found, by login. They have been logged.
     blocked: HashMap<String, Obstacle>,
-    /// The revision of each declared account when this leader first looked at it, by login.
-    inherited: HashMap<String, Option<Revision>>,
+    /// The state of each declared account's stream when this leader first looked at it, by login.
+    inherited: HashMap<String, State>,
 }
 
 /// Compares the accounts with the file now, after each change of the file, and once a second.
@@ -139,9 +139,8 @@ impl<'a> Reconciler<'a> {
 
         let mut blocked = HashMap::new();
         for declared in ordered {
-            let Reconciled::Blocked(obstacle) =
-                self.reconcile(declared, declaration.read_at).await?
-            else {
+            let read_at = declaration.read_at[&declared.login];
+            let Reconciled::Blocked(obstacle) = self.reconcile(declared, read_at).await? else {
                 continue;
             };
             if self.blocked.get(&declared.login) != Some(&obstacle) {
@@ -173,14 +172,46 @@ impl<'a> Reconciler<'a> {
             Ok::<_, Failure>((state, directory.accounts.find(&store, &login)?))
         })
         .await?;
-        let revision = stored.as_ref().map(|stored| stored.revision);
         self.inherited
             .entry(declared.login.clone())
-            .or_insert(revision);
+            .or_insert(state);
         match stored {
             Some(stored) => self.update(declared, read_at, &stored).await,
+            None if self.may_undo_deletion(declared, read_at, state).await? => {
+                Ok(Reconciled::Blocked(Obstacle::FileMayBeOutdated))
+            }
             None => self.create(declared, state).await,
         }
+    }
+
+    /// True if the account was deleted before this leadership, possibly because it had left a file
+    /// that has yet to reach this node.
+    async fn may_undo_deletion(
+        &self,
+        declared: &Declared,
+        read_at: Timestamp,
+        state: State,
+    ) -> Result<bool, Failure> {
+        let is_inherited = self.inherited.get(&declared.login) == Some(&state);
+        let is_deleted = matches!(state, State::SoftDeleted(_));
+        if !is_inherited || !is_deleted || declared.disabled {
+            return Ok(false);
+        }
+
+        // A deletion is recorded in the stream's metadata.
+        let store = self.access.log.store().clone();
+        let stream = account_stream(&declared.login).expect("the login was validated");
+        let deleted_at = blocking(move || {
+            let metastream = stream.metastream();
+            let Some(last) = store.head(&metastream)?.last else {
+                return Ok::<_, Failure>(None);
+            };
+            let record = store.record_at(&metastream, last)?;
+            Ok(record.map(|record| record.created()))
+        })
+        .await?;
+        let now = SystemTime::now().into();
+        Ok(deleted_at.is_some_and(|deleted_at| may_be_outdated(read_at, deleted_at, now)))
     }
 
     /// Creates an account whose stream is in this state.
@@ -213,7 +244,8 @@ impl<'a> Reconciler<'a> {
         }
 
         // The previous leader may have had a newer file, in which access was revoked.
-        let is_inherited = self.inherited.get(&declared.login) == Some(&Some(stored.revision));
+        let is_inherited =
+            self.inherited.get(&declared.login) == Some(&State::Live(stored.revision));
         let now = SystemTime::now().into();
         if is_inherited && !declared.disabled && may_be_outdated(read_at, stored.changed, now) {
             return Ok(Reconciled::Blocked(Obstacle::FileMayBeOutdated));

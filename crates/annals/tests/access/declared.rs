@@ -185,33 +185,74 @@ fn a_leader_with_an_invalid_file_does_not_undo_a_revocation() {
     wait_for_changes_of_ann(&nodes, 2);
 }
 
+/// Starts three nodes. The first leads and reads `users.toml`; the others read a copy, `late.toml`.
+fn start_with_late_copy(files: &Files) -> Nodes {
+    fs::copy(files.path("users.toml"), files.path("late.toml")).expect("copied");
+    let nodes = files.start_with(&[Some("users.toml"), Some("late.toml"), Some("late.toml")]);
+    wait_for_changes_of_ann(&nodes, 1);
+    eventually("the first node leads", || {
+        let status = nodes.run(None, &["cluster", "status", "-o", "json"]);
+        (status.code == 0 && status.json()["leader"] == 1).then_some(())
+    });
+    nodes
+}
+
+/// Kills the first node, and waits until the new leader declines to change one account.
+fn fail_over_to_late_copy(nodes: &mut Nodes) {
+    drop(nodes.processes.remove(0));
+    let survivors = [nodes.first + 1, nodes.first + 2];
+    let has_blocked_account = |port: &u16| {
+        let metrics = get(*port, "/metrics").body;
+        let mut lines = metrics.lines();
+        lines.any(|line| line == "annals_users_file_accounts_blocked 1")
+    };
+    nodes.first = eventually("the new leader leaves the account unchanged", || {
+        survivors.into_iter().find(has_blocked_account)
+    });
+}
+
 #[test]
 fn a_new_leader_with_an_outdated_file_does_not_undo_a_revocation() {
     let files = Files::new("");
-    let enabled = fs::read_to_string(files.path("users.toml")).expect("readable");
-    files.write("late.toml", &enabled);
-    let mut nodes = files.start_with(&[Some("users.toml"), Some("late.toml"), Some("late.toml")]);
-    wait_for_changes_of_ann(&nodes, 1);
+    let mut nodes = start_with_late_copy(&files);
+    let enabled = fs::read_to_string(files.path("late.toml")).expect("readable");
 
     // The revocation reaches only the leader, which then fails.
     files.declare("disabled = true");
     wait_for_changes_of_ann(&nodes, 2);
-    drop(nodes.processes.remove(0));
-    let survivors = [nodes.first + 1, nodes.first + 2];
-    nodes.first = eventually("the new leader leaves the account unchanged", || {
-        survivors.into_iter().find(|port| {
-            let metrics = get(*port, "/metrics").body;
-            metrics
-                .lines()
-                .any(|line| line == "annals_users_file_accounts_blocked 1")
-        })
+    fail_over_to_late_copy(&mut nodes);
+    assert_ne!(nodes.append(ANN, "s").code, 0);
+
+    // Neither an invalid file nor a change of another account makes the declaration current.
+    files.write("late.toml", "garbage");
+    wait_for_gauge(&nodes, "annals_users_file_invalid 1");
+    let with_bob = format!("{enabled}[[user]]\nlogin = 'bob'\npassword_file = 'ann'\n");
+    files.write("late.toml", &with_bob);
+    eventually("the new file is applied", || {
+        (nodes.run(Some(ADMIN), &["user", "show", "bob"]).code == 0).then_some(())
     });
     assert_ne!(nodes.append(ANN, "s").code, 0);
 
-    // A file that it reads after the revocation counts.
+    // A declaration that it reads after the revocation counts.
     files.write("late.toml", &format!("{enabled}full_name = 'Ann'\n"));
     wait_for_changes_of_ann(&nodes, 3);
     nodes.append(ANN, "s").exits(0);
+}
+
+#[test]
+fn a_new_leader_with_an_outdated_file_does_not_recreate_a_deleted_account() {
+    let files = Files::new("");
+    let mut nodes = start_with_late_copy(&files);
+    files.write(
+        "users.toml",
+        "[[user]]\nlogin = 'bob'\npassword_file = 'ann'",
+    );
+    eventually("the account can be deleted", || {
+        let deleted = nodes.run(Some(ADMIN), &["user", "delete", "ann", "--yes"]);
+        (deleted.code == 0).then_some(())
+    });
+    fail_over_to_late_copy(&mut nodes);
+    assert_ne!(nodes.append(ANN, "s").code, 0);
 }
 
 #[test]
