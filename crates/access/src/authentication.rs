@@ -73,7 +73,7 @@ impl Access {
     /// # Errors
     /// [`Failure::Unauthenticated`]: the credentials are wrong or malformed.
     /// [`Failure::Overloaded`]: too many passwords are being checked. [`Failure::NotReady`]: the
-    /// first administrator does not exist yet.
+    /// first administrator does not exist yet, or the account's declaration has not been applied.
     pub async fn prove_password(
         &self,
         header: &[u8],
@@ -92,6 +92,7 @@ impl Access {
 
         // Look up the account. A disabled one is treated like one that does not exist.
         let given = credentials::parse(header)?;
+        self.directory.check_applied(&self.log, &given.login)?;
         let stored = self
             .directory
             .accounts

@@ -27,6 +27,17 @@ impl Directory {
             ..Directory::default()
         }
     }
+
+    /// Checks that the stored account of this name can be trusted.
+    ///
+    /// # Errors
+    /// [`Failure::NotReady`]: its declaration has not been applied yet.
+    pub(crate) fn check_applied(&self, log: &Log, login: &str) -> Result<(), Failure> {
+        match &self.users_file {
+            Some(file) if file.is_pending(log) && file.declares(login) => Err(Failure::NotReady),
+            Some(_) | None => Ok(()),
+        }
+    }
 }
 
 impl Principals for Directory {
@@ -56,6 +67,7 @@ impl Principals for Directory {
         }
 
         // The account must still exist and be enabled.
+        self.check_applied(log, &identity.name)?;
         let Some(stored) = self.accounts.find(log.store(), &identity.name)? else {
             return Err(Failure::Unauthenticated);
         };

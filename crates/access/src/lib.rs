@@ -83,6 +83,13 @@ impl Access {
         self.awaits_admin.load(Ordering::Relaxed)
     }
 
+    /// Returns true while this node rejects declared accounts, because it is the only voter and has
+    /// not applied its users file yet.
+    pub fn awaits_users_file(&self) -> bool {
+        self.users_file()
+            .is_some_and(|file| file.is_pending(&self.log))
+    }
+
     /// Returns the file that declares accounts, if this node has one.
     pub fn users_file(&self) -> Option<&UsersFile> {
         self.directory.users_file.as_ref()

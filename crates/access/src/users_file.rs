@@ -10,6 +10,8 @@
 //!   declaration may be outdated, and could undo a revocation that another leader has applied.
 //! - Files reach the nodes at different times. A new leader does not undo a recent change of its
 //!   predecessor while its own copy is older than that change (`reconcile::PROPAGATION_SECONDS`).
+//! - A sole voter accepts no declared account before it has applied its file, because a restored
+//!   backup may contain passwords that were revoked since.
 //! - The admission gate rejects other changes to a declared account. A change that passes a node
 //!   with a different file is reverted, and that is logged and audited.
 //! - An account that leaves the file is neither changed nor deleted.
@@ -26,6 +28,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 use annals_core::Timestamp;
+use annals_log::Log;
 use annals_raft::{LeaderTask, Leadership};
 use tokio::sync::watch;
 
@@ -97,6 +100,18 @@ impl UsersFile {
     /// unless this node is the leader.
     pub fn blocked_accounts(&self) -> usize {
         self.blocked_accounts.load(Ordering::Relaxed)
+    }
+
+    /// Returns true while the stored accounts may be older than this file, and no other voter could
+    /// have updated them. That is the state of a node that was restored from a backup.
+    pub(crate) fn is_pending(&self, log: &Log) -> bool {
+        if *self.has_reconciled.borrow() {
+            return false;
+        }
+        let statuses = log.watch_status();
+        let status = statuses.borrow();
+        let mut voters = status.members.iter().filter(|member| member.voter);
+        voters.all(|voter| voter.id == status.node)
     }
 
     pub(crate) fn declares(&self, login: &str) -> bool {

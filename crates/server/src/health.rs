@@ -130,6 +130,8 @@ impl Health {
         let mut accounts = None;
         if self.access.awaits_admin() {
             accounts = Some("the admin account has not been created yet".to_owned());
+        } else if self.access.awaits_users_file() {
+            accounts = Some("`users_file` has not been applied yet".to_owned());
         }
         let check = |name, failure| Check {
             name,

@@ -255,6 +255,34 @@ fn a_new_leader_with_an_outdated_file_does_not_recreate_a_deleted_account() {
     assert_ne!(nodes.append(ANN, "s").code, 0);
 }
 
+/// A restored backup is in the same position: its accounts are older than the file.
+#[test]
+fn a_sole_voter_never_accepts_a_password_that_was_revoked_while_it_was_stopped() {
+    let files = Files::new("");
+    let mut nodes = files.start(1, 1);
+    nodes.append(ANN, "s").exits(0);
+    nodes.processes.clear();
+
+    // Accounts that come first in the file keep the leader busy.
+    let mut text = String::new();
+    for number in 0..20 {
+        text += &format!("[[user]]\nlogin = 'user-{number}'\npassword_file = 'admin'\n");
+    }
+    text += "[[user]]\nlogin = 'ann'\npassword_file = 'ann'\n";
+    files.write("users.toml", &text);
+    let rotated = ("ann", "canary-rotated");
+    files.write("ann", rotated.1);
+
+    let _restarted = Serve::new(nodes.first, nodes.data(nodes.first))
+        .set(&format!("users_file={}", files.path("users.toml")))
+        .kill_on_drop()
+        .spawn();
+    crate::support::wait_listening(nodes.first);
+    assert_ne!(nodes.append(ANN, "s").code, 0);
+    wait_ready(nodes.first);
+    nodes.append(rotated, "s").exits(0);
+}
+
 #[test]
 fn the_users_file_does_not_lock_out_the_last_administrator() {
     let files = Files::new("groups = ['$admins']");
