@@ -63,6 +63,15 @@ impl Seeds for NoRecords {
     }
 }
 
+/// Seeds that resolve, but lead to no other node.
+struct NoSeeds;
+
+impl Seeds for NoSeeds {
+    fn resolve(&self) -> BoxFuture<'_, Resolved> {
+        Box::pin(std::future::ready(Resolved::default()))
+    }
+}
+
 struct Pods {
     // Dropped before their directories.
     servers: BTreeMap<usize, Server>,
@@ -191,6 +200,19 @@ fn a_cluster_forms_and_grows_without_any_dns_record() {
         pods.start(pod, host);
     }
     pods.wait_until_all_append();
+    pods.start(3, 13);
+    pods.wait_until_all_append();
+    assert_eq!(pods.servers[&3].status().members.len(), 4);
+}
+
+#[test]
+fn a_sole_founder_joins_the_cluster_at_announce_to() {
+    let mut pods = Pods::with_records(|_| {});
+    pods.adjust = |config| {
+        config.bootstrap.clear();
+        config.seeds = Some(Arc::new(NoSeeds));
+        config.expect = 1;
+    };
     pods.start(3, 13);
     pods.wait_until_all_append();
     assert_eq!(pods.servers[&3].status().members.len(), 4);

@@ -34,6 +34,10 @@ const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// missed with a probability of 1 in 100,000, and each founder takes its own census.
 const COMPLETE_AFTER: u64 = 40;
 
+/// The number of connections, successful or not, before a cluster may be formed. They take a second.
+/// If every other one leads to an existing cluster, it is missed with a probability of 1 in a million.
+const SEARCHED_AFTER: u64 = 20;
+
 /// The number of connections after which a node that has not responded again is forgotten.
 const FORGET_AFTER: u64 = 128;
 
@@ -54,27 +58,32 @@ impl Census {
         self.nodes.keys().cloned().collect()
     }
 
+    /// True once a cluster that responds at `announce_to` would have been found.
+    pub(crate) fn has_searched(&self) -> bool {
+        self.samples >= SEARCHED_AFTER
+    }
+
     /// True if there is almost certainly no other node at `announce_to`, not even a silent one.
     pub(crate) fn is_complete(&self) -> bool {
         self.streak >= COMPLETE_AFTER
     }
 
-    /// Records the address of the node that responded, or a failure. Returns true if the node is new
-    /// or completes the census.
+    /// Records the address of the node that responded, or a failure. Returns true if that may change
+    /// the next step of an empty node.
     fn record(&mut self, responder: Option<&str>) -> bool {
         self.samples += 1;
         self.nodes
             .retain(|_, sample| self.samples - *sample < FORGET_AFTER);
         let Some(address) = responder else {
             self.streak = 0;
-            return false;
+            return self.samples == SEARCHED_AFTER;
         };
         let is_new = self
             .nodes
             .insert(address.to_owned(), self.samples)
             .is_none();
         self.streak = if is_new { 0 } else { self.streak + 1 };
-        is_new || self.streak == COMPLETE_AFTER
+        is_new || self.streak == COMPLETE_AFTER || self.samples == SEARCHED_AFTER
     }
 }
 

@@ -19,7 +19,7 @@
 //! The nodes that respond at `announce_to` are additional seeds ([`crate::membership::discovery`]).
 //! They can always lead to an existing cluster. They count as founders, and make up for a name
 //! without records, only once the census is complete ([`merge_census`]). A sole founder always
-//! waits for the records.
+//! waits for the records. No cluster is formed before `announce_to` has been tried several times.
 //!
 //! This cannot detect an existing cluster if no seed leads to any of its members.
 
@@ -162,6 +162,13 @@ async fn discover(node: &Node) -> (String, Duration) {
     let mut missing = resolved.missing;
     if !census_replaces_records(is_complete, node.config().expect) {
         missing.extend(resolved.empty);
+    }
+
+    // The seeds may all be empty although `announce_to` leads to an existing cluster.
+    if let Some(announce_to) = &node.config().announce_to
+        && !census.has_searched()
+    {
+        missing.push(format!("{announce_to} (still looking for a cluster there)"));
     }
 
     let own = OwnState {
