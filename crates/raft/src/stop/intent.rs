@@ -4,9 +4,14 @@
 //! therefore stops counting as soon as its call ends.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
+
+/// How long a node counts as about to exit after a hook has finished or a drain was forced. A node
+/// that still runs after that is one on which the quorum may depend, so other hooks must not
+/// conclude that the whole cluster is being stopped.
+const EXIT_EXPECTED_WITHIN: Duration = Duration::from_secs(10);
 
 /// How close a node is to stopping. Later variants are closer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,8 +34,8 @@ struct Drains {
     pending: BTreeMap<u64, Drain>,
     /// True once an operator has forced a drain.
     is_released: bool,
-    /// True once a hook has finished, so that the process is about to be terminated.
-    has_finished_hook: bool,
+    /// When a hook last finished or a drain was last forced.
+    exit_expected_since: Option<Instant>,
 }
 
 struct Drain {
@@ -61,17 +66,20 @@ impl StopIntent {
         }
     }
 
-    /// Makes the state [`StopState::Cleared`], and releases present and future hooks, until
-    /// [`StopIntent::resume`].
+    /// Releases present and future hooks until [`StopIntent::resume`], and makes the state
+    /// [`StopState::Cleared`] for a few seconds.
     pub fn release(&self) {
-        self.0.send_modify(|drains| drains.is_released = true);
+        self.0.send_modify(|drains| {
+            drains.is_released = true;
+            drains.exit_expected_since = Some(Instant::now());
+        });
     }
 
     /// Undoes [`StopIntent::release`] and [`PendingDrain::finish`].
     pub fn resume(&self) {
         self.0.send_modify(|drains| {
             drains.is_released = false;
-            drains.has_finished_hook = false;
+            drains.exit_expected_since = None;
         });
     }
 
@@ -119,7 +127,14 @@ impl Drains {
     }
 
     fn state(&self) -> StopState {
-        if self.is_released || self.has_finished_hook {
+        self.state_at(Instant::now())
+    }
+
+    fn state_at(&self, now: Instant) -> StopState {
+        let expects_exit = self
+            .exit_expected_since
+            .is_some_and(|since| now < since + EXIT_EXPECTED_WITHIN);
+        if expects_exit {
             return StopState::Cleared;
         }
         let states = self.pending.values().map(|drain| drain.state);
@@ -136,11 +151,11 @@ impl PendingDrain {
         });
     }
 
-    /// Ends this hook. The state remains [`StopState::Cleared`] until [`StopIntent::resume`].
+    /// Ends this hook. The state remains [`StopState::Cleared`] for a few seconds.
     pub fn finish(self) {
         self.intent
             .0
-            .send_modify(|drains| drains.has_finished_hook = true);
+            .send_modify(|drains| drains.exit_expected_since = Some(Instant::now()));
     }
 }
 
@@ -194,6 +209,19 @@ mod tests {
 
         intent.resume();
         assert_eq!(intent.state(), StopState::Serving);
+    }
+
+    #[test]
+    fn a_node_that_keeps_running_counts_as_serving_again() {
+        let finished = StopIntent::default();
+        finished.begin(StopState::Stopping).finish();
+        let forced = StopIntent::default();
+        forced.release();
+
+        let later = Instant::now() + EXIT_EXPECTED_WITHIN;
+        assert_eq!(finished.0.borrow().state_at(later), StopState::Serving);
+        assert_eq!(forced.0.borrow().state_at(later), StopState::Serving);
+        assert!(forced.0.borrow().releases_hooks());
     }
 
     #[test]

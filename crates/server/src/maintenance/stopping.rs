@@ -63,7 +63,7 @@ impl Clearance {
                 "proceeding without the lease: this node is cut off, and the others have a quorum"
             }
             Clearance::AllStopping => {
-                "proceeding without the lease: every running voter is being stopped"
+                "proceeding without the lease: every other voter is being stopped or cannot be reached"
             }
         }
     }
