@@ -218,6 +218,22 @@ fn scaling_down_continues_when_its_only_server_is_removed() {
         "cluster", "scale", "1", "--yes", "-o", "json", "--server", &server,
     ]);
     assert_eq!(ran.exits(0).json()["removed"], serde_json::json!([3, 2]));
+
+    // Through the removed node, the command explains why it cannot continue.
+    eventually("the removal is reported", || {
+        let ran = run(&[
+            "cluster",
+            "scale",
+            "1",
+            "--timeout",
+            "1s",
+            "--server",
+            &voters.url(2),
+        ]);
+        ran.err
+            .contains("node 2 was removed from its cluster")
+            .then_some(())
+    });
 }
 
 #[test]

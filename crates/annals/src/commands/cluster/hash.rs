@@ -18,7 +18,8 @@ use crate::output::{self, Format};
 pub(crate) struct Hashes {
     /// Events up to this position were compared.
     position: u64,
-    /// True if all responding nodes have the same hash and the same projection states.
+    /// True if all responding nodes have the same hash and the same projection states. False
+    /// also if too few nodes responded for a comparison.
     equal: bool,
     /// The members of the cluster.
     nodes: Vec<NodeHash>,
@@ -118,7 +119,9 @@ pub(super) async fn run(
         eprintln!("warning: the nodes have different states for projection {projection}");
     }
     let received: Vec<&String> = hashes.iter().flatten().collect();
-    let equal = received.windows(2).all(|pair| pair[0] == pair[1]) && differing.is_empty();
+    let is_comparison = received.len() >= peers.len().min(2);
+    let has_equal_hashes = received.windows(2).all(|pair| pair[0] == pair[1]);
+    let equal = is_comparison && has_equal_hashes && differing.is_empty();
 
     // Print the result even if the nodes differ.
     match format {
@@ -162,7 +165,7 @@ pub(super) async fn run(
             anyhow::anyhow!("no node returned its hash"),
         ));
     }
-    if received.len() == 1 && peers.len() > 1 {
+    if !is_comparison {
         return Err(Failure::new(
             Code::Unavailable,
             anyhow::anyhow!(

@@ -19,29 +19,45 @@ pub(super) async fn describe(settings: &Settings, status: &StatusReply) -> Optio
         return None;
     }
     if let Some(leader) = status.nodes.iter().find(|node| node.id == status.leader)
-        && responds(settings, status, leader).await
+        && status_of(settings, status, leader).await.is_some()
     {
         return None;
     }
     let probes = status
         .nodes
         .iter()
-        .map(|node| responds(settings, status, node));
+        .map(|node| status_of(settings, status, node));
     let responses = join_all(probes).await;
-    Some(text(
-        &status.nodes.iter().zip(responses).collect::<Vec<_>>(),
-    ))
+
+    // A removed node never learns of another leader.
+    let has_moved_on = |other: &StatusReply| {
+        other.leader != 0
+            && other.term >= status.term
+            && other.nodes.iter().all(|node| node.id != status.node)
+    };
+    if responses.iter().flatten().any(has_moved_on) {
+        return Some(format!(
+            "node {} was removed from its cluster: connect to another node",
+            status.node
+        ));
+    }
+    let members = status
+        .nodes
+        .iter()
+        .zip(responses.iter().map(Option::is_some));
+    Some(text(&members.collect::<Vec<_>>()))
 }
 
-async fn responds(settings: &Settings, status: &StatusReply, node: &Node) -> bool {
-    if node.id == status.node {
-        return true;
+/// Returns a member's own status, or `None` if it does not respond.
+async fn status_of(settings: &Settings, known: &StatusReply, node: &Node) -> Option<StatusReply> {
+    if node.id == known.node {
+        return Some(known.clone());
     }
-    let connecting = member::connect(settings, status, node);
-    matches!(
-        tokio::time::timeout(STATUS_TIMEOUT, connecting).await,
-        Ok(Ok(_))
-    )
+    let connecting = member::connect(settings, known, node);
+    let connected = tokio::time::timeout(STATUS_TIMEOUT, connecting)
+        .await
+        .ok()?;
+    Some(connected.ok()?.status)
 }
 
 /// Each entry of `members` is a node and whether it responded.
