@@ -34,9 +34,17 @@ impl Failure {
         self.code == Code::NotFound
     }
 
-    /// Returns the message with all causes.
+    /// Returns the message with all causes, each of them once.
     pub(crate) fn text(&self) -> String {
-        format!("{:#}", self.error)
+        let mut text = self.error.to_string();
+        for cause in self.error.chain().skip(1) {
+            // The errors of some libraries already contain their cause.
+            let cause = cause.to_string();
+            if !text.ends_with(&cause) {
+                text = format!("{text}: {cause}");
+            }
+        }
+        text
     }
 
     /// Prints the message with all causes and returns the exit code.
