@@ -110,6 +110,8 @@ def expand_volumes(installation):
         guide.run("expand-statefulset")
     claims = kube.items("persistentvolumeclaims", "annals")
     require({claim["status"]["capacity"]["storage"] for claim in claims} == {"50Gi"}, "not every volume has grown")
+    [template] = kube.get("statefulsets", "annals", "annals")["spec"]["volumeClaimTemplates"]
+    require(template["spec"]["resources"]["requests"]["storage"] == "50Gi", "the template has not grown")
 
 
 @scenario(shared=True)
@@ -156,10 +158,10 @@ def two_drains(installation):
 
 @scenario(shared=True, machines=5)
 def read_replicas(installation):
-    """Two read replicas join, serve all events, and leave."""
+    """Two read replicas join, serve all events, and leave. One that is killed replaces its former membership."""
 
     def replicas():
-        return [node for node in installation.status()["nodes"] if node["replica"]]
+        return {node["id"] for node in installation.status()["nodes"] if node["replica"]}
 
     with installation.under_load(), steps.no_pod_restarts(installation):
         load = Load().start(installation.access())
@@ -167,8 +169,20 @@ def read_replicas(installation):
         guide.run("read-replicas")
         wait_for("two replicas in the cluster", lambda: len(replicas()) == 2, interval=2)
 
+        # A killed replica cannot leave, and its successor has an empty volume.
+        joined = replicas()
+        machines.kill_and_delete([installation.pod("annals-replica-0")])
+
+        def is_replaced():
+            current = replicas()
+            return len(current) == 2 and current != joined and is_ready(installation.pod("annals-replica-0"))
+
+        wait_for("the killed replica to be replaced", is_replaced, interval=2)
+        installation.require_equal_logs()
+
         url = installation.access().connection_string.replace("@annals.", "@annals-replica.")
         load.finish(installation.access(url=f"{url}&nodePreference=readonlyreplica"))
 
         installation.helm("readReplicas.count=0")
         wait_for("the replicas to leave", lambda: not replicas(), interval=2)
+        wait_for("their volumes to be deleted", lambda: len(kube.items("persistentvolumeclaims", "annals")) == 3)
