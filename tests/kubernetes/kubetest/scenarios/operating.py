@@ -102,9 +102,10 @@ def lost_volume(installation):
         require(node_id() != lost, "the node has kept its ID, so its volume was not lost")
 
 
-@scenario(shared=True)
-def expand_volumes(installation):
-    """The volumes and their template grow without a restart."""
+@scenario()
+def expand_volumes():
+    """The volumes and their template grow. The pods restart only if `rollout restart` has been used before."""
+    installation = steps.install()
     with installation.under_load(), steps.no_pod_restarts(installation):
         guide.run("expand-claims")
         guide.run("expand-statefulset")
@@ -112,6 +113,13 @@ def expand_volumes(installation):
     require({claim["status"]["capacity"]["storage"] for claim in claims} == {"50Gi"}, "not every volume has grown")
     [template] = kube.get("statefulsets", "annals", "annals")["spec"]["volumeClaimTemplates"]
     require(template["spec"]["resources"]["requests"]["storage"] == "50Gi", "the template has not grown")
+
+    # Some drivers need a restart first. Its annotation in the pod template is lost with the StatefulSet.
+    with installation.under_load(), steps.no_failed_hooks(installation):
+        guide.run("restart")
+        with steps.all_pods_replaced(installation):
+            guide.run("expand-statefulset")
+    installation.require_equal_logs()
 
 
 @scenario(shared=True)
