@@ -71,7 +71,7 @@ def _wait_for_scheduled_backup(after):
 
 def _require_restored_hash(installation, log):
     """The guide asks the reader to compare the hash in the Job's log with that of each node."""
-    position = re.search(r"position\D+(\d+)", log)
+    position = re.search(r"^events +(\d+),", log, re.M)
     require(position, f"the log of the restore has no position:\n{log}")
     hashes = json.loads(installation.annals("cluster", "hash", "--position", position[1], "--output=json"))
     require(len(hashes["nodes"]) == 3, f"not every node has answered: {hashes}")
