@@ -47,7 +47,13 @@ def parse_arguments():
     modes.add_argument("--down", action="store_true", help=argparse.SUPPRESS)
     modes.add_argument("--list", action="store_true", help="list the scenarios")
     modes.add_argument("--check", action="store_true", help="check that each command of the guide is in a scenario")
-    arguments = parser.parse_args()
+
+    # argparse would end the command of --in at a `--`, which `kubectl exec` needs.
+    words = sys.argv[1:]
+    command_start = words.index("--in") + 1 if "--in" in words else len(words)
+    arguments = parser.parse_args(words[:command_start])
+    if "--in" in words:
+        arguments.command = words[command_start:]
 
     needs_binary = not (arguments.down or arguments.list or arguments.check or arguments.command is not None)
     if needs_binary and not (arguments.binary and arguments.binary.is_file()):
