@@ -88,9 +88,11 @@ pub(crate) async fn empty_majority(job: Job, rounds: usize, settings: Settings) 
             Err(_) => "the empty node exited",
         };
         let taken = what.ends_with("old one");
-        // If the cluster accepted it as the old node, restoring the old disk would only hide lost
-        // events.
-        if !taken {
+        if taken {
+            // Events are lost only if the two elect a leader before the old one returns.
+            harness.leader().await?;
+        } else {
+            // Restore the old disk. In the other case, that would hide the lost events.
             if harness.runs(wiped) {
                 harness.testbed.kill(wiped).await?;
             }
@@ -109,7 +111,7 @@ pub(crate) async fn empty_majority(job: Job, rounds: usize, settings: Settings) 
             harness.complain(format!(
                 "node {wiped} has an empty disk and was taken for the one it replaces"
             ));
-            // The old leader may exit when it detects the inconsistency.
+            // The old leader either exits or continues with a different history.
             tokio::time::sleep(Duration::from_secs(3)).await;
             break;
         }

@@ -8,6 +8,8 @@
 //! 5. Give every subscription time to receive all events.
 //!
 //! It is an error if a node does not complete these steps, because the verdict needs every node.
+//! Nodes that have diverged never complete the first step. They are still read linearizably, so that
+//! the checker can report which acknowledged events are lost.
 
 use std::time::Duration;
 
@@ -91,7 +93,10 @@ pub async fn final_phase(
     };
     let nodes = endpoints.nodes();
     let begun = Instant::now();
-    reader.settle(&nodes, begun + options.settle).await?;
+    if let Err(error) = reader.settle(&nodes, begun + options.settle).await {
+        reader.read_unsettled(&nodes).await;
+        return Err(error);
+    }
     let settled_after = begun.elapsed();
     let mut tail = 0;
     for node in &nodes {
@@ -163,6 +168,16 @@ impl Reader {
                 }
             }
             tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Records a linearizable read from each node that still serves one. Without any final read,
+    /// the checker has no log to compare the history with.
+    async fn read_unsettled(&mut self, nodes: &[NodeNumber]) {
+        for node in nodes {
+            let deadline = Instant::now() + PAGE_TIMEOUT;
+            // The run has already failed, and the checker reports missing final states.
+            let _ = self.read(*node, Source::Linearizable, 0, deadline).await;
         }
     }
 
