@@ -77,7 +77,7 @@ const BUGS: &[Bug] = &[
     ),
     bug("S38", "projections", 1, &[P21], ""),
     bug("S39", "projections", 2, &[P18, P19], ""),
-    bug("S40", "projections", 2, &[P18], ""),
+    bug("S40", "projections-catch-up", 1, &[P18], ""),
     bug("S41", "projections", 1, &[P17, P18, P22], ""),
     bug("S42", "projections", 1, &[P17], ""),
     bug("S43", "projections", 2, &[P18, P19], ""),

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use annals_checker::history::{Fault, Installed, NodeNumber, Record, Run};
 use annals_checker::{Settings, Validity, Verdict};
+use annals_testbed::cluster::leader_of;
 use annals_testbed::{NodeSpec, Options, ProcessState, Testbed, nemesis};
 use annals_workload::{
     Endpoints, FinalOptions, GroupPlan, Groups, Plan, ProjectionPlan, Projections, Recorder,
@@ -22,6 +23,10 @@ use crate::offline;
 
 /// The time limit for a node to become ready after its process has started.
 pub(crate) const READY: Duration = Duration::from_secs(30);
+
+/// The time limit for a leader under load to purge its log. It retains the log for 30 s after a
+/// catch-up, and purges only what it has flushed.
+const PURGE: Duration = Duration::from_secs(120);
 
 /// The time limit for consumer groups to process their backlog.
 const GROUPS_DRAIN: Duration = Duration::from_secs(60);
@@ -221,14 +226,22 @@ impl Harness {
         Ok(())
     }
 
-    /// Creates projections, before there are any events.
-    pub(crate) async fn project(&mut self) -> Result<()> {
+    /// Creates projections, before there are any events. The run's seed replaces that of `plan`.
+    pub(crate) async fn project(&mut self, plan: ProjectionPlan) -> Result<()> {
         let plan = ProjectionPlan {
             seed: self.job.seed,
-            ..ProjectionPlan::default()
+            ..plan
         };
         self.projections = Some(Projections::start(plan, &self.endpoints, &self.recorder).await?);
         Ok(())
+    }
+
+    /// Reads states from one node in quick succession, until the returned tasks are dropped.
+    pub(crate) fn poll_states(&self, node: NodeNumber) -> Result<tokio::task::JoinSet<()>> {
+        let projections = self.projections.as_ref();
+        Ok(projections
+            .context("the run has no projections")?
+            .poll(node))
     }
 
     /// Stops modifying the projections. All faults must have ended.
@@ -542,6 +555,26 @@ impl Harness {
                 self.testbed.describe().await
             );
             tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    /// Waits until the leader has purged its log beyond `index`, and returns the last purged index.
+    /// A follower whose log ends at `index` then needs a catch-up.
+    pub(crate) async fn wait_purged_beyond(&self, index: u64) -> Result<u64> {
+        let deadline = tokio::time::Instant::now() + PURGE;
+        loop {
+            let statuses = self.testbed.statuses().await;
+            let leader = leader_of(&statuses);
+            let purged = leader.map_or(0, |(node, _)| statuses[&node].purged_index);
+            if purged > index {
+                return Ok(purged);
+            }
+            ensure!(
+                tokio::time::Instant::now() < deadline,
+                "the leader did not purge its log beyond {index} within {PURGE:?}:\n{}",
+                self.testbed.describe().await
+            );
+            tokio::time::sleep(Duration::from_millis(200)).await;
         }
     }
 

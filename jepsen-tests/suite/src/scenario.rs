@@ -148,6 +148,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         about: "scripts that count, link, emit and loop, while nodes and engines are killed, paused and partitioned",
     },
     Scenario {
+        name: "projections-catch-up",
+        classes: &["F3"],
+        about: "the same scripts, whose states are read from a follower while it catches up over a slow link",
+    },
+    Scenario {
         name: "mix",
         classes: &["F1", "F3"],
         about: "F1 to F5, F8 to F13 concurrently, changing every 30 s; no faults for a quarter of the time",
@@ -296,6 +301,7 @@ async fn run_to_its_end(job: Job, amount: Amount) -> Result<Report> {
             };
             projections::run(job, amount, settings).await
         }
+        "projections-catch-up" => projections::catch_up(job, faults, settings).await,
         "failing-reads" => {
             let amount = Amount {
                 hurry: amount.hurry * 2.0,

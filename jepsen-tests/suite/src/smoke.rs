@@ -55,6 +55,7 @@ const PARTS: &[Part] = &[
     part("pipelined", 3, 8, 60),
     // A third of this is the first partition alone, in which the leader is isolated.
     part("minority", 3, 2, 90),
+    part("projections-catch-up", 3, 1, 60),
 ];
 
 /// Runs all parts, or the scenarios with these names, or a share of each.

@@ -231,6 +231,18 @@ impl Projections {
         })
     }
 
+    /// Reads states locally from one node in quick succession, until the returned tasks are dropped.
+    /// The other readers choose nodes at random, and can miss a state that is only briefly visible.
+    pub fn poll(&self, node: NodeNumber) -> JoinSet<()> {
+        // A projection with a single state changes with every event of its category.
+        let mut projections = self.projections.clone();
+        projections.retain(|projecting| !projecting.script.by_stream);
+
+        let mut tasks = JoinSet::new();
+        tasks.spawn(keeper::poll(self.shared.clone(), projections, node));
+        tasks
+    }
+
     /// Has all projections run with scripts that always return, and changes nothing from then on. All
     /// faults must be over.
     ///

@@ -24,6 +24,9 @@ use crate::wire::Wire;
 /// The interval between two checks for a faulted projection.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 
+/// The pause between two reads of a node that is polled.
+const POLL_EVERY: Duration = Duration::from_millis(10);
+
 /// Positions after an event that made a script loop, up to which the next script returns. Some
 /// seconds of a run.
 const SPARED: u64 = 2_000;
@@ -182,6 +185,16 @@ pub(super) async fn read(shared: Arc<Shared>, projections: Vec<Arc<Projecting>>,
             // Without a response there is nothing to record.
             let _ = state(&shared, projecting, node, &partition.into(), linearizable).await;
         }
+    }
+}
+
+/// Reads the single state of each projection in turn, locally from one node.
+pub(super) async fn poll(shared: Arc<Shared>, projections: Vec<Arc<Projecting>>, node: NodeNumber) {
+    let partition: Arc<str> = "".into();
+    for projecting in projections.iter().cycle() {
+        // Without a response there is nothing to record.
+        let _ = state(&shared, projecting, node, &partition, false).await;
+        tokio::time::sleep(POLL_EVERY).await;
     }
 }
 
