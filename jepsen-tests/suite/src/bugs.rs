@@ -60,7 +60,7 @@ const BUGS: &[Bug] = &[
     bug("S24", "groups", 3, &[P11], ""),
     bug("S25", "groups", 6, &[P11], ""),
     bug("S28", "scavenge", 3, &[], "nothing had hidden it"),
-    bug("S29", "scavenge", 6, &[], "P14"),
+    bug("S29", "scavenge", 1, &[], "hold as reclaimed"),
     bug("S30", "failing-reads", 2, &[P11], ""),
     bug("S31", "groups", 1, &[P11], ""),
     bug("S32", "calm", 0, &[P16], ""),

@@ -9,7 +9,7 @@ use annals_checker::history::NodeNumber;
 use annals_checker::scavenge::{self, Record};
 use annals_testbed::nemesis::{Move, Shape as Cutting, Target};
 use annals_testbed::{Cut, nemesis};
-use annals_workload::{seen_digest, start_scavenges};
+use annals_workload::{ScavengeLoad, seen_digest, start_scavenges};
 use anyhow::{Context as _, Result, ensure};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -50,6 +50,10 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
         tokio::time::sleep(Duration::from_millis(rng.random_range(1_000..3_000))).await;
     }
     harness.heal().await;
+    if let Err(error) = miss_a_scavenge(&harness, &load).await {
+        harness.complain(format!("no node caught up after a scavenge: {error:#}"));
+    }
+    harness.heal().await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     let seen = load.stop().await;
     harness.testbed.stop_all().await;
@@ -68,6 +72,25 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
         Err(error) => harness.complain(format!("P14: the scavenges did not complete: {error:#}")),
     }
     harness.conclude().await
+}
+
+/// Keeps a follower down until a whole scavenge has run and was purged from the log. Only a catch-up
+/// can then reclaim the events on that node. The random outages are often too short for this.
+async fn miss_a_scavenge(harness: &Harness, load: &ScavengeLoad) -> Result<()> {
+    let (_, followers) = harness.roles().await?;
+    let node = followers[0];
+    let start = harness.recorder.now();
+    harness.testbed.kill(node).await?;
+
+    load.wait_for_next_scavenge().await?;
+    let leader = harness.leader().await?;
+    let scavenged = harness.testbed.status(leader).await?.last_log_index;
+    let purged = harness.wait_purged_beyond(scavenged).await?;
+
+    harness.testbed.start_node(node).await?;
+    let detail = format!("a scavenge had ended by {scavenged}, the leader had purged to {purged}");
+    harness.noted("F12", "outage-during-scavenge", &[node], start, detail);
+    Ok(())
 }
 
 /// Most moves target the leader, because it drives the scavenge. A node that is down for a long

@@ -132,6 +132,27 @@ pub fn start_scavenges(endpoints: Endpoints, recorder: Recorder, seed: u64) -> S
 }
 
 impl ScavengeLoad {
+    /// Waits until a scavenge that starts after this call has completed.
+    ///
+    /// # Errors
+    /// None completed in time.
+    pub async fn wait_for_next_scavenge(&self) -> Result<()> {
+        let since = self.shared.recorder.now();
+        let deadline = Instant::now() + PATIENCE;
+        let is_awaited = |record: &Record| match record {
+            Record::Scavenge { invoke, complete } => *invoke >= since && complete.is_some(),
+            _ => false,
+        };
+        while !self.shared.records.lock().iter().any(is_awaited) {
+            ensure!(
+                Instant::now() < deadline,
+                "no scavenge completed within {PATIENCE:?}"
+            );
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
     /// Stops the workload, scavenges once more, reads every node, and returns all records. All
     /// faults must have ended.
     ///
