@@ -138,6 +138,8 @@ class Rejections(unittest.TestCase):
             ("extraEnv[0].name=ANNALS_INSECURE", [], "from extraEnv"),
             ("extraEnv[0].name=ANNALS_LOG_FORMAT", [], "already set"),
             ("readReplicas.count=1,readReplicas.config.log=a,extraEnv[0].name=ANNALS_LOG", [], "already set"),
+            ("backup.extraEnv[0].name=ANNALS_URL", [], "from backup.extraEnv"),
+            ("connectors.extraEnv[0].name=ANNALS_URL", [], "from connectors.extraEnv"),
             (r"commonLabels.app\.kubernetes\.io/name=a", [], "from commonLabels"),
             (r"podLabels.app\.kubernetes\.io/component=a", [], "from podLabels"),
             (r"connectors.podLabels.app\.kubernetes\.io/instance=a", [], "from connectors.podLabels"),

@@ -45,6 +45,13 @@ tests/deploy/chart.py has a test for each message.
     {{- $variables = append $variables .name }}
   {{- end }}
 {{- end }}
+{{- range $path, $variables := dict "backup.extraEnv" $values.backup.extraEnv "connectors.extraEnv" $values.connectors.extraEnv }}
+  {{- range $variables }}
+    {{- if has .name (list "ANNALS_URL" "ANNALS_CONNECTOR_SECRETS_DIR" "ANNALS_CONNECTOR_S3_BUCKETS") }}
+      {{- fail (printf "Remove %s from %s: the chart sets this variable itself." .name $path) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
 
 {{- /* --- labels and annotations --- */}}
 
