@@ -45,23 +45,37 @@ struct Declaration {
     accounts: Vec<Declared>,
     /// When this node first read the current declaration of each account, by login.
     read_at: HashMap<String, Timestamp>,
+    /// Accounts that have left the file, each with its time from `read_at`, most recent first. At
+    /// most [`DECLARED_USERS_MAX`].
+    departed: Vec<(Declared, Timestamp)>,
 }
 
 impl Declaration {
     /// Returns the declaration that follows this one. An unchanged account keeps its time, because
-    /// a change of another account says nothing about how current it is.
-    fn followed_by(&self, accounts: Vec<Declared>) -> Declaration {
-        let now = Timestamp::from(SystemTime::now());
+    /// a change of another account says nothing about how current it is. So does one that returns
+    /// unchanged, because a file that is being rewritten may be read while it is incomplete.
+    fn followed_by(&self, accounts: Vec<Declared>, now: Timestamp) -> Declaration {
+        let mut known = Vec::new();
+        for account in &self.accounts {
+            known.push((account.clone(), self.read_at[&account.login]));
+        }
+        known.extend(self.departed.iter().cloned());
+
         let mut read_at = HashMap::new();
         for account in &accounts {
-            let time = if self.accounts.contains(account) {
-                self.read_at[&account.login]
-            } else {
-                now
-            };
+            let unchanged = known.iter().find(|(earlier, _)| earlier == account);
+            let time = unchanged.map_or(now, |(_, time)| *time);
             read_at.insert(account.login.clone(), time);
         }
-        Declaration { accounts, read_at }
+
+        let mut departed = known;
+        departed.retain(|(account, _)| !read_at.contains_key(&account.login));
+        departed.truncate(DECLARED_USERS_MAX);
+        Declaration {
+            accounts,
+            read_at,
+            departed,
+        }
     }
 }
 
@@ -81,7 +95,8 @@ impl UsersFile {
     /// # Errors
     /// The first error found.
     pub fn open(path: &Path) -> Result<UsersFile, UsersFileError> {
-        let declaration = Declaration::default().followed_by(parse::load(path)?);
+        let declaration =
+            Declaration::default().followed_by(parse::load(path)?, SystemTime::now().into());
         Ok(UsersFile {
             path: path.to_owned(),
             declared: watch::Sender::new(Arc::new(declaration)),
@@ -105,13 +120,8 @@ impl UsersFile {
     /// Returns true while the stored accounts may be older than this file, and no other voter could
     /// have updated them. That is the state of a node that was restored from a backup.
     pub(crate) fn is_pending(&self, log: &Log) -> bool {
-        if *self.has_reconciled.borrow() {
-            return false;
-        }
-        let statuses = log.watch_status();
-        let status = statuses.borrow();
-        let mut voters = status.members.iter().filter(|member| member.voter);
-        voters.all(|voter| voter.id == status.node)
+        let has_reconciled = *self.has_reconciled.borrow();
+        !has_reconciled && is_sole_voter(log)
     }
 
     pub(crate) fn declares(&self, login: &str) -> bool {
@@ -147,7 +157,10 @@ impl UsersFile {
                     let has_changed = self.declared.borrow().accounts != accounts;
                     if has_changed || was_invalid {
                         let users = accounts.len();
-                        let declaration = self.declared.borrow().followed_by(accounts);
+                        let declaration = self
+                            .declared
+                            .borrow()
+                            .followed_by(accounts, SystemTime::now().into());
                         self.declared.send_replace(Arc::new(declaration));
                         tracing::info!(%file, users, "loaded the users file");
                     }
@@ -169,6 +182,14 @@ impl UsersFile {
             }
         }
     }
+}
+
+/// True if this node knows no voter other than itself.
+fn is_sole_voter(log: &Log) -> bool {
+    let statuses = log.watch_status();
+    let status = statuses.borrow();
+    let mut voters = status.members.iter().filter(|member| member.voter);
+    voters.all(|voter| voter.id == status.node)
 }
 
 fn contains(accounts: &[Declared], login: &str) -> bool {

@@ -69,7 +69,7 @@ pub enum UsersFileError {
 }
 
 /// An account as the file declares it. It has no `Debug`, which would print the password.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct Declared {
     pub(super) login: String,
     full_name: String,

@@ -67,6 +67,8 @@ struct Verified {
 struct Reconciler<'a> {
     access: &'a Access,
     caller: Caller,
+    /// When this leadership began.
+    started_at: Timestamp,
     /// The latest verified password of each declared account, by login.
     verified: HashMap<String, Verified>,
     /// The obstacles that the previous pass found, by login. They have been logged.
@@ -118,6 +120,7 @@ impl<'a> Reconciler<'a> {
         Reconciler {
             access,
             caller: Caller::Known(Arc::new(identity)),
+            started_at: SystemTime::now().into(),
             verified: HashMap::new(),
             blocked: HashMap::new(),
             inherited: HashMap::new(),
@@ -177,7 +180,7 @@ impl<'a> Reconciler<'a> {
             .or_insert(state);
         match stored {
             Some(stored) => self.update(declared, read_at, &stored).await,
-            None if self.may_undo_deletion(declared, read_at, state).await? => {
+            None if self.may_undo_deletion(declared, read_at, state) => {
                 Ok(Reconciled::Blocked(Obstacle::FileMayBeOutdated))
             }
             None => self.create(declared, state).await,
@@ -186,32 +189,16 @@ impl<'a> Reconciler<'a> {
 
     /// True if the account was deleted before this leadership, possibly because it had left a file
     /// that has yet to reach this node.
-    async fn may_undo_deletion(
-        &self,
-        declared: &Declared,
-        read_at: Timestamp,
-        state: State,
-    ) -> Result<bool, Failure> {
+    fn may_undo_deletion(&self, declared: &Declared, read_at: Timestamp, state: State) -> bool {
         let is_inherited = self.inherited.get(&declared.login) == Some(&state);
         let is_deleted = matches!(state, State::SoftDeleted(_));
-        if !is_inherited || !is_deleted || declared.disabled {
-            return Ok(false);
-        }
 
-        // A deletion is recorded in the stream's metadata.
-        let store = self.access.log.store().clone();
-        let stream = account_stream(&declared.login).expect("the login was validated");
-        let deleted_at = blocking(move || {
-            let metastream = stream.metastream();
-            let Some(last) = store.head(&metastream)?.last else {
-                return Ok::<_, Failure>(None);
-            };
-            let record = store.record_at(&metastream, last)?;
-            Ok(record.map(|record| record.created()))
-        })
-        .await?;
+        // A deletion has no reliable time, because the clock of the log may be held. Assume the
+        // latest possible one.
         let now = SystemTime::now().into();
-        Ok(deleted_at.is_some_and(|deleted_at| may_be_outdated(read_at, deleted_at, now)))
+        let is_outdated = may_be_outdated(read_at, self.started_at, now);
+        let had_predecessor = !super::is_sole_voter(&self.access.log);
+        is_inherited && is_deleted && is_outdated && had_predecessor && !declared.disabled
     }
 
     /// Creates an account whose stream is in this state.

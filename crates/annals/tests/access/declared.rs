@@ -223,9 +223,11 @@ fn a_new_leader_with_an_outdated_file_does_not_undo_a_revocation() {
     fail_over_to_late_copy(&mut nodes);
     assert_ne!(nodes.append(ANN, "s").code, 0);
 
-    // Neither an invalid file nor a change of another account makes the declaration current.
+    // An invalid file, an empty one and a change of another account do not make it current.
     files.write("late.toml", "garbage");
     wait_for_gauge(&nodes, "annals_users_file_invalid 1");
+    files.write("late.toml", "");
+    wait_for_gauge(&nodes, "annals_users_file_accounts_blocked 0");
     let with_bob = format!("{enabled}[[user]]\nlogin = 'bob'\npassword_file = 'ann'\n");
     files.write("late.toml", &with_bob);
     eventually("the new file is applied", || {
