@@ -8,7 +8,7 @@ from ..installation import is_ready, restarts
 from ..load import Load
 from ..prometheus import Prometheus
 from ..scenario import scenario
-from ..waiting import require, wait_for
+from ..waiting import Failure, require, wait_for
 from . import steps
 
 
@@ -86,6 +86,33 @@ def certificate_renewal(installation):
         # Existing connections do not use the new certificate.
         installation.kubectl("delete", "pod", installation.leader()["metadata"]["name"])
         installation.wait_until_healthy()
+
+
+@scenario()
+def password_rotation():
+    """A changed Secret replaces the password without a restart, and an upgrade keeps the new one."""
+    installation = steps.install()
+
+    def is_accepted(password):
+        url = f"kurrentdb://shop:{password}@localhost:2113?tlsCaFile=/etc/annals/tls/ca.crt"
+        try:
+            installation.annals("stream", "append", "rotation", "--type=Tried", "--data={}", f"--server={url}")
+        except Failure:
+            return False
+        return True
+
+    previous = installation.password("shop")
+    rotated = "rotated4tests"
+    require(is_accepted(previous), "the generated password is rejected")
+    with steps.no_pod_restarts(installation):
+        guide.run("rotate-password", NEW_PASSWORD=rotated)
+        wait_for("the new password to be accepted", lambda: is_accepted(rotated), 300, interval=3)
+        require(not is_accepted(previous), "the previous password is still accepted")
+
+    guide.run("configure")
+    installation.wait_until_healthy()
+    require(is_accepted(rotated), "the upgrade has lost the new password")
+    require(not is_accepted(previous), "the upgrade has restored the previous password")
 
 
 @scenario(shared=True)
