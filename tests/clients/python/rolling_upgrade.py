@@ -4,6 +4,7 @@ tests/upgrade/run starts it. The application does not repeat anything: each erro
 passes on is a failure.
 """
 
+import json
 import os
 import subprocess
 import threading
@@ -38,9 +39,19 @@ def runs(node, program):
     return Path(f"/proc/{node.pid}/exe").samefile(program)
 
 
+def leads(node):
+    status = json.loads(subprocess.check_output([NEWER, "cluster", "status", "-o", "json", "--server", node.url]))
+    return status["node"] == status["leader"]
+
+
 def roll(program):
     for node in cluster.nodes:
         time.sleep(2)
+        # As the upgrade guide says: the drain of a leader that runs 0.2.0 may transfer leadership twice.
+        if runs(node, OLDER) and leads(node):
+            subprocess.run(
+                [NEWER, "cluster", "transfer-leader", "--server", node.url], check=True, stdout=subprocess.DEVNULL
+            )
         subprocess.run([NEWER, "node", "drain", "--server", node.url], check=True, stdout=subprocess.DEVNULL)
         node.stop(timeout=60)
         node.set_binary(program)
