@@ -1,4 +1,7 @@
-"""Measurements. They print rows of a table, and fail only if something does not work."""
+"""Measurements. They print rows of a table, and fail only if something does not work.
+
+The environment variables EVENTS, ROUNDS and APPEND_SECONDS change their size.
+"""
 
 import functools
 import os
@@ -12,7 +15,9 @@ from harness import annals, free_port, sql, until
 from servers import listens
 from support import Connector, Sink, Worker, load, started, system
 
-EVENTS = 60_000
+EVENTS = int(os.environ.get("EVENTS", 100_000))
+ROUNDS = int(os.environ.get("ROUNDS", 3))
+APPEND_SECONDS = int(os.environ.get("APPEND_SECONDS", 3))
 BARE = os.environ.get("BARE", Path(os.environ["SERVER"]).parent / "examples/bare")
 SOURCE = "categories = ['bar']\nfrom = 'start'"
 
@@ -57,17 +62,45 @@ def test_idle():
     )
 
 
-def test_guests():
+def catch_up_round():
+    """Measures appends alone, and then beside ten new connectors. Returns both results and the connectors' events/s."""
+    connectors = [into_table() for _ in range(10)]
+    sql("checkpoint")
+    idle = appends(APPEND_SECONDS, f"idle{time.time_ns()}")
+
+    # Start to measure when every connector writes.
+    worker = Worker()
+    until("all write", lambda: sum(count > 0 for count in worker.samples("written_total")) == len(connectors))
+    before = sum(worker.samples("written_total"))
+    began = time.monotonic()
+    loaded = appends(APPEND_SECONDS, f"loaded{time.time_ns()}")
+    written = worker.samples("written_total")
+    throughput = (sum(written) - before) / (time.monotonic() - began)
+    assert max(written) < EVENTS, "a connector caught up during the measurement: raise EVENTS"
+    assert throughput > 0, "the connectors made no progress"
+
+    # Remove the worker, the connectors and their rows, so that the next round starts on an idle machine.
+    started.close()
+    sql(f"drop table {', '.join(connector.name for connector in connectors)}")
+    return idle, loaded, throughput
+
+
+def test_appends_beside_catch_up():
     fill()
-    for _ in range(10):
-        into_table()
     ratios = []
-    for _ in range(3):
-        alone, worker = appends(2, f"host{time.time_ns()}")["p99_ms"], Worker()
-        ratios.append(appends(2, f"host{time.time_ns()}")["p99_ms"] / alone)
-        assert worker.metric("lag_events") > 0, "they were done too early"
-        worker.kill()
-    print(f"\n| p99 of appends while ten connectors catch up, of that alone | {statistics.median(ratios):.2f} |")
+    throughputs = []
+    for _ in range(ROUNDS):
+        idle, loaded, throughput = catch_up_round()
+        ratios.append(loaded["p99_ms"] / idle["p99_ms"])
+        throughputs.append(throughput)
+        print(
+            f"\n| append p50 and p99 | idle {idle['p50_ms']} and {idle['p99_ms']} ms;"
+            f" {loaded['p50_ms']} and {loaded['p99_ms']} ms beside {throughput:,.0f} events/s |"
+        )
+    print(
+        "\n| append p99 while ten connectors catch up, relative to idle"
+        f" | {statistics.median(ratios):.2f}, at {statistics.median(throughputs):,.0f} events/s in total |"
+    )
 
 
 @pytest.mark.parametrize("kind", ["postgres", "http", "nats", "kafka", "rabbitmq"])

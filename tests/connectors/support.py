@@ -90,9 +90,13 @@ class Worker:
         self.kill()
         self.start()
 
-    def metric(self, name, label=""):
+    def samples(self, name, label=""):
+        """Returns the value of each series of a metric."""
         text = urllib.request.urlopen(f"http://127.0.0.1:{self.port}/metrics").read().decode()
-        return sum(map(float, re.findall(rf"(?m)^annals_connector_{name}{{.*{label}.*}} (.*)", text)))
+        return list(map(float, re.findall(rf"(?m)^annals_connector_{name}{{.*{label}.*}} (.*)", text)))
+
+    def metric(self, name, label=""):
+        return sum(self.samples(name, label))
 
     def peak_mb(self):
         return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{self.process.pid}/status").read_text())[1]) / 1000
