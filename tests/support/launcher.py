@@ -119,6 +119,7 @@ class Node:
         join=(),
         certs=None,
         settings=(),
+        environment=None,
         log_level=None,
         detached=False,
     ):
@@ -132,6 +133,7 @@ class Node:
                     node uses restored data or waits to be added to a cluster.
         certs:      a directory from `create_certificates`; without it the node is insecure
         settings:   strings of the form NAME=VALUE
+        environment: additional environment variables, as a dictionary
         detached:   run in a session of its own, which signals to the caller's process group
                     (such as Ctrl-C) do not reach
         """
@@ -168,6 +170,7 @@ class Node:
             "namespace": namespace,
             "port": port,
             "ca_file": ca_file,
+            "environment": environment or {},
             "detached": detached,
         }
         directory.mkdir(parents=True)
@@ -243,7 +246,7 @@ class Node:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                env=clean_environment(),
+                env=clean_environment() | definition["environment"],
                 start_new_session=definition["detached"],
             )
         # Rename the file into place, so that another process never reads it half written.
@@ -379,13 +382,15 @@ class Cluster:
         tls=False,
         password=ADMIN_PASSWORD,
         dev=False,
+        ports=None,
         settings=(),
         **options,
     ):
         """Defines the nodes of a new cluster, without starting them.
 
-        With `tls`, the cluster also has accounts, and `password` is that of the admin. See
-        `Node.create` for the other options.
+        With `tls`, the cluster also has accounts, and `password` is that of the admin. Pass
+        `ports` to run on existing data, because a member keeps its address. See `Node.create` for
+        the other options.
         """
         assert size == 1 or not dev, "annals dev runs alone"
         directory = Path(directory).absolute()
@@ -399,7 +404,8 @@ class Cluster:
             password_file.write_text(f"{password}\n")
             settings = [f"admin_password_file={password_file}", *settings]
 
-        ports = free_ports(size)
+        ports = ports or free_ports(size)
+        assert len(ports) == size, "each node needs one port"
         members = [] if dev else [f"{HOST}:{port}" for port in ports]
         for number, port in enumerate(ports, 1):
             Node.create(
