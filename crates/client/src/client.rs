@@ -106,6 +106,13 @@ impl Client {
         )
     }
 
+    /// Returns a client on the same connection whose subscriptions support
+    /// [`Subscription::is_behind`]. Annals only.
+    #[must_use]
+    pub fn with_fell_behind(&self) -> Client {
+        self.with_header("annals-fell-behind", MetadataValue::from_static("true"))
+    }
+
     /// Returns a copy of this client with a separate connection. Use one for each subscription that
     /// may be left unread for a while: its events fill the connection's buffers and block other
     /// requests.

@@ -235,6 +235,8 @@ pub struct Reading {
     stream: Option<String>,
     as_of: Option<u64>,
     caveats: Caveats,
+    /// True from a `fell_behind` response until the next `caught_up`.
+    pub(crate) is_behind: bool,
 }
 
 /// Reasons why a point-in-time read may be incomplete. Only Annals reports them.
@@ -265,6 +267,7 @@ impl Reading {
             stream,
             as_of,
             caveats,
+            is_behind: false,
         }
     }
 
@@ -309,7 +312,14 @@ impl Reading {
                     link: event.link.map(Recorded::read).transpose()?,
                 })),
                 Content::Confirmation(_) => Item::Confirmed,
-                Content::CaughtUp(_) => Item::CaughtUp,
+                Content::CaughtUp(_) => {
+                    self.is_behind = false;
+                    Item::CaughtUp
+                }
+                Content::FellBehind(_) => {
+                    self.is_behind = true;
+                    continue;
+                }
                 Content::Checkpoint(checkpoint) => Item::Checkpoint(checkpoint.commit_position),
                 Content::StreamNotFound(_) => {
                     return Err(Error::StreamNotFound(
@@ -319,8 +329,7 @@ impl Reading {
                 // Of no use to a caller.
                 Content::FirstStreamPosition(_)
                 | Content::LastStreamPosition(_)
-                | Content::LastAllStreamPosition(_)
-                | Content::FellBehind(_) => continue,
+                | Content::LastAllStreamPosition(_) => continue,
             }));
         }
         Ok(None)

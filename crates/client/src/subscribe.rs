@@ -138,6 +138,13 @@ impl Subscription {
         }
     }
 
+    /// True if the node has reported that the subscription is behind the end of the log. An
+    /// [`Item::CaughtUp`] follows when it reaches the end. This is always false unless the client
+    /// is from [`Client::with_fell_behind`].
+    pub fn is_behind(&self) -> bool {
+        self.reading.is_behind
+    }
+
     async fn resume(&mut self, mut cause: Error) -> Result<(), Error> {
         // Starting at the new end would skip the events that were appended in the meantime.
         if let Some(start) = self.wanted.floating_start() {

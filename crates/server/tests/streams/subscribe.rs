@@ -134,6 +134,40 @@ async fn a_subscription_is_confirmed_catches_up_and_stays_live() {
 }
 
 #[tokio::test]
+async fn only_a_subscriber_that_asks_is_notified_that_it_fell_behind() {
+    let channel = shared().await;
+    let stream = fresh("behind");
+    let mut request = tonic::Request::new(s::ReadReq {
+        options: Some(subscribing(forwards(&stream))),
+    });
+    let value = "true".parse().expect("ASCII");
+    request.metadata_mut().insert("annals-fell-behind", value);
+    let response = streams(&channel).read(request).await.expect("opened");
+    let mut asking = Subscription(response.into_inner());
+    let mut other = Subscription::open(&channel, forwards(&stream)).await;
+    let fell_behind = |answers: &[Content]| {
+        answers
+            .iter()
+            .any(|answer| matches!(answer, Content::FellBehind(_)))
+    };
+    assert!(!fell_behind(&asking.until_caught_up().await));
+    other.until_caught_up().await;
+
+    // One append that is larger than the largest page.
+    let large = |_| append_req::ProposedMessage {
+        data: Bytes::from(vec![1; 100_000]),
+        ..event("T")
+    };
+    must_append(&channel, &stream, &Vec::from_iter((0..20).map(large))).await;
+
+    let (asked, not_asked) = tokio::join!(asking.until_caught_up(), other.until_caught_up());
+    assert!(fell_behind(&asked));
+    assert!(!fell_behind(&not_asked));
+    assert_eq!(revisions(&asked), Vec::from_iter(0..20));
+    assert_eq!(revisions(&not_asked), Vec::from_iter(0..20));
+}
+
+#[tokio::test]
 async fn a_missing_stream_is_waited_for() {
     let channel = shared().await;
     let stream = fresh("awaited");

@@ -35,6 +35,9 @@ const PARTIAL_APPEND: &str = "annals-partial-append";
 /// decide when to write the next snapshot.
 const SINCE_SNAPSHOT: &str = "annals-since-snapshot";
 
+/// The request header with which a subscriber asks for `fell_behind` responses. Its value is `true`.
+const FELL_BEHIND: &str = "annals-fell-behind";
+
 /// The messages of a read. Always empty: they travel as bytes ([`super::body`]).
 pub(crate) type Messages = stream::Empty<Result<ReadResp, Status>>;
 
@@ -90,6 +93,8 @@ async fn open<T>(
     let caller = context.caller(&request).await?;
     let quota = context.quota(&caller, request.extensions());
     let is_via_console = request.extensions().get::<ViaConsole>().is_some();
+    let fell_behind = request.metadata().get(FELL_BEHIND);
+    let wants_fell_behind = fell_behind.is_some_and(|value| value == "true");
     // Take a read slot before parsing, because a compiled filter is larger than its source.
     let share = context.shares.of(&caller);
     let patience = context.config.request_timeout();
@@ -148,6 +153,7 @@ async fn open<T>(
                 memory: memory.clone(),
                 stream: guarded.clone(),
                 is_via_console,
+                wants_fell_behind,
             };
             let opened = subscribe::open(
                 context,

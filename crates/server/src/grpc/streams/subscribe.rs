@@ -22,7 +22,7 @@ use std::time::{Duration, Instant, SystemTime};
 use annals_core::{Permission, Position, StreamName};
 use annals_log::{Caller, Failure, blocking};
 use annals_proto::event_store::client::streams::read_resp::{
-    CaughtUp, Content as Answer, Position as Place, SubscriptionConfirmation,
+    CaughtUp, Content as Answer, FellBehind, Position as Place, SubscriptionConfirmation,
 };
 use annals_reading::{Cursor, Page, ReadOptions, Source, Step, Wakeup};
 use annals_store::{PageLimit, Store};
@@ -147,6 +147,8 @@ pub(super) struct Watched {
     pub(super) stream: StreamName,
     /// True if it is the console or the HTTP API.
     pub(super) is_via_console: bool,
+    /// True if each page that does not reach the end is followed by a `fell_behind` response.
+    pub(super) wants_fell_behind: bool,
 }
 
 struct Subscription {
@@ -294,6 +296,10 @@ impl Subscription {
                     answers.push_response(checkpoint(at));
                 }
                 answers.push_response(caught_up(&self.cursor, &self.options));
+            }
+            // This is repeated on every page, because the end of a page can be dropped unsent.
+            if self.watched.wants_fell_behind && !at_end && !answers.is_empty() {
+                answers.push_response(Answer::FellBehind(FellBehind::default()));
             }
             if self.live && !at_end {
                 self.context.metrics.subscription_fell_behind();
