@@ -11,6 +11,8 @@ use crate::mapping::Outbound;
 
 /// The time to wait for more events that are probably on their way from the node.
 const LINGER: Duration = Duration::from_millis(20);
+/// While a sink catches up, a file stays open at least this long unless it is full.
+const CATCH_UP_FILE_TIME_MIN: Duration = Duration::from_secs(60);
 const DAY_MS: u64 = 86_400_000;
 
 /// A target's limits for one batch.
@@ -88,9 +90,10 @@ impl Batch {
             });
         };
 
-        // Files should be large. While the sink catches up every event is old, so age must not close a batch.
+        // Files should be large. While the sink catches up every event is old, so the time counts from the opening
+        // of the batch. Without any deadline, a node that throttles the sink could delay a file for hours.
         if !is_live {
-            return None;
+            return Some(opened_at + age_max.max(CATCH_UP_FILE_TIME_MIN));
         }
 
         // The bounds guard against a difference between the clocks of the node and the worker.
@@ -161,7 +164,10 @@ mod tests {
         let now = Instant::now();
         let created = outbound().event.created;
         let batch = with_one_event(FILES, now);
-        assert_eq!(batch.deadline(false, now, created + 2 * MINUTE), None);
+        assert_eq!(
+            batch.deadline(false, now, created + 2 * MINUTE),
+            Some(now + MINUTE)
+        );
         assert_eq!(
             batch.deadline(true, now, created + MINUTE / 2),
             Some(now + MINUTE / 2)
@@ -170,6 +176,20 @@ mod tests {
             batch.deadline(true, now, created + 2 * MINUTE),
             Some(now + LINGER)
         );
+    }
+
+    #[test]
+    fn a_file_that_fills_slowly_closes_while_the_sink_catches_up() {
+        let now = Instant::now();
+        let deadline = |age| {
+            let limits = BatchLimits {
+                age: Some(age),
+                ..ROWS
+            };
+            with_one_event(limits, now).deadline(false, now + MINUTE / 2, SystemTime::now())
+        };
+        assert_eq!(deadline(10 * MINUTE), Some(now + 10 * MINUTE));
+        assert_eq!(deadline(Duration::ZERO), Some(now + MINUTE));
     }
 
     #[test]
