@@ -29,6 +29,9 @@ pub(crate) enum FeedItem<'a> {
     Passed(u64),
     /// The subscription has reached the end of the log.
     CaughtUp,
+    /// The subscription is no longer at the end of the log. An empty buffer does not mean that there is no lag,
+    /// because the node may be throttling it.
+    FellBehind,
 }
 
 /// The end of the buffer that is filled from the log.
@@ -90,8 +93,17 @@ impl<'a> FeedReader<'a> {
         let mut subscription = subscribe(self.progress, self.mapping, from, position).await?;
         let filtered = METRICS.filtered.with_label_values(&[&self.progress.name]);
 
+        let mut was_behind = false;
+
+        // Sending cannot fail, because the sink drops both ends together.
         loop {
-            let item = match subscription.next().await? {
+            let received = subscription.next().await?;
+            if subscription.is_behind() && !was_behind {
+                let _ = self.sender.send(FeedItem::FellBehind).await;
+            }
+            was_behind = subscription.is_behind();
+
+            let item = match received {
                 Item::Event(resolved) => {
                     let Some(event) = resolved.event else {
                         continue;
@@ -110,7 +122,6 @@ impl<'a> FeedReader<'a> {
                 Item::CaughtUp => FeedItem::CaughtUp,
                 Item::Confirmed => continue,
             };
-            // This cannot fail, because the sink drops both ends together.
             let _ = self.sender.send(item).await;
         }
     }
@@ -130,13 +141,23 @@ impl<'a> SinkFeed<'a> {
     /// Returns the next item, for a sink that does not use batches. It is cancel-safe.
     pub(crate) async fn next_item(&mut self) -> Option<FeedItem<'a>> {
         let item = self.items.recv().await?;
-        if matches!(item, FeedItem::CaughtUp) {
-            self.is_live = true;
+        match item {
+            FeedItem::CaughtUp => self.is_live = true,
+            FeedItem::FellBehind => self.fall_behind(),
+            FeedItem::Event(..) | FeedItem::Passed(_) => {}
         }
         Some(item)
     }
 
-    /// True once the feed has reached the end of the log.
+    /// Counts the sink as lagging until the feed reaches the end of the log again.
+    fn fall_behind(&mut self) {
+        self.is_live = false;
+        self.progress.apply(Transition::LagUnknown {
+            now: millis(SystemTime::now()),
+        });
+    }
+
+    /// True if the feed has reached the end of the log, and has not fallen behind since.
     pub(crate) fn is_live(&self) -> bool {
         self.is_live
     }
@@ -170,6 +191,7 @@ impl<'a> SinkFeed<'a> {
                     self.through.position = self.through.position.max(position)
                 }
                 FeedItem::CaughtUp => self.is_live = true,
+                FeedItem::FellBehind => self.fall_behind(),
             }
 
             // With nothing to write, return at once so that the checkpoint keeps up with the log.
@@ -241,7 +263,7 @@ async fn subscribe(
         resolve_links: false,
     };
     let client = progress.client.with_own_connection().at_least(position);
-    Ok(client.subscribe(source).await?)
+    Ok(client.with_fell_behind().subscribe(source).await?)
 }
 
 /// Maps an event that follows the mark `start`. Its mark has the same replay counters.

@@ -176,7 +176,7 @@ impl ConnectorSink<'_> {
                 }
             }
             FeedItem::Passed(position) => window.pass(position),
-            FeedItem::CaughtUp => {}
+            FeedItem::CaughtUp | FeedItem::FellBehind => {}
         }
         Ok(())
     }
