@@ -369,6 +369,17 @@ impl Database {
         self.bounded(column, from, to, options)
     }
 
+    /// The same for one page of a long read, which continues with a new iterator.
+    ///
+    /// Reading ahead is left to the kernel, which does it asynchronously and across pages. With a
+    /// readahead size, RocksDB would wait for each read, copy it once more, and discard the unused
+    /// part at the end of the page.
+    pub(crate) fn scan_page(&self, column: Column, from: &[u8], to: &[u8]) -> RawIterator<'_> {
+        let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        self.bounded(column, from, to, options)
+    }
+
     /// The same for a short range, which may have to be in memory.
     pub(crate) fn stretch(
         &self,
@@ -491,6 +502,8 @@ fn database_options() -> rocksdb::Options {
     options.set_atomic_flush(true);
     options.set_max_open_files(OPEN_FILES_MAX);
     options.set_max_background_jobs(3);
+    // RocksDB would disable the kernel's readahead, on which `Database::scan_page` relies.
+    options.set_advise_random_on_open(false);
     // Where there is no direct I/O: written out as it is produced, so that a flush does not
     // end with one large sync that the replicated log's syncs would have to wait for.
     options.set_bytes_per_sync(1024 * 1024);

@@ -2,7 +2,10 @@
 //!
 //! A page is bounded in records and in bytes, and so is what is read to make it. The latest records
 //! come from the ring. On disk, records with consecutive positions are scanned; others are looked
-//! up together.
+//! up together. A reader that is far behind does not collect a page at all: [`State::scan_all`]
+//! passes it one record at a time.
+
+use std::ops::ControlFlow;
 
 use annals_core::{Head, Position, Revision, State as StreamState, StreamName, Timestamp};
 use bytes::BytesMut;
@@ -126,6 +129,10 @@ const SCAN_MIN: usize = 4;
 /// The largest gap within a scan. Skipping a record costs a tenth of looking one up.
 const SCAN_GAP_MAX: u64 = 8;
 
+/// The largest record for which a scan reuses its buffer, in bytes. A record that the reader keeps
+/// holds the whole buffer, so the buffer must stay small.
+const REUSED_BYTES_MAX: usize = 4 * 1024;
+
 impl State {
     /// See [`crate::Store::read_all`].
     pub(crate) fn read_all(
@@ -142,7 +149,13 @@ impl State {
                 if from <= tail
                     && !self.take_from_ring(from, &mut page, |at| (at < tail).then(|| at.next()))
                 {
-                    self.scan_forward(from, tail, &mut page)?;
+                    self.scan_all(from, page.left, |record| {
+                        if !page.takes(record) {
+                            return ControlFlow::Break(());
+                        }
+                        page.items.push(record.clone());
+                        ControlFlow::Continue(())
+                    })?;
                 }
                 Ok(page.items)
             }
@@ -189,39 +202,56 @@ impl State {
         !page.items.is_empty()
     }
 
-    fn scan_forward(
+    /// See [`crate::Store::is_recent`].
+    pub(crate) fn is_recent(&self, at: Position) -> bool {
+        self.recent.read().get(at).is_some()
+    }
+
+    /// See [`crate::Store::scan_all`].
+    pub(crate) fn scan_all<B>(
         &self,
         from: Position,
-        to: Position,
-        page: &mut Page<Record>,
-    ) -> Result<(), Error> {
-        // Never further than the page can reach, or reading ahead reads for nothing.
-        let reach = (page.left.records.max(1) as u64).min(to.get() - from.get() + 1);
-        let end = from.plus(reach);
-        let readahead = page.left.bytes.clamp(64 * 1024, READAHEAD);
-        let mut records = self.database.scan(
+        limit: PageLimit,
+        mut visit: impl FnMut(&Record) -> ControlFlow<B>,
+    ) -> Result<Option<B>, Error> {
+        let from = from.max(Position::new(1));
+        let available = (self.tail().get() + 1).saturating_sub(from.get());
+        if available == 0 {
+            return Ok(None);
+        }
+        let end = from.plus(available.min(limit.records.max(1) as u64));
+        let mut records = self.database.scan_page(
             Column::Records,
             &keys::number(from.get()),
             &keys::number(end.get()),
-            readahead,
         );
         records.seek_to_first();
-        let mut memory = BytesMut::new();
+
+        // Unless the visitor keeps a record, the next one overwrites it. The scan then allocates
+        // nothing, and each record is still in the CPU's cache when it is visited.
+        let mut buffer = BytesMut::new();
+        let mut bytes_left = limit.bytes;
         let mut at = from;
         while at < end {
-            let value = records.value();
-            if value.is_none() {
-                records.status().map_err(reading)?;
+            let record = match records.value() {
+                Some(value) if at > from && value.len() > bytes_left => break,
+                Some(value) if value.len() <= REUSED_BYTES_MAX => {
+                    record_among(at, Some(value), &mut buffer)?
+                }
+                Some(value) => record_at(at, Some(value))?,
+                None => {
+                    records.status().map_err(reading)?;
+                    record_at(at, None)?
+                }
+            };
+            if let ControlFlow::Break(result) = visit(&record) {
+                return Ok(Some(result));
             }
-            let record = record_among(at, value, &mut memory)?;
-            if !page.takes(&record) {
-                break;
-            }
-            page.items.push(record);
+            bytes_left = bytes_left.saturating_sub(record.encoded().len());
             records.next();
             at = at.next();
         }
-        Ok(())
+        Ok(None)
     }
 
     fn scan_backward(&self, from: Position, page: &mut Page<Record>) -> Result<(), Error> {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -581,6 +582,28 @@ impl Store {
         limit: PageLimit,
     ) -> Result<Vec<Record>, Error> {
         self.state().read_all(from, direction, limit)
+    }
+
+    /// True if the record at this position is among the latest ones, which are kept in memory.
+    pub fn is_recent(&self, at: Position) -> bool {
+        self.state().is_recent(at)
+    }
+
+    /// Passes the records of a forward page of [`Store::read_all`] to `visit`, one at a time and in
+    /// order. Returns the value with which `visit` stopped the scan, if it did.
+    ///
+    /// This is cheaper than collecting the page, except for [recent](Store::is_recent) records: a
+    /// scan always reads the database.
+    ///
+    /// # Errors
+    /// [`Error`]: a record cannot be read. All records before it have been visited.
+    pub fn scan_all<B>(
+        &self,
+        from: Position,
+        limit: PageLimit,
+        visit: impl FnMut(&Record) -> ControlFlow<B>,
+    ) -> Result<Option<B>, Error> {
+        self.state().scan_all(from, limit, visit)
     }
 
     /// The visible part of a stream at a time. `now` is the reader's clock; if it is behind the

@@ -3,6 +3,7 @@
 mod common;
 
 use std::error::Error as _;
+use std::ops::ControlFlow;
 use std::path::Path;
 
 use annals_core::{Position, Revision, StreamName, Timestamp};
@@ -99,6 +100,29 @@ fn a_flipped_bit_of_an_event_is_noticed_by_every_read_of_it() {
         store.record(Position::new(8)).expect("readable").is_some(),
         "its neighbours are well"
     );
+}
+
+#[test]
+fn a_scan_visits_the_records_before_a_damaged_one_and_then_fails() {
+    let data = written();
+    change(data.path(), "records", &7u64.to_be_bytes(), flipped(0));
+    let store = Store::open(data.path(), small()).expect("opens");
+    let limit = PageLimit {
+        records: 100,
+        bytes: usize::MAX,
+    };
+    let mut visited = Vec::new();
+    let scanned = store.scan_all(Position::START, limit, |record| {
+        visited.push(record.position().get());
+        ControlFlow::<()>::Continue(())
+    });
+    let failure = scanned.expect_err("noticed");
+    let place = Key::Record(Position::new(7));
+    assert!(
+        is_corrupt(&failure, &place, &Corruption::Content),
+        "{failure:?}"
+    );
+    assert_eq!(visited, [1, 2, 3, 4, 5, 6]);
 }
 
 /// The key of the first chunk of the saved idempotency window.

@@ -2,6 +2,8 @@
 
 mod common;
 
+use std::ops::ControlFlow;
+
 use annals_core::{Batch, Position, Revision, StreamName, Timestamp};
 use annals_store::{Direction, IndexName, Options, PageLimit, Store};
 use common::{
@@ -85,6 +87,35 @@ fn long_lists_are_read_in_full() {
     }
     apply_rest(&store, &entries);
     assert_store_is(&store, &reference);
+}
+
+#[test]
+fn a_scan_does_not_overwrite_the_records_that_its_visitor_keeps() {
+    let data = tempfile::tempdir().expect("a temporary directory");
+    let store = Store::open(data.path(), small()).expect("opens");
+    store
+        .apply(mark(1), Some(filler("a-1", 1, 50)))
+        .expect("applied");
+    let limit = PageLimit {
+        records: 100,
+        bytes: usize::MAX,
+    };
+    let mut kept = Vec::new();
+    let stopped = store.scan_all(Position::START, limit, |record| {
+        let position = record.position().get();
+        if position.is_multiple_of(3) {
+            kept.push(record.clone());
+        }
+        match position {
+            40 => ControlFlow::Break("stopped"),
+            _ => ControlFlow::Continue(()),
+        }
+    });
+    assert_eq!(stopped.expect("readable"), Some("stopped"));
+    let stored = |position| store.record(Position::new(position)).expect("readable");
+    let expected: Vec<_> = (3..40).step_by(3).filter_map(stored).collect();
+    assert_eq!(kept.len(), 13);
+    assert_eq!(kept, expected);
 }
 
 #[test]
