@@ -10,6 +10,7 @@
 
 mod begin;
 mod missing;
+mod scan;
 
 use annals_core::{Position, Revision, State, StreamName};
 use annals_store::{
@@ -553,6 +554,11 @@ impl Cursor {
                     .iter()
                     .map(|Link { revision, record }| (*revision, record));
                 Ok((links.len(), self.take(page, entries)?))
+            }
+            List::All { tail, .. }
+                if direction == Direction::Forward && !store.is_recent(Position::new(from)) =>
+            {
+                self.scan_log(page, Position::new(from), *tail, limit)
             }
             List::All { by, .. } => {
                 let from = Position::new(from);

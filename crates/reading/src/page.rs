@@ -15,6 +15,10 @@ use crate::event::{Entry, reported_deletion};
 use crate::view::{self, view};
 use crate::{Error, ReadScope, RecordedEvent, ResolvedEvent, failing, link_target};
 
+/// The most that is reserved beyond the limit of a page for its last event, in bytes. Without it,
+/// the last event would make the sink double its buffer.
+const LAST_EVENT_BYTES: usize = 4 * 1024;
+
 /// A consumer of events, such as a protocol encoder or a buffer.
 pub trait Sink {
     /// The reason why an event cannot be taken or read.
@@ -154,6 +158,13 @@ impl<'a, S: Sink> Page<'a, S> {
             .map(|record| record.encoded().len() + S::OVERHEAD)
             .sum();
         self.sink.reserve(usize::min(bytes, self.limit.bytes));
+    }
+
+    /// Reserves space in the sink for this many records of the size of `first`.
+    pub(crate) fn expect_like(&mut self, first: &Record, records: usize) {
+        let each = first.encoded().len() + S::OVERHEAD;
+        let most = self.limit.bytes.saturating_add(LAST_EVENT_BYTES);
+        self.sink.reserve(each.saturating_mul(records).min(most));
     }
 
     /// Puts a checkpoint on the page.

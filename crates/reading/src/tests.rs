@@ -1074,6 +1074,84 @@ fn events_that_were_dropped_are_read_again() {
     }
 }
 
+/// The streams of the events for tests of [`scanned_store`].
+const SCANNED: [&str; 7] = ["a-1", "a-1", "b", "a-1", "a-1", "b", "a-1"];
+
+/// Makes a store that keeps no recent records, so that a read of the log scans the database.
+fn scanned_store() -> (Store, TempDir) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let options = Options {
+        ring_bytes: 0,
+        ..Options::default()
+    };
+    let store = Store::open(directory.path(), options).expect("a new store");
+    for (index, stream) in (1..).zip(SCANNED) {
+        append(&store, index, stream, "T", "");
+        assert!(!store.is_recent(store.tail()));
+    }
+    (store, directory)
+}
+
+fn whole_log() -> Source {
+    Source::All {
+        start: Start::Beginning,
+        selection: None,
+    }
+}
+
+/// Reads to the end. Returns the positions of the events and the checkpoints of each page.
+fn pages(mut cursor: Cursor, store: &Store, limit: PageLimit) -> Vec<(Vec<u64>, Vec<u64>)> {
+    let mut pages = Vec::new();
+    loop {
+        let (kept, step) = read(&mut cursor, store, limit).expect("read");
+        pages.push((kept.positions(), kept.checkpoints));
+        if step.at_end {
+            return pages;
+        }
+    }
+}
+
+#[test]
+fn a_scan_of_the_log_makes_the_same_pages_as_a_read_from_memory() {
+    let (scanned, _scanned_directory) = scanned_store();
+    let (recent, _recent_directory) = store(&SCANNED);
+    assert!(recent.is_recent(Position::new(1)));
+    for source in [whole_log, || log(prefix("a-"))] {
+        for (records, bytes) in [
+            (100, 1 << 20),
+            (1, 1 << 20),
+            (3, 1 << 20),
+            (100, 150),
+            (100, 1),
+        ] {
+            let limit = PageLimit { records, bytes };
+            let subscribed = |store: &Store| {
+                let cursor = Cursor::subscription(store, source()).expect("begun");
+                pages(cursor, store, limit)
+            };
+            assert_eq!(subscribed(&scanned), subscribed(&recent), "{limit:?}");
+            let counted = |store: &Store| {
+                let cursor =
+                    Cursor::counted(store, source(), Direction::Forward, 4).expect("begun");
+                pages(cursor, store, limit)
+            };
+            assert_eq!(counted(&scanned), counted(&recent), "{limit:?}");
+        }
+    }
+}
+
+#[test]
+fn an_error_during_a_scan_of_the_log_costs_no_event() {
+    let (store, _directory) = scanned_store();
+    let mut cursor = Cursor::subscription(&store, whole_log()).expect("begun");
+    failing::after(Some(2));
+    let (kept, step) = read(&mut cursor, &store, LIMIT).expect("a partial page");
+    assert_eq!((kept.positions(), step.at_end), (vec![1, 2], false));
+    failing::after(Some(0));
+    assert!(read(&mut cursor, &store, LIMIT).is_err());
+    assert_eq!(read_all(&mut cursor, &store), [3, 4, 5, 6, 7]);
+}
+
 #[test]
 fn an_error_at_any_event_of_a_page_costs_no_event() {
     let (store, _directory) = store(&["a-1", "a-1", "b", "a-1", "a-1", "b", "a-1"]);
