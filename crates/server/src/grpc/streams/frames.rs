@@ -147,14 +147,11 @@ impl Frames {
         position: u64,
         ids: Ids,
     ) -> Result<(), Failure> {
-        let sized = |part: &Recorded<'_>| Sizes::of(part, ids);
-        let event = event.map(|part| (part, sized(part)));
-        let link = link.map(|part| (part, sized(part)));
-        let of = |part: &Option<(&Recorded<'_>, Sizes)>| {
-            part.as_ref().map_or(0, |(_, sizes)| field_len(sizes.all))
-        };
+        let event_sizes = event.map_or_else(Sizes::default, |event| Sizes::of(event, ids));
+        let link_sizes = link.map_or_else(Sizes::default, |link| Sizes::of(link, ids));
         // The position is part of a oneof, so it is written even if it is 0.
-        let read_event = of(&event) + of(&link) + 1 + varint_len(position);
+        let read_event =
+            bytes_len(event_sizes.all) + bytes_len(link_sizes.all) + 1 + varint_len(position);
         let length = field_len(read_event);
         if length > EVENT_ANSWER_BYTES_MAX {
             return Err(Failure::AnswerTooLarge {
@@ -162,24 +159,22 @@ impl Frames {
                 max: EVENT_ANSWER_BYTES_MAX,
             });
         }
-        self.0.reserve(PREFIX + length);
-        let begin = self.0.len();
+
+        // Grow the page once. Writing into a slice is cheaper than pushing each byte to a vector.
         self.prefix(length);
-        let mut out = Out(&mut self.0);
+        let begin = self.0.len();
+        self.0.resize(begin + length, 0);
+        let mut out = Out(&mut self.0[begin..]);
         out.head(tag::READ_RESP_EVENT, read_event);
-        for (number, part) in [
-            (tag::READ_EVENT_EVENT, &event),
-            (tag::READ_EVENT_LINK, &link),
-        ] {
-            if let Some((part, sizes)) = part {
-                out.head(number, sizes.all);
-                out.recorded(part, sizes, ids);
-            }
+        if let Some(event) = event {
+            out.recorded(tag::READ_EVENT_EVENT, event, &event_sizes, ids);
+        }
+        if let Some(link) = link {
+            out.recorded(tag::READ_EVENT_LINK, link, &link_sizes, ids);
         }
         out.number(tag::READ_EVENT_COMMIT_POSITION, position);
-        debug_assert_eq!(
-            self.0.len() - begin,
-            PREFIX + length,
+        debug_assert!(
+            out.0.is_empty(),
             "the encoded length must match the computed one"
         );
         Ok(())
@@ -221,11 +216,11 @@ mod tag {
 }
 
 /// The lengths that are written before the parts of an event.
+#[derive(Default)]
 struct Sizes {
     all: usize,
     id: usize,
     stream: usize,
-    created: Decimal,
 }
 
 impl Sizes {
@@ -238,26 +233,32 @@ impl Sizes {
             }
         };
         let stream = bytes_len(recorded.stream.len());
-        let created = Decimal::of(recorded.created.ticks());
+        let created = decimal_len(recorded.created.ticks());
         let numbers = number_len(recorded.revision) + 2 * number_len(recorded.position);
         let metadata = entry_field_len(TYPE, recorded.event_type.len())
-            + entry_field_len(CREATED, created.digits().len())
+            + entry_field_len(CREATED, created)
             + entry_field_len(CONTENT_TYPE, convert::content_type(recorded.content).len());
         let payload = bytes_len(recorded.custom_metadata.len()) + bytes_len(recorded.data.len());
         Sizes {
             all: field_len(id) + field_len(stream) + numbers + metadata + payload,
             id,
             stream,
-            created,
         }
     }
 }
 
 /// Writes fields. The caller leaves out those that have their default value, if the protocol does.
-struct Out<'a>(&'a mut Vec<u8>);
+///
+/// It holds the part of the response that is not written yet. Its methods are inlined, so that this
+/// slice stays in registers and the constant keys are copied without a call.
+struct Out<'a>(&'a mut [u8]);
 
 impl Out<'_> {
-    fn recorded(&mut self, recorded: &Recorded<'_>, sizes: &Sizes, ids: Ids) {
+    #[inline(always)]
+    fn recorded(&mut self, number: u8, recorded: &Recorded<'_>, sizes: &Sizes, ids: Ids) {
+        let mut digits = itoa::Buffer::new();
+        let created = digits.format(recorded.created.ticks());
+        self.head(number, sizes.all);
         self.head(tag::RECORDED_ID, sizes.id);
         self.id(recorded.id, sizes.id, ids);
         self.head(tag::RECORDED_STREAM_IDENTIFIER, sizes.stream);
@@ -266,7 +267,7 @@ impl Out<'_> {
         self.number_unless_0(tag::RECORDED_PREPARE_POSITION, recorded.position);
         self.number_unless_0(tag::RECORDED_COMMIT_POSITION, recorded.position);
         self.entry(TYPE, recorded.event_type);
-        self.entry(CREATED, sizes.created.digits());
+        self.entry(CREATED, created.as_bytes());
         self.entry(
             CONTENT_TYPE,
             convert::content_type(recorded.content).as_bytes(),
@@ -275,6 +276,7 @@ impl Out<'_> {
         self.bytes(tag::RECORDED_DATA, recorded.data);
     }
 
+    #[inline(always)]
     fn id(&mut self, id: Uuid, size: usize, ids: Ids) {
         match ids {
             Ids::Text => {
@@ -292,6 +294,7 @@ impl Out<'_> {
     }
 
     /// Writes an entry of the event's system metadata.
+    #[inline(always)]
     fn entry(&mut self, key: &str, value: &[u8]) {
         self.head(tag::RECORDED_METADATA, entry_len(key, value.len()));
         self.bytes(tag::KEY, key.as_bytes());
@@ -299,38 +302,56 @@ impl Out<'_> {
     }
 
     /// Starts a field of this many bytes.
+    #[inline(always)]
     fn head(&mut self, number: u8, len: usize) {
         const LENGTH_DELIMITED: u8 = 2;
-        self.0.push(number << 3 | LENGTH_DELIMITED);
+        self.byte(number << 3 | LENGTH_DELIMITED);
         self.varint(len as u64);
     }
 
+    #[inline(always)]
     fn bytes(&mut self, number: u8, bytes: &[u8]) {
         if !bytes.is_empty() {
             self.head(number, bytes.len());
-            self.0.extend_from_slice(bytes);
+            self.next(bytes.len()).copy_from_slice(bytes);
         }
     }
 
+    #[inline(always)]
     fn number_unless_0(&mut self, number: u8, value: u64) {
         if value != 0 {
             self.number(number, value);
         }
     }
 
+    #[inline(always)]
     fn number(&mut self, number: u8, value: u64) {
         const VARINT: u8 = 0;
-        self.0.push(number << 3 | VARINT);
+        self.byte(number << 3 | VARINT);
         self.varint(value);
     }
 
     #[allow(clippy::cast_possible_truncation, reason = "seven bits at a time")]
+    #[inline(always)]
     fn varint(&mut self, mut value: u64) {
         while value >= 0x80 {
-            self.0.push(value as u8 | 0x80);
+            self.byte(value as u8 | 0x80);
             value >>= 7;
         }
-        self.0.push(value as u8);
+        self.byte(value as u8);
+    }
+
+    #[inline(always)]
+    fn byte(&mut self, byte: u8) {
+        self.next(1)[0] = byte;
+    }
+
+    /// Returns the next `len` bytes of the response, and moves past them.
+    #[inline(always)]
+    fn next(&mut self, len: usize) -> &mut [u8] {
+        let (next, rest) = std::mem::take(&mut self.0).split_at_mut(len);
+        self.0 = rest;
+        next
     }
 }
 
@@ -362,31 +383,9 @@ fn varint_len(value: u64) -> usize {
     (70 - (value | 1).leading_zeros() as usize) / 7
 }
 
-/// A number in decimal digits.
-struct Decimal {
-    text: [u8; Self::DIGITS_MAX],
-    begin: usize,
-}
-
-impl Decimal {
-    const DIGITS_MAX: usize = 20;
-
-    fn of(mut number: u64) -> Self {
-        let mut text = [b'0'; Self::DIGITS_MAX];
-        let mut begin = Self::DIGITS_MAX;
-        loop {
-            begin -= 1;
-            text[begin] += u8::try_from(number % 10).expect("a digit");
-            number /= 10;
-            if number == 0 {
-                return Decimal { text, begin };
-            }
-        }
-    }
-
-    fn digits(&self) -> &[u8] {
-        &self.text[self.begin..]
-    }
+/// Returns the number of decimal digits of a number.
+fn decimal_len(number: u64) -> usize {
+    number.max(1).ilog10() as usize + 1
 }
 
 #[cfg(test)]
@@ -529,8 +528,8 @@ mod tests {
         }
 
         #[test]
-        fn numbers_are_formatted_in_decimal(number: u64) {
-            prop_assert_eq!(Decimal::of(number).digits().to_vec(), number.to_string().into_bytes());
+        fn numbers_have_their_length(number: u64) {
+            prop_assert_eq!(decimal_len(number), number.to_string().len());
             prop_assert_eq!(varint_len(number), prost::encoding::encoded_len_varint(number));
         }
     }
@@ -544,7 +543,7 @@ mod tests {
                     prost::encoding::encoded_len_varint(number),
                     "{number}"
                 );
-                assert_eq!(Decimal::of(number).digits(), number.to_string().as_bytes());
+                assert_eq!(decimal_len(number), number.to_string().len());
             }
         }
     }
