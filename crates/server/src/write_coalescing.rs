@@ -26,8 +26,15 @@ use std::task::{Context, Poll, ready};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The bytes that are gathered. Larger writes go to the socket directly.
-const GATHERED_MAX: usize = 32 * 1024;
+/// The bytes that are gathered. A write that does not fit goes to the socket together with them,
+/// without a copy. A long response arrives in frames of 16 KiB, so four share a system call.
+const GATHERED_MAX: usize = 64 * 1024;
+
+/// The initial size of the buffer: the largest that the allocator serves from its thread cache.
+const GATHERED_FIRST: usize = 32 * 1024;
+
+/// The number of slices of a write that are sent together with the gathered bytes. A frame has two.
+const SLICES_MAX: usize = 3;
 
 /// After this number of bytes, the socket pretends to be empty until the next turn. The last read
 /// may exceed it by [`READ_AT_ONCE_MAX`].
@@ -106,13 +113,14 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
             }
             self.taken += written;
         }
-        self.bytes = Vec::new();
+        self.bytes.clear();
         self.taken = 0;
         Poll::Ready(Ok(()))
     }
 
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_drain(cx))?;
+        self.bytes = Vec::new();
         // A TLS session may still hold bytes. Its flush writes them.
         Pin::new(&mut self.socket).poll_flush(cx)
     }
@@ -123,19 +131,47 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let len = slices.iter().map(|slice| slice.len()).sum();
-        if self.taken > 0 || self.bytes.len() + len > GATHERED_MAX {
+        if self.taken > 0 {
             ready!(self.poll_drain(cx))?;
+        }
+
+        // If the write does not fit, send it right after the gathered bytes.
+        let gathered = self.bytes.len();
+        if gathered > 0 && gathered + len > GATHERED_MAX {
+            let written = ready!(self.poll_write_after_gathered(cx, slices))?;
+            self.taken = written.min(gathered);
+            ready!(self.poll_drain(cx))?;
+            if written > gathered {
+                return Poll::Ready(Ok(written - gathered));
+            }
         }
         if len > GATHERED_MAX {
             return Pin::new(&mut self.socket).poll_write_vectored(cx, slices);
         }
-        if self.bytes.capacity() == 0 {
-            self.bytes.reserve_exact(GATHERED_MAX);
-        }
+
+        let capacity = if self.bytes.len() + len <= GATHERED_FIRST {
+            GATHERED_FIRST
+        } else {
+            GATHERED_MAX
+        };
+        self.bytes.reserve_exact(capacity - self.bytes.len());
         for slice in slices {
             self.bytes.extend_from_slice(slice);
         }
         Poll::Ready(Ok(len))
+    }
+
+    /// Writes the gathered bytes and then `slices` in one call. Returns how much of both the socket
+    /// has taken.
+    fn poll_write_after_gathered(
+        &mut self,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let count = slices.len().min(SLICES_MAX);
+        let mut all = [IoSlice::new(&self.bytes); 1 + SLICES_MAX];
+        all[1..=count].copy_from_slice(&slices[..count]);
+        Pin::new(&mut self.socket).poll_write_vectored(cx, &all[..=count])
     }
 }
 
@@ -276,6 +312,45 @@ mod tests {
         );
         turns.await.expect("all was sent");
         assert_eq!(*writes.lock(), [b"head".to_vec(), large, b"tail".to_vec()]);
+    }
+
+    #[tokio::test]
+    async fn a_write_that_does_not_fit_is_sent_with_the_gathered_bytes() {
+        // The socket of `Vec` takes all slices of a vectored write.
+        let mut turns = gathering(
+            Vec::new(),
+            async |mut out: Coalescing<Vec<u8>>| -> io::Result<()> {
+                out.write_all(&vec![1; GATHERED_MAX - 1]).await?;
+                assert!(out.0.lock().socket.is_empty(), "it fits");
+                out.write_all(&[2, 3]).await?;
+                assert_eq!(out.0.lock().socket.len(), GATHERED_MAX + 1);
+                Ok(())
+            },
+        );
+        (&mut turns).await.expect("all was sent");
+        let expected = [vec![1; GATHERED_MAX - 1], vec![2, 3]].concat();
+        assert!(turns.gathered.lock().socket == expected);
+    }
+
+    #[tokio::test]
+    async fn a_partial_write_loses_and_repeats_nothing() {
+        const FRAME: usize = 16 * 1024 + 9;
+        let sent: Vec<u8> = (0..20 * FRAME).map(|index| (index % 251) as u8).collect();
+        // The socket stops within the gathered bytes, at their end, or within the frame after them.
+        for capacity in [100, 3 * FRAME - 1, 3 * FRAME, 3 * FRAME + 1, 4 * FRAME] {
+            let (ours, mut theirs) = tokio::io::duplex(capacity);
+            let turns = gathering(ours, async |mut out: Coalescing<_>| -> io::Result<()> {
+                for frame in sent.chunks(FRAME) {
+                    out.write_all(frame).await?;
+                }
+                out.shutdown().await
+            });
+            let mut received = Vec::new();
+            let (turns, read) = tokio::join!(turns, theirs.read_to_end(&mut received));
+            turns.expect("sent");
+            read.expect("received");
+            assert!(received == sent, "{capacity}");
+        }
     }
 
     #[tokio::test]
