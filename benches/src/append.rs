@@ -5,6 +5,7 @@
 //! a rejection and ends the run.
 
 pub(crate) mod batch;
+mod overload;
 pub(crate) mod unary;
 pub(crate) mod writer;
 
@@ -12,11 +13,12 @@ use anyhow::bail;
 
 use crate::event::Template;
 use crate::length::{Length, rate};
-use crate::load::{self, Measured};
+use crate::load::{self, Worker};
 use crate::report::Report;
 use crate::streams::Streams;
 use crate::target::Target;
 use crate::watch::Watch;
+use overload::Appender;
 use unary::Unary;
 use writer::Load;
 
@@ -60,6 +62,16 @@ pub struct Arguments {
     /// response.
     #[arg(long, value_name = "N", value_parser = rate)]
     rate: Option<f64>,
+
+    /// Keep sending at --rate when the server is overloaded. Rejected appends are counted instead
+    /// of retried, and an append is skipped if all clients are busy. Afterwards, every stream is
+    /// compared with the acknowledged appends, so use a new prefix.
+    #[arg(long, requires = "rate")]
+    open_loop: bool,
+
+    /// Number of connections that the clients share. Default: one for every 16 clients.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    connections: Option<u32>,
 
     #[command(flatten)]
     length: Length,
@@ -113,11 +125,7 @@ pub async fn run(target: &Target, arguments: &Arguments, watch: &Watch) -> anyho
         expect: arguments.expect,
         timeline: None,
     };
-    let measured = match arguments.mode {
-        Mode::Unary => unary(target, arguments, &load, watch).await?,
-        Mode::Batch => batch(target, arguments, &load, watch).await?,
-    };
-    Ok(Report::new("append")
+    let report = Report::new("append")
         .with("mode", format!("{:?}", arguments.mode).to_lowercase())
         .with("expect", format!("{:?}", arguments.expect).to_lowercase())
         .with("clients", arguments.clients)
@@ -126,52 +134,50 @@ pub async fn run(target: &Target, arguments: &Arguments, watch: &Watch) -> anyho
         .with("event_bytes", arguments.bytes)
         .with("streams", streams.count())
         .with("prefix", prefix)
-        .with("wanted_requests_per_second", arguments.rate)
+        .with("wanted_requests_per_second", arguments.rate);
+
+    let clients = arguments.clients as usize;
+    let in_flight = in_flight as usize;
+    let connections = match arguments.connections {
+        Some(count) => target.open(count as usize).await?,
+        None => target.connect(clients).await?,
+    };
+    match arguments.mode {
+        Mode::Unary => {
+            let workers = (0..clients)
+                .map(|client| Unary::new(connections.of(client), load.writer(client, clients)));
+            measure(target, arguments, workers.collect(), watch, report).await
+        }
+        Mode::Batch => {
+            let lanes = (0..clients)
+                .flat_map(|client| batch::open(connections.of(client), in_flight))
+                .enumerate();
+            let workers =
+                lanes.map(|(number, lane)| lane.worker(load.writer(number, clients * in_flight)));
+            measure(target, arguments, workers.collect(), watch, report).await
+        }
+    }
+}
+
+/// Runs the workers, and adds their results to the report.
+async fn measure<W: Worker + Appender>(
+    target: &Target,
+    arguments: &Arguments,
+    workers: Vec<W>,
+    watch: &Watch,
+    report: Report,
+) -> anyhow::Result<Report> {
+    if let Some(rate) = arguments.rate
+        && arguments.open_loop
+    {
+        return overload::measure(target, workers, rate, arguments.length, watch, report).await;
+    }
+    let plan = arguments.length.plan(arguments.rate);
+    let counted = watch.counted.clone();
+    let measured = load::run_until(workers, plan, counted, watch.stop.cancelled()).await?;
+    Ok(report
         .with_length(measured.elapsed, target, watch)
         .with_measured("", "requests", "events", &measured))
-}
-
-async fn unary(
-    target: &Target,
-    arguments: &Arguments,
-    load: &Load,
-    watch: &Watch,
-) -> anyhow::Result<Measured> {
-    let clients = arguments.clients as usize;
-    let connections = target.connect(clients).await?;
-    let workers =
-        (0..clients).map(|client| Unary::new(connections.of(client), load.writer(client, clients)));
-    let plan = arguments.length.plan(arguments.rate);
-    load::run_until(
-        workers.collect(),
-        plan,
-        watch.counted.clone(),
-        watch.stop.cancelled(),
-    )
-    .await
-}
-
-async fn batch(
-    target: &Target,
-    arguments: &Arguments,
-    load: &Load,
-    watch: &Watch,
-) -> anyhow::Result<Measured> {
-    let clients = arguments.clients as usize;
-    let in_flight = arguments.in_flight as usize;
-    let connections = target.connect(clients).await?;
-    let lanes = (0..clients)
-        .flat_map(|client| batch::open(connections.of(client), in_flight))
-        .enumerate();
-    let workers = lanes.map(|(number, lane)| lane.worker(load.writer(number, clients * in_flight)));
-    let plan = arguments.length.plan(arguments.rate);
-    load::run_until(
-        workers.collect(),
-        plan,
-        watch.counted.clone(),
-        watch.stop.cancelled(),
-    )
-    .await
 }
 
 impl Expect {

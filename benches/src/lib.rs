@@ -7,7 +7,8 @@
 //! 2. The module of the workload ([`append`], [`read`], [`subscribe`], [`mixed`]) creates workers.
 //!    Each is one client with one request in flight.
 //! 3. [`load`] runs the workers in a closed or an open loop and measures them. Requests that get no
-//!    response, for example during a leader change, are retried (`outage`).
+//!    response, for example during a leader change, are retried (`outage`). To measure overload,
+//!    `open_loop` sends each request only once.
 //! 4. Every response is checked ([`sequence`], `streams`). An incorrect response ends the run,
 //!    because its speed is meaningless.
 //! 5. The [`report`] contains the results, as a table and as JSON.
@@ -22,6 +23,7 @@ mod event;
 pub mod length;
 pub mod load;
 pub mod mixed;
+mod open_loop;
 mod outage;
 pub mod read;
 pub mod report;

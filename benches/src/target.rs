@@ -61,11 +61,17 @@ impl Target {
     /// # Errors
     /// A node cannot be reached.
     pub async fn connect(&self, clients: usize) -> Result<Connections, Error> {
-        let nodes = self.nodes();
         let count = clients
             .div_ceil(CLIENTS_PER_CONNECTION)
-            .max(nodes.len().min(clients))
+            .max(self.nodes().len().min(clients))
             .max(1);
+        self.open(count).await
+    }
+
+    /// Opens this many connections, at least one.
+    pub(crate) async fn open(&self, count: usize) -> Result<Connections, Error> {
+        assert!(count > 0, "clients need a connection");
+        let nodes = self.nodes();
         let mut connections = Vec::with_capacity(count);
         for settings in nodes.iter().cycle().take(count) {
             let client = Client::new(settings.clone());

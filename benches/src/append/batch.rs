@@ -23,8 +23,10 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
+use super::overload::Appender;
 use super::writer::{Expected, Turn, Writer};
 use crate::load::Worker;
+use crate::open_loop::{Attempt, Outcome};
 use crate::outage::GaveUp;
 use crate::wire::{Connection, Frame};
 
@@ -245,5 +247,19 @@ impl Worker for Batched {
         let events =
             Self::revision(answer).and_then(|revision| self.writer.answered(turn, revision));
         events.with_context(|| format!("an append to {}", self.writer.name(turn)))
+    }
+}
+
+impl Attempt for Batched {
+    /// An overloaded server reads a call more slowly instead of rejecting its appends. Any retry
+    /// appears in the report as a repeated request.
+    async fn attempt(&mut self) -> anyhow::Result<Outcome> {
+        self.request().await.map(Outcome::Accepted)
+    }
+}
+
+impl Appender for Batched {
+    fn writer(&self) -> &Writer {
+        &self.writer
     }
 }

@@ -9,9 +9,11 @@ use anyhow::{Context as _, bail};
 use futures::stream;
 
 use super::Expect;
+use super::overload::{self, Appender};
 use super::writer::{Expected, Load, Turn, Writer};
 use crate::event::{Events, Template, Timeline};
 use crate::load::Worker;
+use crate::open_loop::{Attempt, Outcome};
 use crate::streams::Streams;
 use crate::target::Connections;
 use crate::watch::Watch;
@@ -90,6 +92,23 @@ impl Worker for Unary {
     async fn request(&mut self) -> anyhow::Result<u64> {
         let turn = self.writer.turn();
         self.append(turn).await
+    }
+}
+
+impl Attempt for Unary {
+    async fn attempt(&mut self) -> anyhow::Result<Outcome> {
+        let turn = self.writer.turn();
+        let events = self.writer.events(turn);
+        match self.append_once(turn, events).await {
+            Ok(events) => Ok(Outcome::Accepted(events)),
+            Err(error) => overload::outcome_of(error),
+        }
+    }
+}
+
+impl Appender for Unary {
+    fn writer(&self) -> &Writer {
+        &self.writer
     }
 }
 

@@ -35,6 +35,7 @@ impl Load {
 }
 
 /// Determines the next append of a worker.
+#[derive(Clone)]
 pub(crate) struct Writer {
     load: Load,
     at: usize,
@@ -82,6 +83,11 @@ impl Writer {
 
     pub(crate) fn streams(&self) -> &Streams {
         &self.load.streams
+    }
+
+    /// Returns the streams to which only this writer appends.
+    pub(crate) fn own_streams(&self) -> impl Iterator<Item = usize> + use<> {
+        (self.first..self.load.streams.count()).step_by(self.step)
     }
 
     pub(crate) fn expected(&self, turn: Turn) -> Expected {

@@ -13,6 +13,18 @@ use crate::sequence::Sequence;
 use crate::streams::Streams;
 use crate::wire::Connection;
 
+/// The error of a read of a stream that does not exist.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NotFound;
+
+impl std::fmt::Display for NotFound {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("stream not found")
+    }
+}
+
+impl std::error::Error for NotFound {}
+
 /// Reads at most `count` events of a stream, starting at this revision. Returns their number.
 ///
 /// # Errors
@@ -54,7 +66,7 @@ async fn read_once(
         .with_context(describe)?
     {
         if answer.stream_not_found.is_some() {
-            bail!("{}: stream not found", describe());
+            return Err(NotFound).with_context(describe);
         }
         let Some(event) = answer.event else { continue };
         let event = event.event.with_context(describe)?;

@@ -39,7 +39,33 @@ pub(crate) fn append() -> Schema {
         .target_rate("wanted_requests_per_second")
         .length()
         .measured("", "requests", "events")
+        .optional(open_loop)
         .schema()
+}
+
+/// Adds the figures that `--open-loop` reports.
+fn open_loop(figures: Figures) -> Figures {
+    let failed = json!({
+        "type": "object",
+        "additionalProperties": { "type": "integer", "minimum": 0 },
+        "description": "Appends with an unknown outcome, including the warm-up, by gRPC status code.",
+    });
+    figures
+        .number(
+            "max_with_warm_up_ms",
+            "Highest latency in milliseconds, including the warm-up.",
+        )
+        .rate("sent_requests", "Appends sent")
+        .rate(
+            "unsent_requests",
+            "Appends skipped for lack of a free client",
+        )
+        .rate(
+            "rejected_requests",
+            "Appends rejected by an overloaded server",
+        )
+        .latency("rejected_")
+        .with("failed_requests", failed)
 }
 
 pub(crate) fn read() -> Schema {
@@ -158,6 +184,15 @@ impl Figures {
         self.required.push(name.to_owned());
         self.properties.insert(name.to_owned(), schema);
         self
+    }
+
+    /// Adds figures that not every report has.
+    fn optional(self, add: impl FnOnce(Self) -> Self) -> Self {
+        let required = self.required.clone();
+        Figures {
+            required,
+            ..add(self)
+        }
     }
 
     fn text(self, name: &str, description: &str) -> Self {
