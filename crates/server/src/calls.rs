@@ -144,8 +144,7 @@ pub(crate) fn too_many(context: &Context, path: Option<&str>) -> Response {
         per_second: context.config.calls_per_second_max,
     };
     match path {
-        // Not traced, so that a client that calls too often cannot flood the traces too.
-        Some(path) => Call::counted(&context.metrics, path).answered(status_alone(failure.v1())),
+        Some(path) => rejected(context, path, failure.v1()),
         None => problem(StatusCode::TOO_MANY_REQUESTS, &failure.message()),
     }
 }
@@ -154,10 +153,15 @@ pub(crate) fn too_many(context: &Context, path: Option<&str>) -> Response {
 /// else JSON.
 pub(crate) fn foreign(context: &Context, path: Option<&str>, reason: &str) -> Response {
     match path {
-        Some(path) => Call::counted(&context.metrics, path)
-            .answered(status_alone(Status::permission_denied(reason))),
+        Some(path) => rejected(context, path, Status::permission_denied(reason)),
         None => problem(StatusCode::FORBIDDEN, reason),
     }
+}
+
+/// Returns the response to a call that no handler sees. It is counted but not traced, so that a
+/// flood of calls cannot flood the traces too.
+pub(crate) fn rejected(context: &Context, path: &str, status: Status) -> Response {
+    Call::counted(&context.metrics, path).answered(status_alone(status))
 }
 
 fn status_alone(status: Status) -> Response {

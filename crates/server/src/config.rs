@@ -377,6 +377,12 @@ options! {
     /// until the clocks catch up. Has no effect on a single node.
     clock_ahead_max_ms: u64 = 5_000,
 
+    /// The latency, in milliseconds, at which an overloaded node keeps its appends. If appends stay
+    /// slower than this for half a second and their queue is not shrinking, the node rejects the
+    /// excess as overloaded. Keep it above the latency of a commit, and below the deadlines of
+    /// clients. 0 disables the limit, so that appends wait until their deadline.
+    append_latency_target_ms: u64 = 250,
+
     /// The memory limit, in bytes, for appends waiting to be proposed. When it is reached,
     /// additional appends wait (backpressure). At their deadline they are rejected as overloaded,
     /// and are guaranteed not to be applied.

@@ -27,6 +27,7 @@ use crate::limits::shares::{AccountShares, BytePool};
 use crate::logs::Logs;
 use crate::maintenance::state::Maintenance;
 use crate::metrics::Metrics;
+use crate::overload::Overload;
 use crate::telemetry::spans::Tracing;
 
 /// The parts of the process that requests use. Shared, never changed.
@@ -55,6 +56,8 @@ pub struct Context {
     pub(crate) state_responses: Arc<Semaphore>,
     /// The quotas of callers.
     pub(crate) callers: Quotas,
+    /// The limit on appends in flight.
+    pub(crate) overload: Overload,
     /// The permits for subscriptions on this node.
     pub(crate) subscriptions: Arc<Semaphore>,
     /// The memory budget for incoming messages.

@@ -48,6 +48,7 @@ use crate::grpc::{routes, streams};
 use crate::inbound_budget::{DecodedMessage, MessageSender, Receiving};
 use crate::limits::RemotePeer;
 use crate::members::{self, GossipMember};
+use crate::overload::{self, calls::AppendMethod};
 use crate::statistics::statistics;
 use crate::tasks::Tasks;
 use crate::time::rfc3339;
@@ -161,12 +162,7 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
 
         let until = calls::response_deadline(&context.config, path, &parts.headers);
 
-        // Calls to the streams service bypass the router, whose layer would observe them.
-        let call = if is_grpc && path.starts_with(STREAMS) {
-            Some(Call::begin(context, path, &parts.headers).over(peer.clone()))
-        } else {
-            None
-        };
+        let append_method = AppendMethod::of(path);
         let kind = if self.via_console.is_none() {
             ResponseKind::of(path, is_grpc)
         } else {
@@ -179,7 +175,7 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
         });
 
         // Handlers find the origin of the request in its extensions.
-        parts.extensions.insert(peer);
+        parts.extensions.insert(peer.clone());
         if let Some(identity) = &self.identity {
             parts.extensions.insert(identity.clone());
         }
@@ -193,6 +189,23 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
         if !is_grpc && site.is_some() {
             parts.extensions.insert(self.app.clone());
         }
+
+        // An overloaded node rejects an append before it spends anything on its body.
+        if let Some(method) = append_method
+            && is_grpc
+            && !overload::calls::admit(context, &mut parts)
+        {
+            let response = overload::calls::rejection(context, method, parts);
+            return ResponseFuture::after_discarding(body, response, until);
+        }
+
+        // Calls to the streams service bypass the router, whose layer would observe them.
+        let path = parts.uri.path();
+        let call = if is_grpc && path.starts_with(STREAMS) {
+            Some(Call::begin(context, path, &parts.headers).over(peer))
+        } else {
+            None
+        };
 
         // Charge gRPC messages to the inbound memory budget as they arrive.
         let (body, decoded) = if is_grpc {
@@ -225,7 +238,10 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
 
 /// Returns the credentials by which the large messages of a call are charged to an account. None
 /// without accounts, and for calls between nodes.
-fn sender_of(context: &Arc<Context>, request: &http::request::Parts) -> Option<MessageSender> {
+pub(crate) fn sender_of(
+    context: &Arc<Context>,
+    request: &http::request::Parts,
+) -> Option<MessageSender> {
     if !context.log.requires_authentication()
         || request.uri.path().starts_with(calls::BETWEEN_NODES)
     {
@@ -285,6 +301,22 @@ impl ResponseFuture {
         ResponseFuture {
             pending: PendingResponse::Made(Some(response)),
             until: None,
+            timeout: None,
+            limits: None,
+            _decoded: None,
+        }
+    }
+
+    /// Responds to a gRPC call once its client has sent the body, which is ignored.
+    fn after_discarding(
+        body: Incoming,
+        response: Response,
+        until: Option<tokio::time::Instant>,
+    ) -> Self {
+        let discarded = overload::calls::discard(body).map(|()| Ok(response));
+        ResponseFuture {
+            pending: PendingResponse::Routed(discarded.boxed(), true),
+            until,
             timeout: None,
             limits: None,
             _decoded: None,

@@ -71,6 +71,7 @@ struct Inner {
     append_requests: IntCounterVec,
     append_duration: HistogramVec,
     append_batch_events: Histogram,
+    append_overloaded: IntGauge,
     events_appended: IntCounter,
     bytes_appended: IntCounter,
 
@@ -165,6 +166,11 @@ impl Metrics {
             "annals_append_batch_events",
             &EVENTS,
             "Number of events in a successful append.",
+        );
+        let append_overloaded = d.gauge(
+            "annals_append_overloaded",
+            "1 while this node rejects or delays appends to keep their latency at \
+             `append_latency_target_ms`, else 0.",
         );
         let events_appended = d.counter(
             "annals_events_appended_total",
@@ -263,6 +269,7 @@ impl Metrics {
             append_requests,
             append_duration,
             append_batch_events,
+            append_overloaded,
             events_appended,
             bytes_appended,
             read_requests,
@@ -350,6 +357,14 @@ impl Metrics {
             inner.events_appended.inc_by(events as u64);
             inner.bytes_appended.inc_by(bytes as u64);
         }
+    }
+
+    /// Counts an append that was rejected before it was parsed, and therefore has no latency.
+    pub(crate) fn append_rejected(&self, api: &'static str, failure: &annals_log::Failure) {
+        self.0
+            .append_requests
+            .with_label_values(&[api, failure.label()])
+            .inc();
     }
 
     /// Records the end of a counted read.

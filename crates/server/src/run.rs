@@ -43,6 +43,7 @@ use crate::limits::shares::{AccountShares, BytePool};
 use crate::logs::Logs;
 use crate::maintenance::state::Maintenance;
 use crate::metrics::Metrics;
+use crate::overload::Overload;
 use crate::telemetry::spans::Tracing;
 use crate::telemetry::{Prepared, Telemetry};
 use crate::tls::{self, LoadError, Tls};
@@ -268,6 +269,7 @@ impl Server {
             )),
             state_responses: Arc::new(Semaphore::new(RESPONSES_BYTES_MAX)),
             callers: Quotas::new(&config),
+            overload: Overload::new(Duration::from_millis(config.append_latency_target_ms)),
             subscriptions: Arc::new(Semaphore::new(
                 config.subscriptions_max.min(Semaphore::MAX_PERMITS),
             )),

@@ -33,6 +33,7 @@ use super::streams::convert::{self, SCHEMA_ID};
 use super::streams::{ANSWER_BYTES_MAX, EventBuffer, Writing};
 use crate::context::Context;
 use crate::grpc::projections::awaited::{self, Awaited};
+use crate::overload::{self, Permit};
 use crate::status::v2::Recipient;
 use crate::{consistency, deadline, status};
 
@@ -94,6 +95,7 @@ impl Service {
         route: Route,
         writing: &mut Writing,
     ) -> Result<Response<AppendSessionResponse>, Failure> {
+        let permit = overload::calls::take_permit(request.extensions())?;
         let deadline = deadline::of(request.metadata());
         let awaited = Awaited::of(request.metadata())?;
         let caller = self.context.caller(&request).await?;
@@ -114,7 +116,7 @@ impl Service {
             .map(|target| target.stream.clone())
             .collect();
         let appended = self
-            .append(&caller, draft, events, (route, deadline), writing)
+            .append(&caller, draft, events, (route, deadline), permit, writing)
             .await?;
         // A session response can report only the first stream with a conflict.
         let appended = appended.map_err(Failure::from_rejection)?;
@@ -185,6 +187,7 @@ impl Service {
         route: Route,
         writing: &mut Writing,
     ) -> Result<Response<AppendRecordsResponse>, Failure> {
+        let permit = overload::calls::take_permit(request.extensions())?;
         let deadline = deadline::of(request.metadata());
         let awaited = Awaited::of(request.metadata())?;
         let caller = self.context.caller(&request).await?;
@@ -231,7 +234,7 @@ impl Service {
             .map(|target| target.stream.clone())
             .collect();
         let appended = self
-            .append(&caller, draft, events, (route, deadline), writing)
+            .append(&caller, draft, events, (route, deadline), permit, writing)
             .await?
             .map_err(|rejection| {
                 Failure::Inconsistent(rejection.violations).decided(rejection.as_of)
@@ -264,6 +267,7 @@ impl Service {
         draft: Draft,
         events: EventBuffer,
         (route, deadline): (Route, Deadline),
+        mut permit: Permit,
         writing: &mut Writing,
     ) -> Result<Result<Appended, Rejection>, Failure> {
         let EventBuffer { events, held, .. } = events;
@@ -273,11 +277,13 @@ impl Service {
             events: draft.of.into_iter().zip(events).collect(),
         };
         let command = Command::Append(append);
+        permit.submit(command.encoded_len());
         let outcome = self
             .context
             .log
             .append(caller, command, route, self.context.log.patience(deadline))
             .await;
+        permit.finish(&outcome);
         drop(held);
         Ok(outcome?.into_append()?)
     }

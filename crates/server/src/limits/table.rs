@@ -440,6 +440,26 @@ fn appends(config: &Config) -> Vec<Limit> {
             "a `Server Is Too Busy` entry; the server stops reading from the call",
         ),
         limit(
+            "latency of appends under sustained overload",
+            milliseconds(config.append_latency_target_ms),
+            "append_latency_target_ms",
+            "`server/overload`, before the request is decoded",
+            "UNAVAILABLE `Server Is Too Busy` immediately, guaranteed not applied; the server \
+             stops reading from a batch call",
+        ),
+        limit(
+            "appends in flight that never count as overload: their number, or their size with \
+             1 KiB of overhead for each",
+            format!(
+                "{}; {}",
+                count(crate::overload::BACKLOG_APPENDS_MIN),
+                bytes(crate::overload::BACKLOG_COST_MIN)
+            ),
+            None,
+            "`server/overload`",
+            "`append_latency_target_ms` applies",
+        ),
+        limit(
             "memory for appends waiting to be proposed, with 256 bytes of overhead for each",
             bytes(config.append_queue_bytes),
             "append_queue_bytes",

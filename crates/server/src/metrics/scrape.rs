@@ -47,6 +47,8 @@ impl Metrics {
         let node = &context.node;
         let status = node.status();
         inner.ready.set(i64::from(ready));
+        let is_overloaded = context.overload.is_overloaded();
+        inner.append_overloaded.set(i64::from(is_overloaded));
         inner.node_info.reset();
         let address = status
             .members

@@ -26,7 +26,7 @@ use crate::consistency::{self, Stamp};
 use crate::context::{Context, Shared};
 use crate::grpc::projections::awaited::{self, Awaited};
 use crate::metrics::Metrics;
-use crate::{deadline, status};
+use crate::{deadline, overload, status};
 
 /// Bytes that an event costs besides its content while it is held.
 const EVENT_OVERHEAD: usize = 256;
@@ -36,6 +36,7 @@ pub(super) async fn append(
     budget: &Budget,
     request: Request<Streaming<AppendReq>>,
 ) -> Result<Response<AppendResp>, Failure> {
+    let mut permit = overload::calls::take_permit(request.extensions())?;
     let route = consistency::route(context, request.metadata());
     let deadline = deadline::of(request.metadata());
     let caller = context.caller(&request).await?;
@@ -56,10 +57,12 @@ pub(super) async fn append(
     };
     let result = match received {
         Ok((command, held)) => {
+            permit.submit(command.encoded_len());
             let outcome = context
                 .log
                 .append(&caller, command, route, context.log.patience(deadline))
                 .await;
+            permit.finish(&outcome);
             drop(held);
             outcome.and_then(answer)
         }

@@ -6,7 +6,8 @@
 //! failure that makes clients fail over to another node ends the call.
 //!
 //! The response stream drives everything, which provides backpressure: no requests are read from a
-//! client that does not read its responses.
+//! client that does not read its responses. An overloaded node also reads more slowly
+//! ([`crate::overload`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -39,11 +40,16 @@ use crate::consistency;
 use crate::context::Context;
 use crate::grpc::projections::awaited::Awaited;
 use crate::limits::Quota;
+use crate::overload::{self, Flow};
 use crate::status::{self, ToStatus as _};
 
 /// The maximum number of appends of one call in flight. At this number, nothing more is read from
 /// the call.
 pub(crate) const IN_FLIGHT_MAX: usize = 4_096;
+
+/// The number of appends that a call may have in flight even on an overloaded node, so that the
+/// other calls of its account cannot starve it.
+const IN_FLIGHT_MIN: usize = 16;
 
 /// The maximum number of appends of one call that have started and are not final.
 pub(crate) const GATHERING_MAX: usize = 1_024;
@@ -58,6 +64,7 @@ pub(super) async fn open(
         context: context.clone(),
         budget: budget.clone(),
         quota: context.quota(&caller, request.extensions()),
+        flow: overload::calls::batch_flow(&caller, request.extensions()),
         caller,
         route: consistency::route(context, request.metadata()),
         awaited: Awaited::of(request.metadata())?,
@@ -88,6 +95,8 @@ struct Call {
     caller: Caller,
     /// The quota of its caller.
     quota: Option<Arc<Quota>>,
+    /// The share of an overloaded node that this call uses.
+    flow: Flow,
     route: Route,
     /// The projections that each append waits for. A batch response cannot report that they are
     /// behind.
@@ -141,7 +150,7 @@ impl Call {
             }
             let expiry = self.gathering.values().map(|batch| batch.expires).min();
             // During a drain, appends in flight still complete, but no new ones are received.
-            let may_receive = self.in_flight.len() < IN_FLIGHT_MAX && !is_leaving;
+            let may_receive = !is_leaving && self.has_capacity();
             tokio::select! {
                 biased; // responses first: they release the memory that receiving needs
                 () = stopping.cancelled() => return Err(Failure::ShuttingDown),
@@ -153,6 +162,16 @@ impl Call {
                     None => self.close(),
                 },
             }
+        }
+    }
+
+    /// Returns true if another append may start. If not, some are in flight, and the end of each
+    /// wakes this call.
+    fn has_capacity(&self) -> bool {
+        match self.in_flight.len() {
+            ..IN_FLIGHT_MIN => true,
+            IN_FLIGHT_MIN..IN_FLIGHT_MAX => !self.context.overload.must_wait(&self.flow),
+            _ => false,
         }
     }
 
@@ -266,12 +285,15 @@ impl Call {
         } = batch;
         let patience = context.log.patience(deadline);
         let ticket = self.pipeline.next_ticket();
+        let command = Command::Append(Append::single(stream, expected, events));
+        let mut permit = context.overload.admit(self.flow.clone());
+        permit.submit(command.encoded_len());
         let response: PendingResponse = Box::pin(async move {
-            let command = Command::Append(Append::single(stream, expected, events));
             let outcome = context
                 .log
                 .append_in_order(&caller, command, route, patience, Some(&ticket))
                 .await;
+            permit.finish(&outcome);
             drop(ticket);
             drop(held);
             let result = match outcome.and_then(|outcome| Ok(outcome.into_append()?)) {

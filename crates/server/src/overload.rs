@@ -1,0 +1,304 @@
+//! Overload protection: bounds the latency of appends when more arrive than the cluster can commit.
+//!
+//! Every append of a client holds a [`Permit`] from its arrival until its outcome. The appends with
+//! permits are the node's *backlog*. Normally the backlog is not limited, so queues absorb bursts,
+//! elections and slow syncs. Once [`detector`] reports a standing queue, the backlog is limited to
+//! what the node commits within `append_latency_target_ms` (Little's law). Beyond that limit:
+//!
+//! - A call with one append is rejected before its body is decoded ([`calls`]).
+//! - A `BatchAppend` call is not read ([`Overload::must_wait`]). Nothing in it is rejected, so its
+//!   appends keep their order.
+//!
+//! The limit is divided among [`Flow`]s by max-min fairness, and only a flow above its share is
+//! limited. A follower protects itself in the same way, and its latencies include the leader's
+//! queue. The leader never rejects a forwarded append here.
+//!
+//! Invariants
+//! - A rejected append has not reached the log, so it is never applied.
+//! - A flow without appends in flight is never limited.
+//! - Only appends of clients need a permit. Other commands wait for at most the backlog.
+
+pub(crate) mod calls;
+mod detector;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use annals_log::Failure;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use self::detector::{Detector, Sample};
+
+/// The cost of an append in addition to its size. Costs are in bytes.
+const APPEND_COST: u64 = 1024;
+
+/// A backlog of fewer appends, or of a lower cost, is never limited. Its latency is that of the
+/// disks and the network, which rejections would not reduce.
+pub(crate) const BACKLOG_APPENDS_MIN: u64 = 64;
+pub(crate) const BACKLOG_COST_MIN: u64 = 1024 * 1024;
+
+/// The limit is lifted when it has not affected any append for this long.
+const RECOVERY: Duration = Duration::from_secs(1);
+
+/// The origin of appends, as far as fairness is concerned.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Sender {
+    /// An account, by login name. The empty name stands for all anonymous callers.
+    Account(Arc<str>),
+    /// All callers whose credentials this node has not verified yet.
+    Unverified,
+    /// A connection to a node without accounts.
+    Connection(SocketAddr),
+}
+
+/// The appends that have one share of the limit.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Flow {
+    /// A sender's calls with one append each.
+    Single(Sender),
+    /// A sender's `BatchAppend` calls. They take every place that becomes free, so in a common flow
+    /// they would displace the sender's other appends.
+    Batch(Sender),
+}
+
+/// The overload protection of a node. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Overload(Arc<Mutex<State>>);
+
+struct State {
+    /// None if the protection is disabled.
+    detector: Option<Detector>,
+    total: Backlog,
+    /// The flows that have appends in flight.
+    flows: HashMap<Flow, Backlog>,
+    /// Set while the node is overloaded.
+    limit: Option<Limit>,
+}
+
+/// Appends in flight.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Backlog {
+    appends: u64,
+    cost: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Limit {
+    /// The cost of the backlog from which flows are limited.
+    total: u64,
+    /// The cost that one flow may always have in flight.
+    share: u64,
+    /// The last time at which an append was rejected or had to wait.
+    enforced_at: Instant,
+}
+
+impl Overload {
+    /// Creates the protection for a latency target. A target of zero disables it.
+    pub(crate) fn new(target: Duration) -> Self {
+        let detector = if target.is_zero() {
+            None
+        } else {
+            Some(Detector::new(target))
+        };
+        Overload(Arc::new(Mutex::new(State {
+            detector,
+            total: Backlog::default(),
+            flows: HashMap::new(),
+            limit: None,
+        })))
+    }
+
+    /// Returns a permit for an append that has just arrived, or none if it must be rejected.
+    pub(crate) fn try_admit(&self, flow: Flow) -> Option<Permit> {
+        let mut state = self.0.lock();
+        if state.enforce(&flow) {
+            return None;
+        }
+        Some(self.permit(&mut state, flow))
+    }
+
+    /// Returns a permit regardless of the limit, for a caller that observes [`Overload::must_wait`].
+    pub(crate) fn admit(&self, flow: Flow) -> Permit {
+        self.permit(&mut self.0.lock(), flow)
+    }
+
+    /// Returns true if the flow must not start another append. Nothing notifies the caller of a
+    /// change, so it should ask again whenever one of its appends ends.
+    pub(crate) fn must_wait(&self, flow: &Flow) -> bool {
+        self.0.lock().enforce(flow)
+    }
+
+    /// Returns true while the backlog is limited.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        let mut state = self.0.lock();
+        state.lift_unused_limit();
+        state.limit.is_some()
+    }
+
+    fn permit(&self, state: &mut State, flow: Flow) -> Permit {
+        // The size of the append is not known yet. Assume that it is typical of its flow.
+        let backlog = state.flows.entry(flow.clone()).or_default();
+        let cost = backlog.cost.checked_div(backlog.appends);
+        let cost = cost.unwrap_or(APPEND_COST);
+        for backlog in [backlog, &mut state.total] {
+            backlog.appends += 1;
+            backlog.cost += cost;
+        }
+        Permit {
+            overload: self.clone(),
+            flow,
+            cost,
+            arrived: Instant::now(),
+            stage: Stage::Receiving,
+        }
+    }
+}
+
+impl State {
+    /// Returns true if the flow is limited now, and records that the limit is still needed.
+    fn enforce(&mut self, flow: &Flow) -> bool {
+        self.lift_unused_limit();
+        let Some(limit) = &mut self.limit else {
+            return false;
+        };
+        if self.total.cost < limit.total || self.total.appends < BACKLOG_APPENDS_MIN {
+            return false;
+        }
+        let backlog = self.flows.get(flow);
+        if backlog.is_none_or(|backlog| backlog.cost < limit.share) {
+            return false;
+        }
+        limit.enforced_at = Instant::now();
+        true
+    }
+
+    fn lift_unused_limit(&mut self) {
+        let is_unused = |limit: &mut Limit| limit.enforced_at.elapsed() >= RECOVERY;
+        if self.limit.take_if(is_unused).is_some() {
+            tracing::info!("no longer overloaded: all appends are accepted");
+        }
+    }
+
+    /// Passes an append that is about to leave the backlog to the detector, and updates the limit.
+    fn observe(&mut self, sample: Sample) {
+        let Some(detector) = &mut self.detector else {
+            return;
+        };
+        let Some(estimate) = detector.observe(sample, self.total.cost) else {
+            return;
+        };
+        self.lift_unused_limit();
+
+        let total = estimate.backlog_at_target.max(BACKLOG_COST_MIN);
+        let exceeds_limit = self.total.cost >= total && self.total.appends >= BACKLOG_APPENDS_MIN;
+        let enforced_at = match self.limit {
+            Some(limit) => limit.enforced_at,
+            None if estimate.has_standing_queue && exceeds_limit => {
+                tracing::warn!(
+                    appends_in_flight = self.total.appends,
+                    "overloaded: appends exceed `append_latency_target_ms`; rejecting the excess"
+                );
+                Instant::now()
+            }
+            None => return,
+        };
+        let costs = self.flows.values().map(|backlog| backlog.cost).collect();
+        self.limit = Some(Limit {
+            total,
+            share: fair_share(total, costs),
+            enforced_at,
+        });
+    }
+
+    /// Changes the backlog of a flow that has a permit, and the total.
+    fn update(&mut self, flow: &Flow, change: impl Fn(&mut Backlog)) {
+        let backlog = self.flows.get_mut(flow).expect("the flow has a permit");
+        change(backlog);
+        change(&mut self.total);
+        if backlog.appends == 0 {
+            self.flows.remove(flow);
+        }
+    }
+}
+
+/// Returns the max-min fair share of a limit: small flows keep what they have, and the others
+/// divide the rest equally.
+fn fair_share(limit: u64, mut costs: Vec<u64>) -> u64 {
+    costs.sort_unstable();
+    let mut remaining = limit;
+    let mut flows = costs.len().max(1) as u64;
+    for cost in costs {
+        if flows == 1 || cost >= remaining / flows {
+            break;
+        }
+        remaining -= cost;
+        flows -= 1;
+    }
+    remaining / flows
+}
+
+/// The place of one append in the backlog, released when dropped.
+pub(crate) struct Permit {
+    overload: Overload,
+    flow: Flow,
+    cost: u64,
+    arrived: Instant,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Receiving,
+    /// The append waits for its outcome. If it ends in this stage, it has timed out or its client
+    /// has cancelled it.
+    Submitted,
+    Committed,
+    /// The append failed for a reason that says nothing about the load.
+    Failed,
+}
+
+impl Permit {
+    /// Records that the append has been received completely, and has this size.
+    pub(crate) fn submit(&mut self, bytes: usize) {
+        let estimate = self.cost;
+        let cost = APPEND_COST + bytes as u64;
+        let correct = |backlog: &mut Backlog| backlog.cost = backlog.cost - estimate + cost;
+        self.overload.0.lock().update(&self.flow, correct);
+        self.cost = cost;
+        self.stage = Stage::Submitted;
+    }
+
+    /// Releases the permit of an append for which the log has returned this result.
+    pub(crate) fn finish<T>(mut self, result: &Result<T, Failure>) {
+        self.stage = match result {
+            Ok(_) => Stage::Committed,
+            Err(Failure::TimedOut(_) | Failure::Overloaded) => Stage::Submitted,
+            Err(_) => Stage::Failed,
+        };
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let cost = self.cost;
+        let sample = Sample {
+            cost,
+            latency: self.arrived.elapsed(),
+            is_committed: self.stage == Stage::Committed,
+        };
+        let mut state = self.overload.0.lock();
+        match self.stage {
+            Stage::Submitted | Stage::Committed => state.observe(sample),
+            Stage::Receiving | Stage::Failed => {}
+        }
+        state.update(&self.flow, |backlog| {
+            backlog.appends -= 1;
+            backlog.cost -= cost;
+        });
+    }
+}

@@ -1,0 +1,148 @@
+//! Admits or rejects a call with one append, from its headers alone.
+//!
+//! The HTTP API and the console append through the same calls. Under overload most calls end here,
+//! so a rejection involves no handler, password check or decoding.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use annals_log::{Caller, Failure};
+use axum::response::Response;
+use http::Extensions;
+use http::request::Parts;
+use hyper::body::{Body as _, Incoming};
+use parking_lot::Mutex;
+use tonic::metadata::MetadataMap;
+
+use super::{Flow, Permit, Sender};
+use crate::context::Context;
+use crate::http::sender_of;
+use crate::limits::RemotePeer;
+use crate::status::v2::Recipient;
+use crate::{calls, consistency};
+
+/// The most bytes of a rejected call that are read before its stream is reset.
+const DISCARDED_BYTES_MAX: usize = 1024 * 1024;
+
+/// A gRPC method that makes one append.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AppendMethod {
+    Append,
+    AppendSession,
+    AppendRecords,
+}
+
+impl AppendMethod {
+    const ALL: [AppendMethod; 3] = [Self::Append, Self::AppendSession, Self::AppendRecords];
+
+    /// Returns the method with this path, if it is one of these.
+    pub(crate) fn of(path: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|method| method.path() == path)
+    }
+
+    fn path(self) -> &'static str {
+        match self {
+            Self::Append => "/event_store.client.streams.Streams/Append",
+            Self::AppendSession => "/kurrentdb.protocol.v2.streams.StreamsService/AppendSession",
+            Self::AppendRecords => "/kurrentdb.protocol.v2.streams.StreamsService/AppendRecords",
+        }
+    }
+
+    /// Returns the value of the label `api` in metrics.
+    fn api(self) -> &'static str {
+        match self {
+            Self::Append => "append",
+            Self::AppendSession => "append_session",
+            Self::AppendRecords => "append_records",
+        }
+    }
+}
+
+/// Carries a permit to the handler. The extensions of a request must be `Clone`.
+#[derive(Clone)]
+struct PermitSlot(Arc<Mutex<Option<Permit>>>);
+
+/// Admits a call, and stores its permit for [`take_permit`]. Returns false if it must be rejected.
+pub(crate) fn admit(context: &Arc<Context>, request: &mut Parts) -> bool {
+    let flow = Flow::Single(sender_before_authentication(context, request));
+    let Some(permit) = context.overload.try_admit(flow) else {
+        return false;
+    };
+    let slot = PermitSlot(Arc::new(Mutex::new(Some(permit))));
+    request.extensions.insert(slot);
+    true
+}
+
+/// Returns the permit of a call of an [`AppendMethod`].
+///
+/// # Errors
+/// [`Failure::Broken`]: the call has not passed [`admit`].
+pub(crate) fn take_permit(extensions: &Extensions) -> Result<Permit, Failure> {
+    let slot = extensions.get::<PermitSlot>();
+    let permit = slot.and_then(|slot| slot.0.lock().take());
+    permit.ok_or_else(|| Failure::broken("admitting an append", &NotAdmitted))
+}
+
+/// A handler was reached without a permit. This is a bug, but it affects only one request.
+#[derive(Debug, thiserror::Error)]
+#[error("the call has no permit")]
+struct NotAdmitted;
+
+/// Returns the flow of a `BatchAppend` call.
+pub(crate) fn batch_flow(caller: &Caller, extensions: &Extensions) -> Flow {
+    Flow::Batch(match caller {
+        Caller::Trusted => connection(extensions),
+        Caller::Known(identity) => Sender::Account(identity.name.as_str().into()),
+    })
+}
+
+/// Returns the sender of a call. A caller cannot use the share of another account by naming it,
+/// because only credentials that this node has verified before count.
+fn sender_before_authentication(context: &Arc<Context>, request: &Parts) -> Sender {
+    let Some(credentials) = sender_of(context, request) else {
+        return connection(&request.extensions);
+    };
+    let Some(header) = credentials.authorization else {
+        return Sender::Account(credentials.certified_user.unwrap_or_default());
+    };
+    match context.access.proved_login(header.as_bytes()) {
+        Some(login) => Sender::Account(login.into()),
+        None => Sender::Unverified,
+    }
+}
+
+fn connection(extensions: &Extensions) -> Sender {
+    match RemotePeer::of(extensions) {
+        Some(peer) => Sender::Connection(peer.address()),
+        None => Sender::Unverified,
+    }
+}
+
+/// Returns the response to a call that was not admitted.
+pub(crate) fn rejection(context: &Context, method: AppendMethod, request: Parts) -> Response {
+    let failure = Failure::Overloaded;
+    context.metrics.append_rejected(method.api(), &failure);
+    let status = match method {
+        AppendMethod::Append => consistency::reject_v1(context, &failure),
+        AppendMethod::AppendSession | AppendMethod::AppendRecords => {
+            let recipient = Recipient::of(&MetadataMap::from_headers(request.headers));
+            consistency::reject_v2(context, &failure, recipient)
+        }
+    };
+    calls::rejected(context, method.path(), status)
+}
+
+/// Reads the body of a rejected call without decoding it.
+///
+/// An earlier response would reset the stream. Its remaining frames would then count towards
+/// [`crate::listener::LOCAL_RESETS_MAX`], which closes the connection with its accepted appends.
+pub(crate) async fn discard(mut body: Incoming) {
+    let mut bytes = 0;
+    while bytes <= DISCARDED_BYTES_MAX {
+        let Some(Ok(frame)) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await else {
+            return;
+        };
+        bytes += frame.data_ref().map_or(0, bytes::Bytes::len);
+    }
+}
