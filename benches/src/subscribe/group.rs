@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use super::To;
 use super::feed::{Feed, Source};
-use super::subscriber::{Check, Progress, Sees, Subscriber};
+use super::subscriber::{Check, Latencies, Progress, Sees, Subscriber};
 use crate::event::{Timeline, nanos};
 use crate::streams::Streams;
 use crate::target::Target;
@@ -31,6 +31,8 @@ pub(crate) struct Group {
     counts_from: Arc<AtomicU64>,
     tasks: JoinSet<anyhow::Result<()>>,
     measured: Vec<Arc<Progress>>,
+    /// The latencies of the measured subscriptions.
+    latencies: Latencies,
     slow: Vec<Arc<Progress>>,
 }
 
@@ -43,6 +45,7 @@ impl Group {
             counts_from: Arc::new(AtomicU64::new(u64::MAX)),
             tasks: JoinSet::new(),
             measured: Vec::new(),
+            latencies: Latencies::new(),
             slow: Vec::new(),
         }
     }
@@ -57,7 +60,10 @@ impl Group {
         to: To,
         count: usize,
     ) -> anyhow::Result<()> {
-        for subscriber in self.subscribers(target, to, count, "subscription").await? {
+        let measured = self
+            .subscribers(target, to, count, "subscription", &self.latencies)
+            .await?;
+        for subscriber in measured {
             self.measured.push(subscriber.progress.clone());
             self.tasks.spawn(subscriber.run());
         }
@@ -76,8 +82,9 @@ impl Group {
         to: To,
         count: usize,
     ) -> anyhow::Result<()> {
+        let unreported = Latencies::new();
         let slow = self
-            .subscribers(target, to, count, "slow subscription")
+            .subscribers(target, to, count, "slow subscription", &unreported)
             .await?;
         // Spread the subscriptions over the second, like unrelated clients. If all of them read at
         // once, they would cause a load spike.
@@ -119,6 +126,7 @@ impl Group {
         to: To,
         count: usize,
         kind: &str,
+        latencies: &Latencies,
     ) -> anyhow::Result<Vec<Subscriber>> {
         let sees = |number| match to {
             To::Stream => Sees::One(number % self.streams.count()),
@@ -130,16 +138,18 @@ impl Group {
             (To::All | To::Stream, Sees::Every) => Source::All(None),
         };
         let opened = open(target, (0..count).map(source).collect()).await?;
-        let subscribers = opened.into_iter().enumerate().map(|(number, feed)| {
-            Ok(Subscriber {
+        let subscribers = opened
+            .into_iter()
+            .enumerate()
+            .map(|(number, feed)| Subscriber {
                 feed,
-                progress: Progress::new(format!("{kind} {number}"), sees(number))?,
+                progress: Progress::new(format!("{kind} {number}"), sees(number)),
+                latencies: latencies.clone(),
                 check: Check::new(self.streams.clone(), sees(number)),
                 timeline: self.timeline,
                 counts_from: self.counts_from.clone(),
-            })
-        });
-        subscribers.collect()
+            });
+        Ok(subscribers.collect())
     }
 
     /// Counts only events that are sent after this time.
@@ -194,16 +204,12 @@ impl Group {
 
     /// Returns the end-to-end latencies of all measured events, in microseconds.
     pub(crate) fn latency(&self) -> Histogram<u64> {
-        let mut sum = Histogram::new(3).expect("3 digits are allowed");
-        self.measured
-            .iter()
-            .for_each(|progress| progress.add_all_to(&mut sum));
-        sum
+        self.latencies.all()
     }
 
     /// Returns a view of the recent latencies.
     pub(crate) fn recent(&self) -> Recent {
-        Recent(self.measured.clone())
+        Recent(self.latencies.clone())
     }
 
     /// Returns the number of events that slow subscriptions have consumed.
@@ -213,16 +219,12 @@ impl Group {
 }
 
 /// The recent latencies of a group.
-pub(crate) struct Recent(Vec<Arc<Progress>>);
+pub(crate) struct Recent(Latencies);
 
 impl Recent {
     /// Returns the latencies since the last call, in microseconds.
     pub(crate) fn take(&self) -> Histogram<u64> {
-        let mut sum = Histogram::new(3).expect("3 digits are allowed");
-        self.0
-            .iter()
-            .for_each(|progress| progress.move_recent_to(&mut sum));
-        sum
+        self.0.take_recent()
     }
 }
 

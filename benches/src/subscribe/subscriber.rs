@@ -39,51 +39,69 @@ pub(super) struct Progress {
     pub(super) name: String,
     pub(super) sees: Sees,
     seen: AtomicU64,
-    latency: Mutex<Latency>,
-}
-
-/// End-to-end latencies, in microseconds.
-struct Latency {
-    /// All measured events.
-    all: Histogram<u64>,
-    /// Events since the last report.
-    recent: Histogram<u64>,
 }
 
 impl Progress {
-    pub(super) fn new(name: String, sees: Sees) -> anyhow::Result<Arc<Self>> {
-        let latency = Latency {
-            all: Histogram::new(3)?,
-            recent: Histogram::new(3)?,
-        };
-        Ok(Arc::new(Progress {
+    pub(super) fn new(name: String, sees: Sees) -> Arc<Self> {
+        Arc::new(Progress {
             name,
             sees,
             seen: AtomicU64::new(0),
-            latency: Mutex::new(latency),
-        }))
+        })
     }
 
     /// Returns the number of received events, including those before the measurement.
     pub(super) fn seen(&self) -> u64 {
         self.seen.load(Ordering::Relaxed)
     }
+}
 
-    /// Adds the latencies of all events to `sum`.
-    pub(super) fn add_all_to(&self, sum: &mut Histogram<u64>) {
-        *sum += &self.latency().all;
+/// The end-to-end latencies of many subscriptions, in microseconds.
+///
+/// Subscriptions share them, because a histogram grows to tens of kilobytes when it records its
+/// first value. With thousands of subscriptions, those allocations would delay the measured events.
+#[derive(Clone)]
+pub(super) struct Latencies(Arc<Mutex<Histograms>>);
+
+struct Histograms {
+    /// All measured events.
+    all: Histogram<u64>,
+    /// Events since the last report.
+    recent: Histogram<u64>,
+}
+
+impl Latencies {
+    pub(super) fn new() -> Self {
+        let empty = Histogram::new(3).expect("3 digits are allowed");
+        Latencies(Arc::new(Mutex::new(Histograms {
+            all: empty.clone(),
+            recent: empty,
+        })))
     }
 
-    /// Adds the latencies since the last call to `sum`.
-    pub(super) fn move_recent_to(&self, sum: &mut Histogram<u64>) {
-        let mut latency = self.latency();
-        *sum += &latency.recent;
-        latency.recent.reset();
+    fn record(&self, microseconds: u64) -> anyhow::Result<()> {
+        let mut histograms = self.lock();
+        histograms.all.record(microseconds)?;
+        histograms.recent.record(microseconds)?;
+        Ok(())
     }
 
-    fn latency(&self) -> std::sync::MutexGuard<'_, Latency> {
+    /// Returns the latencies of all events.
+    pub(super) fn all(&self) -> Histogram<u64> {
+        self.lock().all.clone()
+    }
+
+    /// Returns the latencies since the last call.
+    pub(super) fn take_recent(&self) -> Histogram<u64> {
+        let mut histograms = self.lock();
+        let taken = histograms.recent.clone();
+        histograms.recent.reset();
+        taken
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, Histograms> {
         // A panic while recording ends the run anyway.
-        self.latency.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -91,6 +109,7 @@ impl Progress {
 pub(super) struct Subscriber {
     pub(super) feed: Feed,
     pub(super) progress: Arc<Progress>,
+    pub(super) latencies: Latencies,
     pub(super) check: Check,
     pub(super) timeline: Timeline,
     /// Events that were sent before this time do not count. Shared, because it is set when the
@@ -135,9 +154,7 @@ impl Subscriber {
     fn record(&self, stamp: Stamp) -> anyhow::Result<()> {
         if stamp.sent_nanos >= self.counts_from.load(Ordering::Relaxed) {
             let microseconds = self.timeline.nanos().saturating_sub(stamp.sent_nanos) / 1_000;
-            let mut latency = self.progress.latency();
-            latency.all.record(microseconds.max(1))?;
-            latency.recent.record(microseconds.max(1))?;
+            self.latencies.record(microseconds.max(1))?;
         }
         self.progress.seen.fetch_add(1, Ordering::Relaxed);
         Ok(())
