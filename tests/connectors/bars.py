@@ -3,6 +3,7 @@
 The environment variables EVENTS, ROUNDS and APPEND_SECONDS change their size.
 """
 
+import atexit
 import functools
 import os
 import statistics
@@ -103,26 +104,95 @@ def test_appends_beside_catch_up():
     )
 
 
+def cpu_seconds(pid):
+    """Returns the CPU time that a process has used."""
+    user, system_time = Path(f"/proc/{pid}/stat").read_text().split()[13:15]
+    return (int(user) + int(system_time)) / os.sysconf("SC_CLK_TCK")
+
+
+def machine_cpu_seconds():
+    """Returns the CPU time that all processes have used."""
+    user, nice, system_time, _, _, irq, softirq = map(int, Path("/proc/stat").read_text().split()[1:8])
+    return (user + nice + system_time + irq + softirq) / os.sysconf("SC_CLK_TCK")
+
+
+@functools.cache
+def destination(kind):
+    """Starts a destination system, and returns its address."""
+    if kind == "postgres":
+        return os.environ["DATABASE_URL"]
+    if kind == "http":
+        port = free_port()
+        atexit.register(subprocess.Popen([BARE, "receiver", f"127.0.0.1:{port}"]).kill)
+        until("it listens", lambda: listens(port))
+        return f"http://127.0.0.1:{port}"
+
+    # Warm the server up.
+    address = system(kind).address if kind == "kafka" else system(kind).url
+    system(kind).target("warm")
+    subprocess.check_output([BARE, kind, address, "warm", "30"])
+    return address
+
+
+def connector_round(kind):
+    """Lets a new connector catch up. Returns its name, its events/s, and the CPU microseconds per event."""
+    if kind == "postgres":
+        sql("checkpoint")
+        connector = into_table()
+    elif kind == "http":
+        connector = Connector().apply(SOURCE, f"kind = 'http'\nurl = '{destination(kind)}'\nallow_private = true")
+    else:
+        connector = Connector()
+        connector.apply(SOURCE, system(kind).target(connector.name))
+    worker = Worker()
+
+    def sample(written_min):
+        until("it writes", lambda: worker.metric("written_total") >= written_min)
+        return {
+            "events": worker.metric("written_total"),
+            "time": time.monotonic(),
+            "worker": cpu_seconds(worker.process.pid),
+            "node": cpu_seconds(os.environ["ANNALS_NODE_PID"]),
+            "machine": machine_cpu_seconds(),
+        }
+
+    # Stop before the end, so that the time between two polls does not count as work.
+    first = sample(1)
+    last = sample(0.8 * EVENTS)
+    assert last["events"] < EVENTS, "the connector caught up during the measurement: raise EVENTS"
+    started.close()
+    used = {name: last[name] - first[name] for name in first}
+    cpu = {name: 1e6 * used[name] / used["events"] for name in ("worker", "node", "machine")}
+    return connector.name, used["events"] / used["time"], cpu
+
+
+def bare_round(kind, like):
+    """Runs the bare loop against a new table, topic or stream. Returns its events/s."""
+    name = f"bare{time.time_ns()}"
+    if kind == "postgres":
+        sql(f"create table {name} (like {like} including all)")
+        sql("checkpoint")
+    elif kind != "http":
+        system(kind).target(name)
+    batches = int(0.8 * EVENTS) // 1_000
+    return float(subprocess.check_output([BARE, kind, destination(kind), name, str(batches)]))
+
+
 @pytest.mark.parametrize("kind", ["postgres", "http", "nats", "kafka", "rabbitmq"])
 def test_rate(kind):
     fill()
-    if kind == "postgres":
-        connector, address = into_table(), os.environ["DATABASE_URL"]
-    elif kind == "http":
-        address = f"http://127.0.0.1:{(port := free_port())}"
-        started.callback(subprocess.Popen([BARE, "receiver", f"127.0.0.1:{port}"]).kill)
-        until("it listens", lambda: listens(port))
-        connector = Connector().apply(SOURCE, f"kind = 'http'\nurl = '{address}'\nallow_private = true")
-    else:
-        connector, address = Connector(), system(kind).address if kind == "kafka" else system(kind).url
-        connector.apply(SOURCE, system(kind).target(connector.name))
-        # The first thousands warm the server up.
-        subprocess.check_output([BARE, kind, address, system(kind).target("bare") and "bare", "10"])
-    worker = Worker()
-    first, began = until("it writes", lambda: worker.metric("written_total")), time.monotonic()
-    until("it is done", lambda: worker.metric("written_total") >= EVENTS)
-    rate = (EVENTS - first) / (time.monotonic() - began)
-    if kind == "postgres":
-        sql(f"create table bare (like {connector.name} including all)")
-    bare = float(subprocess.check_output([BARE, kind, address, "bare", str(EVENTS // 1_000)]))
-    print(f"\n| {kind} | {rate:,.0f} events/s, {rate / bare:.2f} of the bare loop |")
+    destination(kind)
+    throughputs = []
+    ratios = []
+    for _ in range(ROUNDS):
+        name, throughput, cpu = connector_round(kind)
+        bare = bare_round(kind, like=name)
+        throughputs.append(throughput)
+        ratios.append(throughput / bare)
+        print(
+            f"\n| {kind}, one round | {throughput:,.0f} events/s, bare loop {bare:,.0f}; CPU per event:"
+            f" worker {cpu['worker']:.1f} µs, node {cpu['node']:.1f}, whole machine {cpu['machine']:.1f} |"
+        )
+    print(
+        f"\n| {kind} | {statistics.median(throughputs):,.0f} events/s, {statistics.median(ratios):.2f} of the bare loop |"
+    )

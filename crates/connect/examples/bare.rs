@@ -9,6 +9,10 @@ use futures::future::try_join_all;
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 
+/// The allocator of the worker.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 const BATCH: usize = 1_000;
 const HEADERS: [&str; 8] = [
     "ce-specversion",
