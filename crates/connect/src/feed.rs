@@ -1,16 +1,19 @@
 //! The first stage of a sink: it subscribes to the log, maps the events, and hands them out in order.
 //!
-//! [`FeedReader`] and [`SinkFeed`] are the two ends of a bounded buffer, so the next batch is read and mapped while
-//! the previous one is written. When the buffer is full, reading stops and flow control pushes back on the node.
+//! [`FeedReader`] and [`SinkFeed`] are the two ends of a bounded buffer. The reader is a separate task, so the next
+//! batch is read and mapped while the previous one is written, and delays no step of that write.
+//! When the buffer is full, reading stops and flow control pushes back on the node.
 
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use annals_client::connectors::{ConnectorMark, millis};
-use annals_client::{Cursor, Item, Recorded, Source, Subscription};
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use annals_client::{Client, Cursor, Item, Recorded, Source, Subscription};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
 use crate::batch::{Batch, BatchLimits};
+use crate::definition::{ConnectorDefinition, ConnectorRoute};
 use crate::fault::Result;
 use crate::mapping::{EventMapping, Outbound};
 use crate::metrics::METRICS;
@@ -18,13 +21,13 @@ use crate::progress::ConnectorProgress;
 use crate::state::Transition;
 
 /// Limits of the buffer.
-pub(crate) const BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
+const BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
 const BUFFER_ITEMS_MAX: usize = 2_000;
 
 /// An entry of the buffer.
-pub(crate) enum FeedItem<'a> {
+pub(crate) enum FeedItem {
     /// An event to deliver, with its share of [`BUFFER_BYTES_MAX`].
-    Event(Box<Outbound>, SemaphorePermit<'a>),
+    Event(Box<Outbound>, OwnedSemaphorePermit),
     /// There is no further event to deliver up to this position, inclusive.
     Passed(u64),
     /// The subscription has reached the end of the log.
@@ -35,40 +38,42 @@ pub(crate) enum FeedItem<'a> {
 }
 
 /// The end of the buffer that is filled from the log.
-pub(crate) struct FeedReader<'a> {
-    sender: mpsc::Sender<FeedItem<'a>>,
-    progress: &'a ConnectorProgress,
-    mapping: EventMapping<'a>,
-    buffer_bytes: &'a Semaphore,
+pub(crate) struct FeedReader {
+    sender: mpsc::Sender<FeedItem>,
+    client: Client,
+    /// The id of the cluster.
+    cluster: String,
+    definition: Arc<ConnectorDefinition>,
+    /// One permit for each unused byte of [`BUFFER_BYTES_MAX`].
+    buffer_bytes: Arc<Semaphore>,
     /// Reading starts after this mark.
     start: ConnectorMark,
 }
 
 /// The end of the buffer from which a sink takes events.
 pub(crate) struct SinkFeed<'a> {
-    items: mpsc::Receiver<FeedItem<'a>>,
+    items: mpsc::Receiver<FeedItem>,
     /// An event that did not fit into the previous batch.
-    carried_over: Option<FeedItem<'a>>,
+    carried_over: Option<FeedItem>,
     progress: &'a ConnectorProgress,
     /// The checkpoint that is reached when all batches returned so far are done.
     through: ConnectorMark,
     is_live: bool,
 }
 
-/// Creates the feed of the events after `start`. It stays empty unless [`FeedReader::run`] is polled concurrently.
-/// `buffer_bytes` must have [`BUFFER_BYTES_MAX`] permits.
-pub(crate) fn open<'a>(
-    progress: &'a ConnectorProgress,
-    mapping: EventMapping<'a>,
-    buffer_bytes: &'a Semaphore,
+/// Creates the feed of a sink's events after `start`. It stays empty until [`FeedReader::run`] is spawned.
+pub(crate) fn open(
+    progress: &ConnectorProgress,
+    definition: Arc<ConnectorDefinition>,
     start: ConnectorMark,
-) -> (FeedReader<'a>, SinkFeed<'a>) {
+) -> (FeedReader, SinkFeed<'_>) {
     let (sender, items) = mpsc::channel(BUFFER_ITEMS_MAX);
     let reader = FeedReader {
         sender,
-        progress,
-        mapping,
-        buffer_bytes,
+        client: progress.client.clone(),
+        cluster: progress.cluster.clone(),
+        definition,
+        buffer_bytes: Arc::new(Semaphore::new(BUFFER_BYTES_MAX)),
         start,
     };
     let feed = SinkFeed {
@@ -81,21 +86,30 @@ pub(crate) fn open<'a>(
     (reader, feed)
 }
 
-impl<'a> FeedReader<'a> {
+impl FeedReader {
     /// Fills the buffer, without the positions for which `is_excluded` is true. Returns only with an error.
     pub(crate) async fn run(self, is_excluded: impl Fn(u64) -> bool) -> Result<()> {
+        let ConnectorRoute::Sink(source, target) = &self.definition.route else {
+            unreachable!("only a sink has a feed");
+        };
+        let mapping = EventMapping {
+            source,
+            target,
+            cluster: &self.cluster,
+        };
+
         let position = self.start.position;
         let from = if position == 0 {
             Cursor::Start
         } else {
             Cursor::At(position)
         };
-        let mut subscription = subscribe(self.progress, self.mapping, from, position).await?;
-        let filtered = METRICS.filtered.with_label_values(&[&self.progress.name]);
+        let mut subscription = subscribe(&self.client, mapping, from, position).await?;
+        let filtered = METRICS.filtered.with_label_values(&[&self.definition.name]);
 
         let mut was_behind = false;
 
-        // Sending cannot fail, because the sink drops both ends together.
+        // Sending only fails if the sink has dropped its end, and then it has aborted this task too.
         loop {
             let received = subscription.next().await?;
             if subscription.is_behind() && !was_behind {
@@ -111,7 +125,7 @@ impl<'a> FeedReader<'a> {
                     let position = event.position;
                     if is_excluded(position) {
                         FeedItem::Passed(position)
-                    } else if let Some(outbound) = map_after(self.mapping, self.start, event) {
+                    } else if let Some(outbound) = map_after(mapping, self.start, event) {
                         self.reserve(outbound).await
                     } else {
                         filtered.inc();
@@ -127,9 +141,9 @@ impl<'a> FeedReader<'a> {
     }
 
     /// Waits until the buffer has space for an event. One that is larger than the buffer takes all of it.
-    async fn reserve(&self, outbound: Outbound) -> FeedItem<'a> {
+    async fn reserve(&self, outbound: Outbound) -> FeedItem {
         let bytes = outbound.bytes().min(BUFFER_BYTES_MAX) as u32;
-        let permit = self.buffer_bytes.acquire_many(bytes).await;
+        let permit = self.buffer_bytes.clone().acquire_many_owned(bytes).await;
         FeedItem::Event(
             Box::new(outbound),
             permit.expect("the semaphore is never closed"),
@@ -137,9 +151,9 @@ impl<'a> FeedReader<'a> {
     }
 }
 
-impl<'a> SinkFeed<'a> {
+impl SinkFeed<'_> {
     /// Returns the next item, for a sink that does not use batches. It is cancel-safe.
-    pub(crate) async fn next_item(&mut self) -> Option<FeedItem<'a>> {
+    pub(crate) async fn next_item(&mut self) -> Option<FeedItem> {
         let item = self.items.recv().await?;
         match item {
             FeedItem::CaughtUp => self.is_live = true,
@@ -203,7 +217,7 @@ impl<'a> SinkFeed<'a> {
     }
 
     /// Returns the next item, or `None` if none arrives before the batch's deadline.
-    async fn receive(&mut self, batch: &Batch) -> Option<FeedItem<'a>> {
+    async fn receive(&mut self, batch: &Batch) -> Option<FeedItem> {
         // Buffered items are taken even after the deadline.
         if let Some(item) = self.carried_over.take() {
             return Some(item);
@@ -236,7 +250,7 @@ pub(crate) async fn find_event(
     is_wanted: impl Fn(&Outbound) -> bool,
 ) -> Result<Outbound> {
     let from = Cursor::At(after.position);
-    let mut subscription = subscribe(progress, mapping, from, after.position).await?;
+    let mut subscription = subscribe(&progress.client, mapping, from, after.position).await?;
     loop {
         if let Item::Event(resolved) = subscription.next().await?
             && let Some(event) = resolved.event
@@ -252,7 +266,7 @@ pub(crate) async fn find_event(
 /// Subscribes on a node that has applied the log up to `position`. The connection is not shared, so backpressure on
 /// it delays no other request.
 async fn subscribe(
-    progress: &ConnectorProgress,
+    client: &Client,
     mapping: EventMapping<'_>,
     from: Cursor,
     position: u64,
@@ -262,7 +276,7 @@ async fn subscribe(
         filter: Some(mapping.source.filter()),
         resolve_links: false,
     };
-    let client = progress.client.with_own_connection().at_least(position);
+    let client = client.with_own_connection().at_least(position);
     Ok(client.with_fell_behind().subscribe(source).await?)
 }
 

@@ -4,6 +4,7 @@
 //! 2. [`follow_definition`] restarts the connector whenever its definition changes.
 //! 3. [`run_with_retries`] retries one version after failures, with exponential backoff.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use annals_client::Client;
@@ -137,7 +138,7 @@ async fn run_version(
     }
     match entry.definition.parse::<ConnectorDefinition>() {
         Ok(definition) => {
-            let definition = definition.with_access(access);
+            let definition = Arc::new(definition.with_access(access));
             // The future is large, and a worker on standby does not need it.
             Box::pin(run_with_retries(progress, &definition, entry, stop)).await;
         }
@@ -151,7 +152,7 @@ async fn run_version(
 /// Makes attempts until `stop` is cancelled, or a fault requires an operator.
 async fn run_with_retries(
     progress: &ConnectorProgress,
-    definition: &ConnectorDefinition,
+    definition: &Arc<ConnectorDefinition>,
     entry: &ConnectorEntry,
     stop: &CancellationToken,
 ) {

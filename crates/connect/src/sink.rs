@@ -17,18 +17,19 @@ mod keyed;
 mod replay;
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use annals_client::connectors::{self, ConnectorEntry, ConnectorMark, millis};
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use crate::bisection::{Bisection, Verdict};
 use crate::checkpoint::{self, TargetCheckpoint};
 use crate::definition::ConnectorDefinition;
-use crate::fault::{ConnectorFault, Result};
-use crate::feed::{self, BUFFER_BYTES_MAX, SinkFeed};
+use crate::fault::{ConnectorFault, Result, unreachable};
+use crate::feed::{self, SinkFeed};
 use crate::mapping::{EventMapping, Outbound};
 use crate::metrics::METRICS;
 use crate::parking::{self, ParkingRule};
@@ -44,7 +45,7 @@ const UNREPORTED_EVENTS_MAX: usize = 1_000;
 /// One version of a sink. It is kept across attempts.
 pub(crate) struct ConnectorSink<'a> {
     progress: &'a ConnectorProgress,
-    definition: &'a ConnectorDefinition,
+    definition: &'a Arc<ConnectorDefinition>,
     entry: &'a ConnectorEntry,
     mapping: EventMapping<'a>,
     /// The checkpoint at which this generation starts.
@@ -74,7 +75,7 @@ enum WriteOutcome {
 impl<'a> ConnectorSink<'a> {
     pub(crate) fn new(
         progress: &'a ConnectorProgress,
-        definition: &'a ConnectorDefinition,
+        definition: &'a Arc<ConnectorDefinition>,
         entry: &'a ConnectorEntry,
         mapping: EventMapping<'a>,
     ) -> Self {
@@ -132,7 +133,7 @@ impl<'a> ConnectorSink<'a> {
             progress.apply(Transition::Running);
         }
 
-        self.follow_log(target, &parked, stop).await
+        self.follow_log(target, parked, stop).await
     }
 
     /// Takes over the target, and moves the checkpoint to the last event that the target has.
@@ -161,18 +162,18 @@ impl<'a> ConnectorSink<'a> {
     async fn follow_log(
         &mut self,
         target: &mut dyn SinkTarget,
-        parked: &HashSet<u64>,
+        parked: HashSet<u64>,
         stop: &CancellationToken,
     ) -> Result<()> {
         let report = self.progress.snapshot();
-        let skipped = &self.entry.skipped;
-        let is_excluded = |position| {
+        let start = report.done;
+        let skipped = self.entry.skipped.clone();
+        let is_excluded = move |position| {
             report.is_done(position) || parked.contains(&position) || skipped.contains(&position)
         };
 
-        let buffer_bytes = Semaphore::new(BUFFER_BYTES_MAX);
-        let (reader, mut feed) =
-            feed::open(self.progress, self.mapping, &buffer_bytes, report.done);
+        let (reader, mut feed) = feed::open(self.progress, self.definition.clone(), start);
+        let reading = AbortOnDropHandle::new(tokio::spawn(reader.run(is_excluded.clone())));
         let writing = async {
             if let Some(receiver) = target.as_receiver() {
                 return self
@@ -182,12 +183,11 @@ impl<'a> ConnectorSink<'a> {
             self.deliver_batches(target, &mut feed, stop).await
         };
 
-        // The reader is polled first, so that a batch includes everything that has arrived. It can use up the task's
-        // cooperative budget, so the writer is exempt from that.
+        // The reader is checked first, because the writer must not continue with a feed that has ended.
         tokio::select! {
             biased;
-            result = reader.run(is_excluded) => result,
-            result = tokio::task::unconstrained(writing) => result,
+            result = reading => result.map_err(unreachable)?,
+            result = writing => result,
         }
     }
 

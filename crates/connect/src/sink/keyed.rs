@@ -150,7 +150,7 @@ impl ConnectorSink<'_> {
     }
 
     /// Adds the next item of the feed to the window.
-    async fn admit(&mut self, window: &mut OutboundWindow, item: FeedItem<'_>) -> Result<()> {
+    async fn admit(&mut self, window: &mut OutboundWindow, item: FeedItem) -> Result<()> {
         match item {
             FeedItem::Event(outbound, _) => {
                 let position = outbound.event.position;
