@@ -137,6 +137,14 @@ fn compile(code: &str) -> Option<Filter<JustLut<Val>>> {
 }
 
 impl JqExpression {
+    /// False if the result cannot depend on a top-level field of the input.
+    pub(crate) fn may_read(&self, field: &str) -> bool {
+        // The empty path is the whole input.
+        self.reads
+            .iter()
+            .any(|path| path.first().is_none_or(|first| first == field))
+    }
+
     /// Evaluates the expression. It must produce at most one value, which must be valid JSON. No value means null.
     pub(crate) fn value(&self, input: &JqInput) -> Result<Val, String> {
         let failed = |reason: String| format!("`{}`: {reason}", self.text);

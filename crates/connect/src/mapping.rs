@@ -1,7 +1,8 @@
 //! Selects events and transforms them into what a target receives. It is deterministic: every worker produces the
 //! same result for the same event.
 
-use std::cell::LazyCell;
+use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -18,7 +19,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use crate::definition::{
     BodyFormat, FilesSettings, LogSource, MessageShape, SqlRule, TargetSettings,
 };
-use crate::expression::JqInput;
+use crate::expression::{JqExpression, JqInput};
 use crate::json::as_json;
 
 /// An estimate of the memory that an event needs besides its content.
@@ -55,8 +56,46 @@ pub(crate) struct EventMapping<'a> {
     pub(crate) cluster: &'a str,
 }
 
-/// The input of expressions. It is lazy, so that an event is only parsed if the definition has an expression.
-type LazyInput<'a> = LazyCell<JqInput, &'a dyn Fn() -> JqInput>;
+/// The name of a field of the input, and the function that computes its value.
+type InputField = (&'static str, fn(&Recorded) -> Val);
+
+/// The fields that expressions see besides `data` and `metadata`.
+const ENVELOPE: [InputField; 6] = [
+    ("id", |event| event.id.to_string().into()),
+    ("stream", |event| event.stream.clone().into()),
+    ("revision", |event| Val::from(event.revision as usize)),
+    ("position", |event| Val::from(event.position as usize)),
+    ("type", |event| event.event_type.clone().into()),
+    ("created", |event| created(event).into()),
+];
+
+/// The input of the expressions for one event. The event is only parsed if an expression may read its content.
+struct LazyInput<'a> {
+    event: &'a Recorded,
+    whole: OnceCell<JqInput>,
+}
+
+impl<'a> LazyInput<'a> {
+    fn new(event: &'a Recorded) -> Self {
+        LazyInput {
+            event,
+            whole: OnceCell::new(),
+        }
+    }
+
+    /// Returns a document with at least the fields that an expression may read.
+    fn for_expression(&self, expression: &JqExpression) -> Cow<'_, JqInput> {
+        let reads_content = expression.may_read("data") || expression.may_read("metadata");
+        if reads_content || self.whole.get().is_some() {
+            return Cow::Borrowed(self.whole.get_or_init(|| input(self.event)));
+        }
+        let fields = ENVELOPE
+            .iter()
+            .filter(|(name, _)| expression.may_read(name))
+            .map(|(name, value_of)| (*name, value_of(self.event)));
+        Cow::Owned(JqInput::of_fields(fields))
+    }
+}
 
 impl LogSource {
     /// Returns a server-side filter that matches a superset of the selected events.
@@ -132,11 +171,10 @@ impl EventMapping<'_> {
     /// Evaluates the expressions, and fills in the fields for the target. Returns false if the event is filtered out.
     fn evaluate(&self, outbound: &mut Outbound) -> Result<bool, String> {
         let event = &outbound.event;
-        let parse = || input(event);
-        let input = LazyInput::new(&parse);
+        let input = LazyInput::new(event);
 
         if let Some(condition) = &self.source.r#where
-            && !condition.is_true(&input)?
+            && !condition.is_true(&input.for_expression(condition))?
         {
             return Ok(false);
         }
@@ -160,12 +198,13 @@ impl EventMapping<'_> {
             | TargetSettings::Rabbitmq(_, shape) => {
                 let MessageShape { key, body, format } = shape;
                 outbound.key = match key {
-                    Some(key) => key.string(&input)?,
+                    Some(key) => key.string(&input.for_expression(key))?,
                     None => event.stream.clone(),
                 };
                 match (body, format) {
                     (Some(body), _) => {
-                        outbound.body = body.value(&input)?.to_string().into();
+                        let value = body.value(&input.for_expression(body))?;
+                        outbound.body = value.to_string().into();
                         outbound.content_type = "application/json";
                     }
                     (None, Some(BodyFormat::Cloudevents)) => {
@@ -197,7 +236,7 @@ fn rule_arguments(
         }
         let mut arguments = Vec::with_capacity(rule.args.len());
         for expression in &rule.args {
-            arguments.push(expression.value(input)?);
+            arguments.push(expression.value(&input.for_expression(expression))?);
         }
         applicable.push((index, arguments));
     }
@@ -210,7 +249,7 @@ fn column_values(files: &FilesSettings, input: &LazyInput<'_>) -> (Vec<Val>, Vec
     let mut values = Vec::with_capacity(files.columns.len());
     let mut errors = Vec::new();
     for (name, column) in &files.columns {
-        let computed = column.value.value(input);
+        let computed = column.value.value(&input.for_expression(&column.value));
         match computed.and_then(|value| column.r#type.convert(&value)) {
             Ok(value) => values.push(value),
             Err(reason) => {
@@ -265,14 +304,7 @@ impl Outbound {
 
 /// Returns the document that expressions see for an event.
 pub(crate) fn input(event: &Recorded) -> JqInput {
-    let fields = [
-        ("id", event.id.to_string().into()),
-        ("stream", event.stream.clone().into()),
-        ("revision", Val::from(event.revision as usize)),
-        ("position", Val::from(event.position as usize)),
-        ("type", event.event_type.clone().into()),
-        ("created", created(event).into()),
-    ];
+    let fields = ENVELOPE.map(|(name, value_of)| (name, value_of(event)));
     JqInput::new(fields, &event.data, Some(&event.metadata))
 }
 
@@ -360,6 +392,7 @@ fn percent_encode(text: &str) -> String {
 mod tests {
     use annals_client::connectors;
 
+    use super::*;
     use crate::testing::{event, http_sink, map};
 
     #[test]
@@ -399,6 +432,38 @@ mod tests {
             .expect("it is selected");
         assert_eq!(shaped.key, "7");
         assert_eq!(shaped.body, r#"["Placed"]"#);
+    }
+
+    #[test]
+    fn an_expression_has_the_same_result_with_only_the_fields_that_it_reads() {
+        let order = event("order-1", r#"{"id": 7, "field": "stream"}"#);
+        for (text, is_parsed) in [
+            (r#""orders." + .type"#, false),
+            (r#""\(.revision)@\(.stream)""#, false),
+            ("{id, created, position}", false),
+            (".stream | ascii_upcase", false),
+            (".type as $type | [$type, .stream]", false),
+            (".missing // 1", false),
+            (".type.name", false),
+            (".data.id", true),
+            (".metadata", true),
+            (".[.data.field]", true),
+            (r#".["ty" + "pe"]"#, true),
+            (". as $event | $event.type", true),
+            ("keys", true),
+            ("length", true),
+            ("@json", true),
+            ("[.[]]", true),
+            ("[..]", true),
+            ("del(.data)", true),
+            ("if .type then . end", true),
+        ] {
+            let expression = JqExpression::try_from(text.to_owned()).expect("it is valid");
+            let lazy = LazyInput::new(&order);
+            let result = expression.value(&lazy.for_expression(&expression));
+            assert_eq!(result, expression.value(&input(&order)), "{text}");
+            assert_eq!(lazy.whole.get().is_some(), is_parsed, "{text}");
+        }
     }
 
     #[test]

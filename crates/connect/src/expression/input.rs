@@ -20,11 +20,13 @@ const GAP_DEPTH_MAX: usize = 6;
 const GAPS_MAX: usize = 32;
 
 /// The input of expressions.
+#[derive(Clone)]
 pub(crate) struct JqInput {
     pub(super) document: Val,
     gaps: Vec<InputGap>,
 }
 
+#[derive(Clone)]
 struct InputGap {
     path: FieldPath,
     /// Completes a sentence that begins with the path.
@@ -64,6 +66,14 @@ impl JqInput {
         JqInput {
             document: object(fields),
             gaps,
+        }
+    }
+
+    /// Returns a document with only these fields.
+    pub(crate) fn of_fields<'a>(fields: impl IntoIterator<Item = (&'a str, Val)>) -> Self {
+        JqInput {
+            document: object(fields),
+            gaps: Vec::new(),
         }
     }
 
