@@ -25,6 +25,32 @@ use crate::json::as_json;
 /// An estimate of the memory that an event needs besides its content.
 const OVERHEAD_BYTES: usize = 400;
 
+/// The names of a message's headers, in the order of their values: see [`header_lines`].
+pub(crate) type HeaderNames = [&'static str; 8];
+/// The names for all protocols except Kafka, whose CloudEvents binding has another prefix.
+pub(crate) const HEADER_NAMES: HeaderNames = [
+    "ce-specversion",
+    "ce-id",
+    "ce-type",
+    "ce-source",
+    "ce-time",
+    "ce-sequence",
+    "annals-position",
+    "content-type",
+];
+pub(crate) const KAFKA_HEADER_NAMES: HeaderNames = [
+    "ce_specversion",
+    "ce_id",
+    "ce_type",
+    "ce_source",
+    "ce_time",
+    "ce_sequence",
+    "annals-position",
+    "content-type",
+];
+/// The capacity that the header values of most messages fit into.
+const HEADER_BYTES_TYPICAL: usize = 224;
+
 /// An event that was mapped for a target. The fields for other kinds of target are empty.
 pub(crate) struct Outbound {
     pub(crate) event: Recorded,
@@ -37,6 +63,8 @@ pub(crate) struct Outbound {
     pub(crate) key: String,
     pub(crate) body: Bytes,
     pub(crate) content_type: &'static str,
+    /// The values of the headers, one on each line. A target reads them with [`Outbound::headers`].
+    pub(crate) header_lines: Bytes,
 
     /// For PostgreSQL: the index and the arguments of each rule that applies.
     pub(crate) rule_arguments: Vec<(usize, Vec<Val>)>,
@@ -156,6 +184,7 @@ impl EventMapping<'_> {
             key: String::new(),
             body: Bytes::new(),
             content_type,
+            header_lines: Bytes::new(),
             rule_arguments: Vec::new(),
             columns: Vec::new(),
             column_errors: None,
@@ -213,6 +242,7 @@ impl EventMapping<'_> {
                     }
                     (None, None) => outbound.body = event.data.clone(),
                 }
+                outbound.header_lines = header_lines(event, self.cluster, outbound.content_type);
             }
         }
         Ok(true)
@@ -269,7 +299,8 @@ impl Outbound {
 
     /// Returns the approximate size in memory.
     pub(crate) fn bytes(&self) -> usize {
-        OVERHEAD_BYTES + self.event.data.len().max(self.body.len()) + self.event.metadata.len()
+        let content = self.event.data.len().max(self.body.len());
+        OVERHEAD_BYTES + content + self.event.metadata.len() + self.header_lines.len()
     }
 
     /// Returns the id by which a receiver can deduplicate. The event's id is not enough, because events in different
@@ -281,25 +312,28 @@ impl Outbound {
         uuid::Uuid::new_v5(&event.id, name.as_bytes()).to_string()
     }
 
-    /// Returns the message's headers, in ASCII. The names of the CloudEvents attributes get the protocol's `prefix`.
-    pub(crate) fn headers(&self, cluster: &str, prefix: &str) -> Vec<(String, String)> {
-        let mut headers = Vec::with_capacity(8);
-        for (name, value) in attributes(&self.event, cluster) {
-            // The other attributes are already ASCII.
-            let value = if name == "type" {
-                percent_encode(&value)
-            } else {
-                value
-            };
-            headers.push(([prefix, name].concat(), value));
-        }
-        headers.push((
-            "annals-position".to_owned(),
-            self.event.position.to_string(),
-        ));
-        headers.push(("content-type".to_owned(), self.content_type.to_owned()));
-        headers
+    /// Returns the message's headers, in ASCII. Each value is a slice of `header_lines`.
+    pub(crate) fn headers(&self, names: HeaderNames) -> impl Iterator<Item = (&'static str, &str)> {
+        let lines = std::str::from_utf8(&self.header_lines).expect("header values are ASCII");
+        names.into_iter().zip(lines.split('\n'))
     }
+}
+
+/// Returns the values for [`HeaderNames`], one on each line. They share one allocation.
+fn header_lines(event: &Recorded, cluster: &str, content_type: &str) -> Bytes {
+    let mut lines = String::with_capacity(HEADER_BYTES_TYPICAL);
+    for (name, value) in attributes(event, cluster) {
+        // The other attributes are already printable ASCII.
+        let value = if name == "type" {
+            percent_encode(&value)
+        } else {
+            value
+        };
+        lines.push_str(&value);
+        lines.push('\n');
+    }
+    write!(lines, "{}\n{content_type}", event.position).expect("writing to a string cannot fail");
+    lines.into()
 }
 
 /// Returns the document that expressions see for an event.
@@ -468,11 +502,23 @@ mod tests {
 
     #[test]
     fn headers_are_ascii() {
-        let mut order = event("größe 1", "{}");
+        let mut order = event("größe\n1", "{}");
         order.event_type = "100%\n".to_owned();
         let outbound = map(&http_sink("", ""), order).expect("it is selected");
-        let headers = std::collections::BTreeMap::from_iter(outbound.headers("c", "ce-"));
-        assert_eq!(headers["ce-type"], "100%25%0A");
-        assert_eq!(headers["ce-source"], "/annals/c/gr%C3%B6%C3%9Fe%201");
+        let expected = [
+            ("ce-specversion", "1.0"),
+            ("ce-id", "00000000-0000-0000-0000-000000000000"),
+            ("ce-type", "100%25%0A"),
+            ("ce-source", "/annals/cluster/gr%C3%B6%C3%9Fe%0A1"),
+            ("ce-time", "1970-01-01T12:00:00.000000Z"),
+            ("ce-sequence", "0"),
+            ("annals-position", "1"),
+            ("content-type", "application/json"),
+        ];
+        assert_eq!(Vec::from_iter(outbound.headers(HEADER_NAMES)), expected);
+        assert_eq!(
+            HEADER_NAMES.map(|name| name.replace("ce-", "ce_")),
+            KAFKA_HEADER_NAMES
+        );
     }
 }

@@ -63,7 +63,7 @@ impl ConnectorSink<'_> {
                         .batch_seconds
                         .with_label_values(&[&progress.name])
                         .start_timer();
-                    let response = receiver.send(&outbound, &progress.cluster).await;
+                    let response = receiver.send(&outbound).await;
                     (ticket, outbound, response)
                 });
             }

@@ -19,7 +19,7 @@ use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::HttpSettings;
 use crate::fault::{ConnectorFault, Result, misconfigured, unreachable, with_causes};
-use crate::mapping::Outbound;
+use crate::mapping::{HEADER_NAMES, Outbound};
 use crate::progress::ConnectorProgress;
 use crate::signature::{SignatureScheme, sign};
 use crate::window::Blame;
@@ -96,12 +96,11 @@ impl SinkTarget for HttpTarget<'_> {
     async fn write(
         &mut self,
         events: &[Outbound],
-        initial: &TargetCheckpoint,
+        _: &TargetCheckpoint,
         _: &ConnectorProgress,
     ) -> Result<()> {
         for outbound in events {
-            let Err(HttpFailure { fault, blame }) = self.send(outbound, &initial.cluster).await
-            else {
+            let Err(HttpFailure { fault, blame }) = self.send(outbound).await else {
                 continue;
             };
             // A replay has no other events to compare with. It must not block the log, and parking the event
@@ -132,16 +131,12 @@ impl HttpTarget<'_> {
     }
 
     /// Sends one event, once.
-    pub(crate) async fn send(
-        &self,
-        outbound: &Outbound,
-        cluster: &str,
-    ) -> std::result::Result<(), HttpFailure> {
+    pub(crate) async fn send(&self, outbound: &Outbound) -> std::result::Result<(), HttpFailure> {
         let secrets = self.secrets().map_err(|fault| HttpFailure {
             fault,
             blame: Blame::Receiver,
         })?;
-        let request = self.request(outbound, cluster, &secrets);
+        let request = self.request(outbound, &secrets);
         let response = request.send().await.map_err(HttpFailure::of_error)?;
 
         // The body is read even after a success, so that the connection can be reused.
@@ -163,14 +158,14 @@ impl HttpTarget<'_> {
     }
 
     /// Builds and signs the request for an event.
-    fn request(&self, outbound: &Outbound, cluster: &str, secrets: &HttpSecrets) -> RequestBuilder {
+    fn request(&self, outbound: &Outbound, secrets: &HttpSecrets) -> RequestBuilder {
         let id = outbound.delivery_id();
         let timestamp = millis(SystemTime::now()) / 1_000;
         let mut request = self
             .client
             .post(secrets.url.clone())
             .body(outbound.body.clone());
-        for (name, value) in outbound.headers(cluster, "ce-") {
+        for (name, value) in outbound.headers(HEADER_NAMES) {
             request = request.header(name, value);
         }
         request = request

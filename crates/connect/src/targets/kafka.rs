@@ -18,7 +18,7 @@ use crate::checkpoint::TargetCheckpoint;
 use crate::definition::KafkaSettings;
 use crate::fault::{ConnectorFault, Result, unreachable};
 use crate::kafka::{self, fault};
-use crate::mapping::Outbound;
+use crate::mapping::{KAFKA_HEADER_NAMES, Outbound};
 use crate::progress::ConnectorProgress;
 
 /// The library requires this to be above the request timeout of 30 s, and below the transaction timeout.
@@ -93,8 +93,9 @@ impl SinkTarget for KafkaTarget<'_> {
         for outbound in events {
             let mut record =
                 Record::new(self.topic, outbound.body.clone()).key(outbound.key.clone());
-            for (name, value) in outbound.headers(&initial.cluster, "ce_") {
-                record = record.header(name, value);
+            record.headers.reserve_exact(KAFKA_HEADER_NAMES.len());
+            for (name, value) in outbound.headers(KAFKA_HEADER_NAMES) {
+                record = record.header(name, outbound.header_lines.slice_ref(value.as_bytes()));
             }
             records.push(record);
         }

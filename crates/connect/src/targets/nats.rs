@@ -8,7 +8,7 @@ use annals_client::connectors::ConnectorMark;
 use async_nats::jetstream::context::{PublishError, PublishErrorKind};
 use async_nats::jetstream::stream::RawMessageErrorKind;
 use async_nats::jetstream::{self, Context};
-use async_nats::{ConnectErrorKind, ConnectOptions, HeaderMap};
+use async_nats::{ConnectErrorKind, ConnectOptions, HeaderMap, HeaderName, header};
 use async_trait::async_trait;
 use uuid::Uuid;
 
@@ -17,7 +17,7 @@ use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::NatsSettings;
 use crate::fault::{ConnectorFault, Result, misconfigured, unreachable, with_causes};
-use crate::mapping::Outbound;
+use crate::mapping::{HEADER_NAMES, Outbound};
 use crate::progress::ConnectorProgress;
 
 /// The header that carries the checkpoint.
@@ -138,20 +138,26 @@ impl SinkTarget for NatsTarget<'_> {
         }
 
         // Publish all messages, and then wait for their acknowledgements.
-        let batch = Uuid::new_v4();
-        let mut acknowledgements = Vec::new();
-        let id = |index: usize| format!("{}-{index}", batch.simple());
+        let batch = Uuid::new_v4().simple().to_string();
+        let mut acknowledgements = Vec::with_capacity(events.len());
+        let id = |index: usize| format!("{batch}-{index}");
         for (index, outbound) in events.iter().enumerate() {
             let mut headers = HeaderMap::new();
-            for (name, value) in outbound.headers(&initial.cluster, "ce-") {
-                headers.insert(name, value);
+            for (name, value) in outbound.headers(HEADER_NAMES) {
+                headers.insert(HeaderName::from_static(name), value);
             }
-            headers.insert(CHECKPOINT, initial.encode_at(outbound.mark));
-            headers.insert("Nats-Msg-Id", id(index));
-            headers.insert("Nats-Expected-Stream", self.stream);
-            headers.insert("Nats-Expected-Last-Sequence", self.sequence.to_string());
+            headers.insert(
+                HeaderName::from_static(CHECKPOINT),
+                initial.encode_at(outbound.mark),
+            );
+            headers.insert(header::NATS_MESSAGE_ID, id(index));
+            headers.insert(header::NATS_EXPECTED_STREAM, self.stream);
+            headers.insert(
+                header::NATS_EXPECTED_LAST_SEQUENCE,
+                self.sequence.to_string(),
+            );
             if index > 0 {
-                headers.insert("Nats-Expected-Last-Msg-Id", id(index - 1));
+                headers.insert(header::NATS_EXPECTED_LAST_MESSAGE_ID, id(index - 1));
             }
             self.sequence += 1;
             let published = self.context.publish_with_headers(

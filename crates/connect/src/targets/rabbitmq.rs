@@ -19,7 +19,7 @@ use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::RabbitmqSettings;
 use crate::fault::{ConnectorFault, Result, misconfigured, unreachable};
-use crate::mapping::Outbound;
+use crate::mapping::{HEADER_NAMES, Outbound};
 use crate::progress::ConnectorProgress;
 use crate::state::Transition;
 
@@ -87,7 +87,7 @@ impl SinkTarget for RabbitmqTarget {
     async fn write(
         &mut self,
         events: &[Outbound],
-        initial: &TargetCheckpoint,
+        _: &TargetCheckpoint,
         progress: &ConnectorProgress,
     ) -> Result<()> {
         // A published message cannot be recalled, so a rejection must happen before anything is published.
@@ -108,7 +108,7 @@ impl SinkTarget for RabbitmqTarget {
         };
         let mut confirms = Vec::with_capacity(events.len());
         for (outbound, key) in events.iter().zip(keys) {
-            let properties = properties(outbound, &initial.cluster);
+            let properties = properties(outbound);
             let published = self
                 .channel
                 .basic_publish(
@@ -158,9 +158,9 @@ impl SinkTarget for RabbitmqTarget {
     }
 }
 
-fn properties(outbound: &Outbound, cluster: &str) -> BasicProperties {
+fn properties(outbound: &Outbound) -> BasicProperties {
     let mut headers = FieldTable::default();
-    for (name, value) in outbound.headers(cluster, "ce-") {
+    for (name, value) in outbound.headers(HEADER_NAMES) {
         headers.insert(name.into(), AMQPValue::LongString(value.into()));
     }
     BasicProperties::default()
