@@ -21,6 +21,7 @@ use crate::definition::{
 };
 use crate::expression::{JqExpression, JqInput};
 use crate::json::as_json;
+use crate::targets::JsonbFit;
 
 /// An estimate of the memory that an event needs besides its content.
 const OVERHEAD_BYTES: usize = 400;
@@ -68,6 +69,8 @@ pub(crate) struct Outbound {
 
     /// For PostgreSQL: the index and the arguments of each rule that applies.
     pub(crate) rule_arguments: Vec<(usize, Vec<Val>)>,
+    /// For PostgreSQL without rules: how the data can be stored as `jsonb`.
+    pub(crate) data_fit: JsonbFit,
 
     /// For files: the values of the columns that the definition adds, ordered by name.
     pub(crate) columns: Vec<Val>,
@@ -186,6 +189,7 @@ impl EventMapping<'_> {
             content_type,
             header_lines: Bytes::new(),
             rule_arguments: Vec::new(),
+            data_fit: JsonbFit::Impossible,
             columns: Vec::new(),
             column_errors: None,
         };
@@ -209,10 +213,14 @@ impl EventMapping<'_> {
         }
 
         match self.target {
+            // Without rules, every event is inserted into one table.
+            TargetSettings::Postgres(postgres) if postgres.on.is_empty() => {
+                outbound.data_fit = json_data(event).map_or(JsonbFit::Impossible, JsonbFit::of);
+            }
+            // With rules, at least one must apply.
             TargetSettings::Postgres(postgres) => {
-                // Without rules, every event is inserted into one table. With rules, at least one must apply.
                 outbound.rule_arguments = rule_arguments(&postgres.on, event, &input)?;
-                return Ok(postgres.on.is_empty() || !outbound.rule_arguments.is_empty());
+                return Ok(!outbound.rule_arguments.is_empty());
             }
             TargetSettings::Files(files) => {
                 let (values, errors) = column_values(files, &input);

@@ -11,6 +11,7 @@ use annals_client::connectors::ConnectorMark;
 use async_trait::async_trait;
 
 pub(crate) use self::http::{HttpFailure, HttpTarget};
+pub(crate) use self::postgres::JsonbFit;
 use crate::access::ConnectorAccess;
 use crate::batch::BatchLimits;
 use crate::checkpoint::TargetCheckpoint;

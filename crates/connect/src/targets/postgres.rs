@@ -23,13 +23,14 @@ use uuid::Uuid;
 
 use self::assignments::{AssignedColumn, PlainWrite};
 use self::session::{PostgresSession, fault, is_plannable, type_with_oid};
-use self::values::{JsonbFit, ParameterType, SqlArgument};
+pub(crate) use self::values::JsonbFit;
+use self::values::{ParameterType, SqlArgument};
 use super::SinkTarget;
 use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::{PostgresSettings, SqlRule};
 use crate::fault::{ConnectorFault, Result};
-use crate::mapping::{Outbound, base64_object, json_data, json_metadata};
+use crate::mapping::{Outbound, base64_object, json_metadata};
 use crate::progress::ConnectorProgress;
 
 const CHECKPOINTS: &str = "annals_connector_checkpoint";
@@ -258,7 +259,7 @@ impl PostgresTarget<'_> {
         let types = Vec::from_iter(events().map(|event| name_column(&event.event_type)));
         let ids = Vec::from_iter(events().map(|event| event.id));
         let created = Vec::from_iter(events().map(|event| event.created));
-        let (data, bytes): (Vec<_>, Vec<_>) = events().map(data_columns).unzip();
+        let (data, bytes): (Vec<_>, Vec<_>) = batch.iter().map(data_columns).unzip();
         let metadata = Vec::from_iter(events().map(metadata_column));
         let columns: [(&(dyn ToSql + Sync), Type); 9] = [
             (&positions, Type::INT8_ARRAY),
@@ -474,12 +475,13 @@ impl PostgresTarget<'_> {
 }
 
 /// Returns the columns `data` and `bytes`. The second has the original data unless the first represents it exactly.
-fn data_columns(event: &Recorded) -> (Option<&str>, Option<&[u8]>) {
-    let json = json_data(event);
-    match json.map_or(JsonbFit::Impossible, JsonbFit::of) {
-        JsonbFit::Exact => (json, None),
-        JsonbFit::Lossy => (json, Some(&event.data)),
-        JsonbFit::Impossible => (None, Some(&event.data)),
+fn data_columns(outbound: &Outbound) -> (Option<&str>, Option<&[u8]>) {
+    let data = &outbound.event.data[..];
+    let json = || std::str::from_utf8(data).expect("valid JSON is UTF-8");
+    match outbound.data_fit {
+        JsonbFit::Exact => (Some(json()), None),
+        JsonbFit::Lossy => (Some(json()), Some(data)),
+        JsonbFit::Impossible => (None, Some(data)),
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) struct SqlArgument(pub(super) Option<String>);
 
 /// The result of storing a document as `jsonb`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum JsonbFit {
+pub(crate) enum JsonbFit {
     /// The value is kept, although not its spelling.
     Exact,
     /// Only the last of duplicate keys is kept.
@@ -56,7 +56,7 @@ pub(super) enum JsonbFit {
 
 impl JsonbFit {
     /// Examines valid JSON.
-    pub(super) fn of(json: &str) -> Self {
+    pub(crate) fn of(json: &str) -> Self {
         let traits = JsonTraits::of(json);
         let has_invalid_string = traits.has_nul || traits.has_lone_surrogate;
         let has_invalid_number = traits.integer_digits_max > NUMERIC_INTEGER_DIGITS_MAX
