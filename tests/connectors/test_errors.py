@@ -8,7 +8,7 @@ import uuid
 
 import pytest
 from harness import annals, sql, until
-from support import Sink, Worker, load, rejection, system
+from support import Connector, Sink, Worker, load, rejection, system
 
 
 def test_c5_poison_is_parked_and_replayed_once():
@@ -154,3 +154,28 @@ def test_mistakes_in_a_definition_are_named():
     assert "`from`" in rejection(head.replace("from = 'end'", "types = []"))
     assert "nowhere" in rejection(head + "on = [{ sql = 'delete from nowhere' }]")
     assert "`repeat`" in rejection(head + "on = [{ sql = '', args = ['repeat(1)'] }]")
+
+
+def test_a_row_that_the_table_has_already_is_skipped_and_not_parked():
+    connector = Connector()
+    name = connector.name
+    target = f"{system('postgres').head}table = '{name}'\n[errors]\nattempts = 1"
+    connector.apply(f"categories = ['{name}']\nfrom = 'end'", target)
+    Worker()
+
+    def append(*numbers):
+        last = load([{"stream": f"{name}-1", "data": {"n": n}} for n in numbers])
+        connector.wait(lambda status: status["position"] >= last, state="running")
+
+    # The first batch has no conflict, so the worker stops expecting any.
+    append(0)
+
+    # Another writer has the row of the next event. Only a trigger can insert it while the connection stays open.
+    sql(
+        f"""create function {name}() returns trigger language plpgsql as
+            $$ begin insert into {name} select new.*; return new; end $$;
+        create trigger earlier before insert on {name} for each row
+            when (new.data->>'n' = '1' and pg_trigger_depth() = 0) execute function {name}()"""
+    )
+    append(1, 2)
+    assert sql(f"select data->>'n' from {name} order by position") == ["0", "1", "2"]

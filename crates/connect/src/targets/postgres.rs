@@ -46,6 +46,19 @@ pub(super) struct PostgresTarget<'a> {
     rules: &'a [SqlRule],
     /// Identifies this connection in the checkpoint's row. It is the fencing token.
     owner: Uuid,
+    insert_mode: InsertMode,
+}
+
+/// How events are inserted into the table. It may have some of them already: after a reset, or from another
+/// connector. Skipping those with `on conflict` costs PostgreSQL a second index lookup and a WAL record for each row.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum InsertMode {
+    /// Existing rows are skipped, until a batch has none.
+    Probing,
+    /// No existing rows are expected. A batch that is rejected is written again in the mode `Skipping`.
+    Plain,
+    /// Existing rows are skipped, for the rest of this connection.
+    Skipping,
 }
 
 /// One execution of a rule's statement.
@@ -70,6 +83,7 @@ pub(super) async fn connect<'a>(
         table,
         rules: &settings.on,
         owner: Uuid::new_v4(),
+        insert_mode: InsertMode::Probing,
     };
 
     // Check that each statement is valid and has the right number of arguments.
@@ -124,14 +138,33 @@ impl SinkTarget for PostgresTarget<'_> {
         initial: &TargetCheckpoint,
         progress: &ConnectorProgress,
     ) -> Result<()> {
-        let work = async {
-            self.advance(initial, super::last_mark(events)).await?;
-            match self.table {
-                Some(table) => self.insert(table, events).await,
-                None => self.apply_rules(events, progress).await,
-            }
+        let Some(table) = self.table else {
+            let work = async {
+                self.advance(initial, super::last_mark(events)).await?;
+                self.apply_rules(events, progress).await
+            };
+            return self.session.transaction(work).await;
         };
-        self.session.transaction(work).await
+
+        loop {
+            let work = async {
+                self.advance(initial, super::last_mark(events)).await?;
+                self.insert(table, events).await
+            };
+            let result = self.session.transaction(work).await;
+            match (self.insert_mode, result) {
+                // The transaction was rolled back. An existing row is no reason to park an event, so only the result
+                // of the second attempt counts.
+                (InsertMode::Plain, Err(ConnectorFault::Rejected(_))) => {
+                    self.insert_mode = InsertMode::Skipping;
+                }
+                (InsertMode::Probing, Ok(rows)) if rows == events.len() as u64 => {
+                    self.insert_mode = InsertMode::Plain;
+                    return Ok(());
+                }
+                (_, result) => return result.map(drop),
+            }
+        }
     }
 }
 
@@ -243,12 +276,15 @@ impl PostgresTarget<'_> {
         Ok(())
     }
 
-    /// Inserts a row for each event. After a reset, the table may have some of them already.
-    async fn insert(&self, table: &str, batch: &[Outbound]) -> Result<()> {
+    /// Inserts a row for each event, according to the [`InsertMode`]. Returns the number of new rows.
+    async fn insert(&self, table: &str, batch: &[Outbound]) -> Result<u64> {
+        let on_conflict = match self.insert_mode {
+            InsertMode::Plain => "",
+            InsertMode::Probing | InsertMode::Skipping => "on conflict (position, id) do nothing",
+        };
         let insert = format!(
             "insert into {table} (position, stream, revision, type, id, created, data, bytes, metadata) \
-             select * from unnest($1, $2, $3, $4, $5, $6, $7::jsonb[], $8, $9::jsonb[]) \
-             on conflict (position, id) do nothing"
+             select * from unnest($1, $2, $3, $4, $5, $6, $7::jsonb[], $8, $9::jsonb[]) {on_conflict}"
         );
 
         // Each parameter is an array with the values of one column.
@@ -276,8 +312,7 @@ impl PostgresTarget<'_> {
             .client
             .execute_typed(&insert, &columns)
             .await
-            .map_err(fault)?;
-        Ok(())
+            .map_err(fault)
     }
 
     /// Executes the rules that apply to each event, in order.
@@ -412,7 +447,7 @@ impl PostgresTarget<'_> {
         // No connector has the empty name, so this waits for no worker.
         self.upsert_checkpoint(&TargetCheckpoint::default()).await?;
         match self.table {
-            Some(table) => self.insert(table, &[]).await,
+            Some(table) => self.insert(table, &[]).await.map(drop),
             None => Ok(()),
         }
     }
