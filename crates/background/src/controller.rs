@@ -1,0 +1,442 @@
+//! Chooses the share of background work from the latency of foreground work.
+//!
+//! No fixed latency target suits both a local SSD and a network disk in another zone. So the target
+//! is relative to a *baseline*, the latency that the same node has without background work. The
+//! baseline is learned whenever no background work runs. If background work never stops, the
+//! controller *probes*: it holds the share at its minimum for a few seconds and measures then.
+//!
+//! Time is divided into windows. After each, the share is multiplied by a factor that depends on how
+//! many requests were slow. The controller has no task and no clock: its caller passes the time.
+
+use std::num::NonZero;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::latency::Latency;
+
+/// The interval at which the share is adjusted.
+const WINDOW: Duration = Duration::from_millis(100);
+
+/// The share with which background work starts on a busy node.
+const SHARE_INITIAL: f64 = 0.02;
+
+/// After a window without slow requests, the natural logarithm of the share grows by this much. The
+/// share then doubles in about four windows.
+const GAIN: f64 = 0.2;
+/// The most that one window lowers the logarithm of the share: it is halved.
+const DECREASE_MAX: f64 = std::f64::consts::LN_2;
+
+/// The time for which background work still has effects after its last step. Its consumers have
+/// buffers, and may run on the same machine or disk.
+const SETTLE: Duration = Duration::from_secs(2);
+/// The time for which a probe measures, after it has settled.
+const MEASURE: Duration = Duration::from_secs(2);
+/// An older baseline is measured again, because the foreground load may have changed.
+const BASELINE_AGE_MAX: Duration = Duration::from_secs(120);
+/// The shortest time from one probe to the next that is started for a missing or old baseline.
+const PROBE_INTERVAL_MIN: Duration = Duration::from_secs(20);
+
+/// The settings of a [`Budget`](crate::Budget).
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Settings {
+    /// The factor by which background work may raise foreground latency. At least 1.
+    pub tolerance: f64,
+    /// The share that background work always gets, in seconds of work per second. Above 0.
+    pub share_min: f64,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            tolerance: 1.25,
+            share_min: 0.005,
+        }
+    }
+}
+
+/// A latency that foreground work sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Signal {
+    /// On the leader, the time from the proposal of a client's write until it is applied.
+    Commit,
+    /// The time until a client's write is durable in this node's log. Followers protect this.
+    LogSync,
+    /// The time that a short read takes.
+    Read,
+}
+
+impl Signal {
+    /// All signals, in the order of their discriminants.
+    pub const ALL: [Signal; 3] = [Signal::Commit, Signal::LogSync, Signal::Read];
+
+    /// Returns the label of the signal in metrics.
+    pub fn label(self) -> &'static str {
+        match self {
+            Signal::Commit => "commit",
+            Signal::LogSync => "log_sync",
+            Signal::Read => "read",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The share follows the latency.
+    Adapting,
+    /// A probe waits at the minimum share until the effects of earlier steps are over.
+    Settling { until: Instant },
+    /// A probe learns the baseline at the minimum share.
+    Measuring { until: Instant },
+}
+
+/// The state of the control loop.
+pub(crate) struct Controller {
+    settings: Settings,
+    share_max: f64,
+    /// The share outside of probes.
+    share: f64,
+    phase: Phase,
+    latencies: [Latency; Signal::ALL.len()],
+    window_start: Instant,
+    /// The time that steps took in this window.
+    work: Duration,
+    /// True if a step had to wait in this window.
+    was_throttled: bool,
+    /// The moving average of the share that steps really used.
+    usage: f64,
+    last_demand: Option<Instant>,
+    /// The time since which the share is close to its minimum.
+    near_min_since: Option<Instant>,
+    last_probe: Option<Instant>,
+}
+
+impl Controller {
+    pub(crate) fn new(settings: Settings, now: Instant) -> Controller {
+        assert!(settings.tolerance >= 1.0, "{settings:?}");
+        assert!(settings.share_min > 0.0, "{settings:?}");
+        let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
+        Controller {
+            settings,
+            // Steps also wait for the disk, so more of them than processors can be useful.
+            share_max: (2.0 * processors as f64).max(settings.share_min),
+            share: SHARE_INITIAL.max(settings.share_min),
+            phase: Phase::Adapting,
+            latencies: Signal::ALL.map(|_| Latency::new()),
+            window_start: now,
+            work: Duration::ZERO,
+            was_throttled: false,
+            usage: 0.0,
+            last_demand: None,
+            near_min_since: None,
+            last_probe: None,
+        }
+    }
+
+    /// Returns the current share, or `None` if the node is idle and there is no limit.
+    pub(crate) fn share(&self) -> Option<f64> {
+        if !self.latencies.iter().any(Latency::is_active) {
+            return None;
+        }
+        match self.phase {
+            Phase::Adapting => Some(self.share),
+            Phase::Settling { .. } | Phase::Measuring { .. } => Some(self.settings.share_min),
+        }
+    }
+
+    /// Returns the 99th percentile of a signal without background work, in seconds.
+    pub(crate) fn baseline_p99(&self, signal: Signal) -> Option<f64> {
+        self.latencies[signal as usize].baseline_quantile(0.99)
+    }
+
+    /// Records the latency of foreground work.
+    pub(crate) fn record_latency(&mut self, signal: Signal, latency: Duration) {
+        self.latencies[signal as usize].record(latency);
+    }
+
+    /// Records that a step has ended, and how long it took.
+    pub(crate) fn record_work(&mut self, took: Duration, now: Instant) {
+        self.work += took;
+        self.last_demand = Some(now);
+    }
+
+    /// Records that a step is waiting for the budget.
+    pub(crate) fn record_throttling(&mut self, now: Instant) {
+        self.was_throttled = true;
+        self.last_demand = Some(now);
+    }
+
+    /// Ends the current window if it is over. Call it before any other method.
+    pub(crate) fn advance(&mut self, now: Instant) {
+        let elapsed = now.saturating_duration_since(self.window_start);
+        if elapsed < WINDOW {
+            return;
+        }
+        for latency in &mut self.latencies {
+            latency.update_activity(elapsed);
+        }
+        let used = self.work.div_duration_f64(elapsed);
+        self.usage += (used - self.usage) / 4.0;
+
+        // Learn the baseline if nothing disturbs it. Otherwise compare the window with it.
+        let has_demand = self.last_demand.is_some_and(|at| now - at < SETTLE);
+        if has_demand {
+            self.control(now);
+        } else {
+            self.learn(now);
+            self.phase = Phase::Adapting;
+            self.near_min_since = None;
+            self.share = self.share.max(SHARE_INITIAL).min(self.share_max);
+        }
+
+        // Start the next window.
+        for latency in &mut self.latencies {
+            latency.clear_window();
+        }
+        self.window_start = now;
+        self.work = Duration::ZERO;
+        self.was_throttled = false;
+    }
+
+    /// Evaluates a window in which there was background work.
+    fn control(&mut self, now: Instant) {
+        if self.share().is_none() {
+            // Steps run without a limit, so whatever a probe measured now would be wrong.
+            self.phase = Phase::Adapting;
+            self.near_min_since = None;
+            return;
+        }
+        match self.phase {
+            Phase::Settling { until } if now >= until => self.start_measuring(now),
+            Phase::Settling { .. } => {}
+            Phase::Measuring { until } => {
+                self.learn(now);
+                if now >= until {
+                    self.phase = Phase::Adapting;
+                    self.last_probe = Some(now);
+                }
+            }
+            Phase::Adapting if self.needs_probe(now) => {
+                let until = now + SETTLE;
+                self.phase = Phase::Settling { until };
+            }
+            Phase::Adapting => {
+                self.adjust_share();
+                self.probe_if_stuck_at_minimum(now);
+            }
+        }
+    }
+
+    fn learn(&mut self, now: Instant) {
+        for latency in &mut self.latencies {
+            latency.learn(now);
+        }
+    }
+
+    fn start_measuring(&mut self, now: Instant) {
+        let until = now + MEASURE;
+        self.phase = Phase::Measuring { until };
+        self.near_min_since = None;
+    }
+
+    /// Returns the latencies that the share depends on now.
+    fn protected(&self) -> impl Iterator<Item = &Latency> {
+        // On the leader, the commit latency includes all that matters about its log.
+        let is_leader = self.latencies[Signal::Commit as usize].is_active();
+        let write = if is_leader {
+            Signal::Commit
+        } else {
+            Signal::LogSync
+        };
+        [write, Signal::Read]
+            .into_iter()
+            .map(|signal| &self.latencies[signal as usize])
+            .filter(|latency| latency.is_active())
+    }
+
+    /// True if protected work has no recent baseline.
+    fn needs_probe(&self, now: Instant) -> bool {
+        let has_just_probed = self
+            .last_probe
+            .is_some_and(|at| now - at < PROBE_INTERVAL_MIN);
+        let lacks_baseline = self.protected().any(|latency| {
+            let age = latency.baseline_age(now);
+            age.is_none_or(|age| age > BASELINE_AGE_MAX)
+        });
+        lacks_baseline && !has_just_probed
+    }
+
+    /// Moves the share towards the value at which the pressure is 1.
+    fn adjust_share(&mut self) {
+        let tolerance = self.settings.tolerance;
+        let pressures = self
+            .protected()
+            .filter_map(|latency| latency.pressure(tolerance));
+        let Some(pressure) = pressures.reduce(f64::max) else {
+            return;
+        };
+        let change = (GAIN * (1.0 - pressure)).max(-DECREASE_MAX);
+
+        // A share that is not used up has no effect. Do not raise it further, and lower it from
+        // the level that is used.
+        let effective = if self.was_throttled {
+            self.share
+        } else if change < 0.0 {
+            self.share.min(2.0 * self.usage)
+        } else {
+            return;
+        };
+        self.share = (effective * change.exp()).clamp(self.settings.share_min, self.share_max);
+    }
+
+    /// If throttling does not bring the latency down, its cause is something else, such as more
+    /// foreground load. The baseline is then out of date.
+    fn probe_if_stuck_at_minimum(&mut self, now: Instant) {
+        if self.share > 2.0 * self.settings.share_min {
+            self.near_min_since = None;
+            return;
+        }
+        let since = *self.near_min_since.get_or_insert(now);
+        if now - since >= SETTLE {
+            self.start_measuring(now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A node whose commit latency is a function of the share that background work uses.
+    struct Simulation {
+        controller: Controller,
+        now: Instant,
+        /// The share that background work would use without a limit.
+        demand: f64,
+    }
+
+    impl Simulation {
+        fn new() -> Simulation {
+            let now = Instant::now();
+            Simulation {
+                controller: Controller::new(Settings::default(), now),
+                now,
+                demand: 0.0,
+            }
+        }
+
+        /// Runs 1,000 commits per second. Their latencies are spread evenly from half of
+        /// `millis(share used)` to all of it. Returns the share that was used in each window.
+        fn run(&mut self, seconds: u32, millis: impl Fn(f64) -> f64) -> Vec<f64> {
+            let mut history = Vec::new();
+            for _ in 0..seconds * 10 {
+                let share = self.controller.share().unwrap_or(f64::INFINITY);
+                let used = share.min(self.demand);
+                if self.demand > 0.0 {
+                    self.controller.record_work(WINDOW.mul_f64(used), self.now);
+                }
+                if self.demand > share {
+                    self.controller.record_throttling(self.now);
+                }
+                for commit in 1..=100 {
+                    let seconds = millis(used) / 1e3 * (0.5 + f64::from(commit) / 200.0);
+                    let latency = Duration::from_secs_f64(seconds);
+                    self.controller.record_latency(Signal::Commit, latency);
+                }
+                self.now += WINDOW;
+                self.controller.advance(self.now);
+                history.push(used);
+            }
+            history
+        }
+    }
+
+    /// The latency doubles for each share of 0.2, so a quarter more is reached at 0.05.
+    fn contended(share: f64) -> f64 {
+        4.0 * (1.0 + 5.0 * share)
+    }
+
+    fn mean(shares: &[f64]) -> f64 {
+        shares.iter().sum::<f64>() / shares.len() as f64
+    }
+
+    #[track_caller]
+    fn assert_near_tolerance(shares: &[f64]) {
+        let mean = mean(shares);
+        assert!((0.04..0.08).contains(&mean), "mean share {mean}");
+        assert!(shares.iter().all(|share| contended(*share) < 6.0));
+    }
+
+    #[test]
+    fn the_share_settles_where_latency_reaches_the_tolerance() {
+        let mut node = Simulation::new();
+        node.run(5, contended);
+        node.demand = 2.0;
+        assert_near_tolerance(&node.run(60, contended));
+    }
+
+    #[test]
+    fn work_that_does_not_affect_latency_gets_all_it_wants() {
+        let mut node = Simulation::new();
+        node.run(5, |_| 4.0);
+        node.demand = 1.5;
+        let shares = node.run(10, |_| 4.0);
+        assert!(shares[30..].iter().all(|share| *share == 1.5), "{shares:?}");
+    }
+
+    #[test]
+    fn a_node_without_foreground_work_has_no_limit() {
+        let mut node = Simulation::new();
+        assert_eq!(node.controller.share(), None);
+        node.run(1, contended);
+        assert!(node.controller.share().is_some());
+        node.controller
+            .advance(node.now + Duration::from_millis(400));
+        assert_eq!(node.controller.share(), None);
+    }
+
+    #[test]
+    fn foreground_work_that_starts_later_gets_a_baseline_from_a_probe() {
+        let mut node = Simulation::new();
+        node.demand = 2.0;
+        let probing = node.run(6, contended);
+        assert!(probing[1..40].iter().all(|share| *share == 0.005));
+        assert_near_tolerance(&node.run(30, contended));
+    }
+
+    #[test]
+    fn latency_with_another_cause_does_not_throttle_for_long() {
+        let mut node = Simulation::new();
+        node.run(5, |_| 4.0);
+        node.demand = 1.0;
+        let shares = node.run(15, |_| 40.0);
+        assert!(shares.iter().all(|share| *share >= 0.005), "{shares:?}");
+        assert_eq!(shares.last(), Some(&1.0));
+    }
+
+    #[test]
+    fn a_baseline_from_a_heavier_load_is_replaced() {
+        let mut node = Simulation::new();
+        node.run(5, |_| 100.0);
+        node.demand = 2.0;
+        let before = node.run(100, contended);
+        assert!(mean(&before) > 1.0, "the old baseline allows everything");
+        node.run(30, contended);
+        assert_near_tolerance(&node.run(30, contended));
+    }
+
+    #[test]
+    fn an_unused_share_does_not_delay_the_response_to_pressure() {
+        let mut node = Simulation::new();
+        node.run(5, |_| 4.0);
+        node.demand = 2.0;
+        node.run(10, |_| 4.0);
+
+        // A consumer reads little, but what it does with the events is expensive.
+        let amplified = |share: f64| contended(5.0 * share);
+        node.demand = 0.04;
+        node.run(3, |_| 4.0);
+        let shares = node.run(1, amplified);
+        assert!(shares[3] <= 0.011, "{shares:?}");
+    }
+}
