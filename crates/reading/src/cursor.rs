@@ -8,6 +8,7 @@
 //! again for each page. Truncated events stay hidden while a subscription catches up. Once it is
 //! live, every new event is delivered, even one that was truncated before its page was read.
 
+mod backlog;
 mod begin;
 mod missing;
 mod scan;
@@ -17,15 +18,12 @@ use annals_store::{
     Direction, IndexName, Link, ListWatch, PageLimit, Record, Store, StreamPage, StreamView,
 };
 
+pub use self::backlog::Backlog;
 use crate::event::reported_deletion;
 use crate::merged::{self, Part, Stretch};
 use crate::span::Bounds;
 use crate::start::number_from;
 use crate::{Error, Page, SelectedBy, Sink};
-
-/// The maximum number of entries that are examined for one page, so that a filter that matches
-/// nothing does not monopolise a thread.
-const EXAMINED_MAX: usize = 10_000;
 
 /// A position in a source. It advances only past entries that it has fully processed.
 #[derive(Clone, Debug)]
@@ -44,6 +42,8 @@ pub struct Cursor {
     progress: Option<Progress>,
     /// The snapshot with which a read starts.
     snapshot: Option<Box<LoadedSnapshot>>,
+    /// The end of a subscription's list when its last page was read, exclusive. `None` before that.
+    known_end: Option<u64>,
 }
 
 /// A snapshot of the stream that is read.
@@ -384,7 +384,7 @@ impl Cursor {
         let mut at_end = false;
         let mut examined = 0;
         while let Some(from) = self.reachable() {
-            if page.is_full() || examined >= EXAMINED_MAX {
+            if page.is_full() || examined >= page.examined_max() {
                 break;
             }
             // If no event has matched so far, read a larger range.
@@ -402,6 +402,7 @@ impl Cursor {
             }
         }
         at_end |= self.reachable().is_none();
+        self.known_end = if at_end { self.next } else { self.list_end() };
 
         // At the end, a filtered subscription has examined the whole log, whether or not events
         // matched.

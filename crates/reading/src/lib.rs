@@ -38,7 +38,7 @@ mod tests;
 mod view;
 mod wakeup;
 
-pub use cursor::{Cursor, Step};
+pub use cursor::{Backlog, Cursor, Step};
 pub use error::Error;
 pub use event::{Entry, RecordedEvent, ResolvedEvent, WITHHELD, link_target};
 pub use index_end::visible_len;

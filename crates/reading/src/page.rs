@@ -68,6 +68,10 @@ pub struct ReadOptions {
     pub scope: ReadScope,
 }
 
+/// The maximum number of entries that are examined for one page, so that a filter that matches
+/// nothing does not monopolise a thread.
+const EXAMINED_MAX: usize = 10_000;
+
 /// A page being filled. Blocking: it reads the targets of links.
 pub struct Page<'a, S> {
     pub(crate) store: &'a Store,
@@ -78,6 +82,7 @@ pub struct Page<'a, S> {
     /// The streams that links on this page lead to; `None` if the reader may not read them.
     views: HashMap<StreamName, Option<StreamView>>,
     limit: PageLimit,
+    examined_max: usize,
     events: usize,
     sink: S,
 }
@@ -100,9 +105,25 @@ impl<'a, S: Sink> Page<'a, S> {
             as_of,
             views: HashMap::new(),
             limit,
+            examined_max: EXAMINED_MAX,
             events: 0,
             sink,
         }
+    }
+
+    /// Lowers the limits of the page to those of a step of background work. The step's records also
+    /// bound the entries that are examined, whether or not they are returned.
+    #[must_use]
+    pub fn within(mut self, step: PageLimit) -> Self {
+        self.limit.records = self.limit.records.min(step.records);
+        self.limit.bytes = self.limit.bytes.min(step.bytes);
+        self.examined_max = self.examined_max.min(step.records);
+        self
+    }
+
+    /// Returns the most entries that are examined for this page.
+    pub(crate) fn examined_max(&self) -> usize {
+        self.examined_max
     }
 
     /// Returns the number of events on the page.

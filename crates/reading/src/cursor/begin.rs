@@ -151,6 +151,7 @@ impl Cursor {
             as_of: Some(as_of),
             progress: None,
             snapshot: None,
+            known_end: None,
         };
         Ok(cursor.within_bounds(bounds))
     }
@@ -242,6 +243,7 @@ impl Cursor {
             as_of: Some(as_of),
             progress: None,
             snapshot: None,
+            known_end: None,
         }
     }
 
@@ -341,6 +343,7 @@ impl Cursor {
             as_of: None,
             progress,
             snapshot: None,
+            known_end: None,
         })
     }
 }

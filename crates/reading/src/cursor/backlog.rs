@@ -1,0 +1,65 @@
+//! How much a cursor has yet to read. Readers use it to tell replays from short and live reads.
+
+use annals_core::State;
+use annals_store::Direction;
+
+use super::{Cursor, List};
+
+/// What a cursor has yet to read, in entries of its list. A filter may return only few of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Backlog {
+    /// A counted read.
+    Counted {
+        /// The entries up to its end, or the events that are still wanted if those are fewer.
+        remaining: u64,
+        /// True if it reads one stream.
+        is_of_stream: bool,
+    },
+    /// A subscription.
+    Following {
+        /// The number of its next entry.
+        next: u64,
+        /// The end of its list when the last page was read, exclusive.
+        end: u64,
+    },
+    /// A subscription that has not read a page yet.
+    Unknown,
+}
+
+impl Cursor {
+    /// Returns what this cursor has yet to read. It does not access the store.
+    pub fn backlog(&self) -> Backlog {
+        if self.as_of.is_none() {
+            return match self.next.zip(self.known_end) {
+                Some((next, end)) => Backlog::Following { next, end },
+                None => Backlog::Unknown,
+            };
+        }
+        let entries = match (self.reachable(), self.direction) {
+            (None, _) => 0,
+            (Some(next), Direction::Forward) => {
+                let end = self.list_end().unwrap_or(0).min(self.bounds.end);
+                end.saturating_sub(next)
+            }
+            (Some(next), Direction::Backward) => next.saturating_sub(self.bounds.first) + 1,
+        };
+        Backlog::Counted {
+            remaining: entries.min(self.left),
+            is_of_stream: matches!(self.list, List::Stream { .. }),
+        }
+    }
+
+    /// Returns the number after the last entry of the list. `None` for a stream without events.
+    pub(super) fn list_end(&self) -> Option<u64> {
+        match &self.list {
+            List::Stream { view, .. } => match view.as_ref()?.state {
+                State::Live(last) => Some(last.get().saturating_add(1)),
+                State::Empty | State::SoftDeleted(_) | State::Tombstoned => None,
+            },
+            List::Index { len, .. } | List::Selected { len, .. } => Some(*len),
+            List::All { tail, .. } | List::Merged { tail, .. } => {
+                Some(tail.get().saturating_add(1))
+            }
+        }
+    }
+}
