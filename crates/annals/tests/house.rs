@@ -24,9 +24,11 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
             "annals-reading",
             BTreeSet::from(["annals-core", "annals-store"]),
         ),
+        ("annals-background", BTreeSet::new()),
         (
             "annals-raft",
             BTreeSet::from([
+                "annals-background",
                 "annals-core",
                 "annals-proto",
                 "annals-store",
@@ -41,6 +43,7 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
         (
             "annals-log",
             BTreeSet::from([
+                "annals-background",
                 "annals-core",
                 "annals-proto",
                 "annals-raft",
@@ -62,6 +65,7 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
             "annals-groups",
             BTreeSet::from([
                 "annals-access",
+                "annals-background",
                 "annals-core",
                 "annals-log",
                 "annals-raft",
@@ -73,6 +77,7 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
             "annals-projections",
             BTreeSet::from([
                 "annals-access",
+                "annals-background",
                 "annals-core",
                 "annals-log",
                 "annals-projector",
@@ -85,6 +90,7 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
             "annals-server",
             BTreeSet::from([
                 "annals-access",
+                "annals-background",
                 "annals-core",
                 "annals-groups",
                 "annals-log",

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use annals_background::{Budget, Ceiling, Kind, Settings, Task};
 use annals_proto::annals::internal::v1 as pb;
 use bytes::Bytes;
 use futures::stream::StreamExt;
@@ -139,10 +140,13 @@ impl SimulatedNode {
     ) -> Result<mpsc::Receiver<Result<pb::RecordChunk, Status>>, Status> {
         let (running, ..) = self.admit(headers)?;
         let (chunks, sent) = mpsc::channel(2);
+        // No foreground work is reported to this budget, so it never delays a step.
+        let budget = std::sync::Arc::new(Budget::new(Settings::default()));
         self.process.spawn(send_records(
             running.machine.store().clone(),
             request,
-            u64::MAX,
+            Task::new(&budget, Kind::NodeCatchUp, ""),
+            Ceiling::new(0),
             chunks,
         ));
         Ok(sent)

@@ -473,6 +473,10 @@ impl EventStore for SimulatedStore {
         Ok(self.durable_mark())
     }
 
+    fn tail(&self) -> Position {
+        Position::new(self.shared.state.lock().records.len() as u64)
+    }
+
     fn read_forward(&self, from: Position, limit: PageLimit) -> Result<Vec<Record>, Infallible> {
         let state = self.shared.state.lock();
         let skip = usize::try_from(from.get().saturating_sub(1)).expect("as many as are in memory");

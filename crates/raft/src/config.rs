@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use annals_background::Budget;
 use annals_core::Timestamp;
 
 use crate::membership::seeds::Seeds;
@@ -69,7 +70,9 @@ pub struct Config {
     /// Entries of the applied log that are retained. The stricter of this and `log_keep_bytes`
     /// applies.
     pub log_keep_entries: u64,
-    /// The rate limit for sending records to each node that catches up. At least 1 MiB.
+    /// The budget within which records are sent to nodes that catch up.
+    pub background: Arc<Budget>,
+    /// An additional limit for sending records to each such node. At least 1 MiB, or 0 for none.
     pub catch_up_bytes_per_second: u64,
     /// The state is flushed when this many entries are applied and not flushed. Only flushed
     /// entries can be purged from the log.
@@ -116,7 +119,8 @@ impl Config {
             append_queue_bytes: 64 * 1024 * 1024,
             log_keep_bytes: 256 * 1024 * 1024,
             log_keep_entries: 100_000,
-            catch_up_bytes_per_second: 64 * 1024 * 1024,
+            background: Arc::new(Budget::new(annals_background::Settings::default())),
+            catch_up_bytes_per_second: 0,
             flush_entries: 50_000,
             disk_reserve_bytes: 1024 * 1024 * 1024,
             connect: Arc::new(ClearText),
@@ -181,7 +185,7 @@ impl Config {
                 self.heartbeat, self.election_min, self.election_max
             ));
         }
-        if self.catch_up_bytes_per_second < 1024 * 1024 {
+        if (1..1024 * 1024).contains(&self.catch_up_bytes_per_second) {
             return invalid(format!(
                 "catch_up_bytes_per_second is {}: with less than 1048576 (1 MiB) a node that \
                  catches up would mistake the pauses for a broken connection",

@@ -308,6 +308,11 @@ impl Node {
         &self.inner.config
     }
 
+    /// Returns the budget that all background work of this node shares.
+    pub fn background(&self) -> &Arc<annals_background::Budget> {
+        &self.config().background
+    }
+
     pub(crate) fn founders(&self) -> &BootstrapList {
         &self.inner.founders
     }

@@ -8,6 +8,7 @@
 //! replication calls, the gRPC layer). Gauges that mirror the node's state are read from it at each
 //! scrape.
 
+mod background;
 mod backups;
 mod compat;
 mod declare;
@@ -28,6 +29,7 @@ mod users_file;
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_background::Budget;
 use prometheus::core::Collector as _;
 use prometheus::proto::MetricFamily;
 use prometheus::{
@@ -35,6 +37,7 @@ use prometheus::{
     Registry, TextEncoder,
 };
 
+use self::background::Background;
 use self::backups::BackupGauges;
 use self::compat::Compat;
 pub use self::declare::Declaration;
@@ -89,6 +92,7 @@ struct Inner {
     raft: RaftMetrics,
     disk: DiskMetrics,
     scavenge: Scavenges,
+    background: Background,
     operation: Operation,
     users_file: UsersFileGauges,
     backups: BackupGauges,
@@ -111,6 +115,17 @@ impl Default for Metrics {
 impl Metrics {
     /// Creates all metrics, at zero.
     pub fn new() -> Self {
+        let budget = Budget::new(annals_background::Settings::default());
+        Self::with_background(Arc::new(budget))
+    }
+
+    /// Returns the background budget that these metrics describe.
+    pub(crate) fn background(&self) -> &Arc<Budget> {
+        &self.0.background.budget
+    }
+
+    /// As [`Metrics::new`]. The latencies of writes are also reported to this budget.
+    pub(crate) fn with_background(budget: Arc<Budget>) -> Self {
         let mut d = Declarator {
             registry: Registry::new(),
             declarations: Vec::new(),
@@ -224,6 +239,7 @@ impl Metrics {
         let raft = RaftMetrics::declare(&mut d);
         let disk = DiskMetrics::declare(&mut d);
         let scavenge = Scavenges::declare(&mut d);
+        let background = Background::declare(&mut d, budget);
         let operation = Operation::declare(&mut d);
         let users_file = UsersFileGauges::declare(&mut d);
         let backups = BackupGauges::declare(&mut d);
@@ -284,6 +300,7 @@ impl Metrics {
             raft,
             disk,
             scavenge,
+            background,
             operation,
             users_file,
             backups,

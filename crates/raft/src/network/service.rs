@@ -9,6 +9,7 @@
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
+use annals_background::{Ceiling, Kind, Task};
 use annals_proto::annals::internal::v1 as pb;
 use annals_proto::annals::internal::v1::coordination_server::{Coordination, CoordinationServer};
 use annals_proto::annals::internal::v1::replication_server::{Replication, ReplicationServer};
@@ -320,14 +321,16 @@ impl Replication for NodeServices {
         &self,
         request: Request<pb::PullRequest>,
     ) -> Result<Response<Self::PullRecordsStream>, Status> {
-        let (running, _) = self.admit(request.metadata(), request.extensions()).await?;
+        let (running, from) = self.admit(request.metadata(), request.extensions()).await?;
         let (chunks, sent) = mpsc::channel(2);
         let stopping = self.node.stopping().clone();
-        let pace = self.node.config().catch_up_bytes_per_second;
+        let task = Task::new(self.node.background(), Kind::NodeCatchUp, &from.to_string());
+        let ceiling = Ceiling::new(self.node.config().catch_up_bytes_per_second);
         let sending = send_records(
             self.node.store().clone(),
             request.into_inner(),
-            pace,
+            task,
+            ceiling,
             chunks,
         );
         self.node.tasks().spawn(until(stopping, sending));

@@ -24,6 +24,7 @@ pub(crate) trait EventStore: Clone + Send + Sync + 'static {
     fn apply(&self, mark: Mark, batch: Option<Batch>) -> Result<Vec<Outcome>, Self::Error>;
     fn try_apply(&self, mark: Mark, batch: Batch) -> Result<Option<Vec<Outcome>>, Self::Error>;
     fn mark(&self) -> Option<Mark>;
+    fn tail(&self) -> Position;
     fn durable(&self) -> Result<Option<Durable>, Self::Error>;
     fn flush(&self) -> Result<Option<Mark>, Self::Error>;
     fn read_forward(&self, from: Position, limit: PageLimit) -> Result<Vec<Record>, Self::Error>;
@@ -72,6 +73,10 @@ impl EventStore for annals_store::Store {
 
     fn try_apply(&self, mark: Mark, batch: Batch) -> Result<Option<Vec<Outcome>>, Self::Error> {
         self.try_apply(mark, batch)
+    }
+
+    fn tail(&self) -> Position {
+        self.tail()
     }
 
     fn mark(&self) -> Option<Mark> {

@@ -195,11 +195,11 @@ impl<S: EventStore, L: SnapshotStorage> Shared<S, L> {
                 None
             }
         };
-        let events = batch.as_ref().map_or(0, events);
+        let contents = batch.as_ref().map(Contents::of).unwrap_or_default();
         let started = Instant::now();
         match self.store.apply(self.mark(&log_id), batch) {
             Ok(outcomes) => {
-                self.applied(&log_id, bytes, started.elapsed(), events);
+                self.applied(&log_id, bytes, started.elapsed(), contents);
                 outcomes
             }
             Err(error) => stop_process(
@@ -221,12 +221,12 @@ impl<S: EventStore, L: SnapshotStorage> Shared<S, L> {
             return None;
         }
         let batch = decode(log_id, proposal.batch.clone());
-        let events = events(&batch);
+        let contents = Contents::of(&batch);
         let started = Instant::now();
         match self.store.try_apply(self.mark(log_id), batch) {
             Ok(outcomes) => {
                 let outcomes = outcomes?;
-                self.applied(log_id, bytes, started.elapsed(), events);
+                self.applied(log_id, bytes, started.elapsed(), contents);
                 Some(outcomes)
             }
             Err(error) => stop_process(
@@ -244,11 +244,14 @@ impl<S: EventStore, L: SnapshotStorage> Shared<S, L> {
     }
 
     /// Notifies watchers and the observer that an entry was applied.
-    fn applied(&self, log_id: &LogId, bytes: usize, took: Duration, events: usize) {
+    fn applied(&self, log_id: &LogId, bytes: usize, took: Duration, contents: Contents) {
         self.applied_bytes
             .fetch_add(bytes as u64, Ordering::Relaxed);
-        if events > 0 {
-            self.observer.applied(took, events);
+        if contents.events > 0 {
+            self.observer.applied(took, contents.events);
+        }
+        if contents.has_client_write {
+            self.observer.client_write_applied();
         }
         self.applied.send_replace(log_id.index() + 1);
     }
@@ -286,18 +289,44 @@ fn decode(log_id: &LogId, batch: Bytes) -> Batch {
     })
 }
 
-fn events(batch: &Batch) -> usize {
-    fn of(command: &Command) -> usize {
-        match command {
-            Command::Append(append) => append.events.len(),
-            Command::Import(import) => import.events.len(),
-            Command::Project(step) => step.emitted.len() + step.results.len(),
-            Command::Delete { .. } | Command::Tombstone { .. } => 1,
-            Command::Housekeeping(_) => 0,
-            Command::For { command, .. } => of(command),
+/// What the observer is told about a batch.
+#[derive(Clone, Copy, Default)]
+struct Contents {
+    events: usize,
+    has_client_write: bool,
+}
+
+impl Contents {
+    fn of(batch: &Batch) -> Contents {
+        Contents {
+            events: batch.commands.iter().map(events).sum(),
+            has_client_write: batch.commands.iter().any(is_client_write),
         }
     }
-    batch.commands.iter().map(of).sum()
+}
+
+fn events(command: &Command) -> usize {
+    match command {
+        Command::Append(append) => append.events.len(),
+        Command::Import(import) => import.events.len(),
+        Command::Project(step) => step.emitted.len() + step.results.len(),
+        Command::Delete { .. } | Command::Tombstone { .. } => 1,
+        Command::Housekeeping(_) => 0,
+        Command::For { command, .. } => events(command),
+    }
+}
+
+/// True for the writes of applications. Checkpoints and reports go to system streams.
+fn is_client_write(command: &Command) -> bool {
+    match command {
+        Command::Append(append) => append
+            .targets
+            .iter()
+            .any(|target| !target.stream.is_system()),
+        Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => !stream.is_system(),
+        Command::Import(_) | Command::Project(_) | Command::Housekeeping(_) => false,
+        Command::For { command, .. } => is_client_write(command),
+    }
 }
 
 impl<S: EventStore, L: SnapshotStorage> RaftStateMachine<TypeConfig> for StateMachine<S, L> {

@@ -20,6 +20,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_background::{Ceiling, Permit, Progress, StepSize, Task};
 use annals_core::Position;
 use annals_proto::annals::internal::v1 as pb;
 use annals_store::{PageLimit, Record, StoredViews};
@@ -28,7 +29,6 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -41,12 +41,12 @@ use crate::state::machine::{Raft, Snapshot, SnapshotData, StateMachine};
 use crate::types::NodeInfo;
 
 /// Records and bytes in one chunk of a pull.
-const CHUNK: PageLimit = PageLimit {
-    records: 10_000,
+const CHUNK: StepSize = StepSize {
+    entries: 10_000,
     bytes: 1024 * 1024,
 };
 
-/// How long a pull may deliver nothing.
+/// How long a pull may deliver nothing. It is well above [`annals_background::WAIT_MAX`].
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The most consecutive pulls that may fail without progress.
@@ -377,23 +377,28 @@ async fn report_progress(
 }
 
 /// Sends the records of `(after, through]`, or only the stubs among them, until the receiver
-/// disconnects. Reading is limited to `bytes_per_second`, because the node also serves clients.
+/// disconnects. This is background work, because the node also serves clients.
 pub(crate) async fn send_records<S: EventStore>(
     store: S,
     request: pb::PullRequest,
-    bytes_per_second: u64,
+    mut task: Task,
+    mut ceiling: Ceiling,
     chunks: mpsc::Sender<Result<pb::RecordChunk, Status>>,
 ) {
     if request.views {
-        return send_views(store, request.views_after, bytes_per_second, chunks).await;
+        return send_views(store, request.views_after, task, ceiling, chunks).await;
     }
-    let mut due = Instant::now();
     let mut next = Position::new(request.after).next();
     while next.get() <= request.through {
-        // Unused time, for example while the receiver was stalled, does not allow a burst later.
-        due = due.max(Instant::now());
+        // The log is retained during the transfer, so the transfer must not be slower than appends.
+        let progress = Progress {
+            done: next.get(),
+            end: store.tail().next().get(),
+        };
+        let permit = task.admit_at(progress).await;
+        let limit = chunk_limit(&permit);
         let reader = store.clone();
-        let page = run_blocking(move || reader.read_forward(next, CHUNK)).await;
+        let page = run_blocking(move || permit.run(|| reader.read_forward(next, limit))).await;
         let prepared = match page.and_then(|page| prepare_chunk(&page, next, &request)) {
             Ok(prepared) => prepared,
             Err(status) => {
@@ -402,15 +407,18 @@ pub(crate) async fn send_records<S: EventStore>(
             }
         };
         next = prepared.last.next();
-
-        // Send the chunk, then wait until the rate limit allows the next read.
-        due += Duration::from_secs_f64(prepared.bytes_read as f64 / bytes_per_second as f64);
         if chunks.send(Ok(prepared.chunk)).await.is_err() {
             return;
         }
-        if due > Instant::now() {
-            tokio::time::sleep_until(due).await;
-        }
+        ceiling.wait_after(prepared.bytes_read as u64).await;
+    }
+}
+
+fn chunk_limit(permit: &Permit) -> PageLimit {
+    let size = permit.size(CHUNK);
+    PageLimit {
+        records: size.entries,
+        bytes: size.bytes,
     }
 }
 
@@ -462,15 +470,17 @@ fn prepare_chunk(
 async fn send_views<S: EventStore>(
     store: S,
     mut after: Bytes,
-    bytes_per_second: u64,
+    task: Task,
+    mut ceiling: Ceiling,
     chunks: mpsc::Sender<Result<pb::RecordChunk, Status>>,
 ) {
-    let mut due = Instant::now();
     loop {
-        due = due.max(Instant::now());
+        let permit = task.admit().await;
+        let limit = chunk_limit(&permit);
         let reader = store.clone();
         let from = after.clone();
-        let page = match run_blocking(move || reader.stored_views(&from, CHUNK)).await {
+        let read_views = move || permit.run(|| reader.stored_views(&from, limit));
+        let page = match run_blocking(read_views).await {
             Ok(page) => page,
             Err(status) => {
                 let _ = chunks.send(Err(status)).await;
@@ -486,7 +496,6 @@ async fn send_views<S: EventStore>(
             .iter()
             .map(|(key, value)| key.len() + value.len())
             .sum();
-        due += Duration::from_secs_f64(read as f64 / bytes_per_second as f64);
         after = views.last().map_or(after, |(key, _)| key.clone());
         let views = views
             .into_iter()
@@ -501,9 +510,7 @@ async fn send_views<S: EventStore>(
         if chunks.send(Ok(chunk)).await.is_err() || views_end {
             return;
         }
-        if due > Instant::now() {
-            tokio::time::sleep_until(due).await;
-        }
+        ceiling.wait_after(read as u64).await;
     }
 }
 
@@ -530,11 +537,13 @@ where
 
 #[cfg(test)]
 mod tests {
+    use annals_background::{Budget, Kind, Settings};
     use annals_core::{
         Append, Batch, Command, Content, Event, EventId, EventType, Expected, Properties,
         StreamName, Timestamp,
     };
     use annals_store::{Mark, Options, Store};
+    use tokio::time::Instant;
     use uuid::Uuid;
 
     use super::*;
@@ -572,7 +581,10 @@ mod tests {
             through: 8,
             ..Default::default()
         };
-        let sending = tokio::spawn(send_records(store, request, 2 * MIB as u64, chunks));
+        let budget = Arc::new(Budget::new(Settings::default()));
+        let task = Task::new(&budget, Kind::NodeCatchUp, "");
+        let ceiling = Ceiling::new(2 * MIB as u64);
+        let sending = tokio::spawn(send_records(store, request, task, ceiling, chunks));
         let mut records = 0;
         while let Some(chunk) = sent.recv().await {
             records += chunk.expect("records").records.len();

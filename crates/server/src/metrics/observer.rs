@@ -1,7 +1,9 @@
-//! Updates the replication metrics from the callbacks of the Raft node.
+//! Updates the replication metrics from the callbacks of the Raft node, and passes the latencies of
+//! writes on to the background budget.
 
 use std::time::Duration;
 
+use annals_background::Signal;
 use annals_raft::Observer;
 
 use super::Metrics;
@@ -18,16 +20,22 @@ impl Observer for Metrics {
     fn log_appended(&self, took: Duration) {
         self.0.disk.append_duration.observe(took.as_secs_f64());
         self.0.compat.queueing_seconds.observe(took.as_secs_f64());
+        self.background().record_latency(Signal::LogSync, took);
     }
 
     fn committed(&self, took: Duration) {
         self.0.raft.proposals.inc();
         self.0.raft.commit_duration.observe(took.as_secs_f64());
+        self.background().record_latency(Signal::Commit, took);
     }
 
     fn applied(&self, took: Duration, events: usize) {
         self.0.raft.apply_duration.observe(took.as_secs_f64());
         self.0.raft.events_applied.inc_by(events as u64);
+    }
+
+    fn client_write_applied(&self) {
+        self.background().record_client_write();
     }
 
     fn proposal_failed(&self) {

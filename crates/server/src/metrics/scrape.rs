@@ -80,6 +80,7 @@ impl Metrics {
             &node.store().statistics(),
         );
         inner.scavenge.refresh(node.store());
+        inner.background.refresh();
         inner.operation.refresh(&context.logs);
         if let Some(file) = context.access.users_file() {
             inner.users_file.refresh(file);
