@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use annals_background::Budget;
 use annals_core::{Lease, Position};
 use annals_raft::{BarrierError, Contact, Node, Route, Status, WaitLimits};
 use annals_store::Store;
@@ -65,6 +66,12 @@ impl Log {
     #[inline]
     pub fn store(&self) -> &Store {
         self.node.store()
+    }
+
+    /// Returns the budget that all background work of this node shares.
+    #[inline]
+    pub fn background(&self) -> &Arc<Budget> {
+        self.node.background()
     }
 
     /// Waits until [`Log::store`] shows every append that was acknowledged before this call, which makes the

@@ -22,6 +22,7 @@ mod caller;
 mod deadline;
 mod failure;
 mod handle;
+mod pacing;
 pub mod stream_state;
 mod tracer;
 
@@ -32,4 +33,5 @@ pub use caller::{Caller, Identity, IdentityKind, SessionId};
 pub use deadline::{Deadline, LEADERLESS_MAX};
 pub use failure::{Failure, broken};
 pub use handle::{Log, Settings};
+pub use pacing::{PagePermit, ReadPacer};
 pub use tracer::{ProposalSpan, ProposalTracer};

@@ -8,15 +8,16 @@
 //!
 //! Most reads of streams are short and find their events in memory. Moving those to another thread
 //! costs more than the read. So the first page of a stream is a small one, built immediately if
-//! everything is in memory.
+//! everything is in memory. The pages of a long read are background work ([`ReadPacer`]).
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use annals_access::register;
+use annals_background::{Kind, Signal};
 use annals_core::{Position, StreamName};
-use annals_log::{Failure, blocking};
+use annals_log::{Failure, ReadPacer, blocking};
 use annals_proto::event_store::client::StreamIdentifier;
 use annals_proto::event_store::client::streams::read_resp::{Content as Answer, StreamNotFound};
 use annals_reading::{Cursor, Page, ReadOptions, Source, Span, Step};
@@ -76,6 +77,10 @@ pub(super) async fn open(
         positions: compatibility >= 1,
     };
     let is_loaded = matches!(source, Source::Loaded { .. });
+    let is_of_application_stream = match &source {
+        Source::Stream { name, .. } | Source::Loaded { stream: name, .. } => !name.is_system(),
+        Source::Index { .. } | Source::All { .. } | Source::Merged { .. } => false,
+    };
     // Fast path: read the first page from memory on this thread.
     let in_memory = if span == Span::default() {
         Reading::try_begin(context, memory, &options, style, &source, direction, count)
@@ -83,7 +88,7 @@ pub(super) async fn open(
         None
     };
     let begun = match in_memory {
-        Some(begun) => Ok(begun),
+        Some((reading, first)) => Ok((reading, Some(first))),
         None => {
             let context = context.clone();
             let reader = memory.clone();
@@ -102,6 +107,19 @@ pub(super) async fn open(
         }
     };
     let (reading, first) = begun.inspect_err(|failure| measured.result = failure.label())?;
+    let (reading, first) = match first {
+        Some(first) => {
+            if is_of_application_stream {
+                let latency = measured.started.elapsed();
+                context
+                    .log
+                    .background()
+                    .record_latency(Signal::Read, latency);
+            }
+            (reading, first)
+        }
+        None => reading.next_page().await,
+    };
     let first = measured
         .record(first)
         .map_err(|failure| failure.decided(reading.as_of))?;
@@ -209,6 +227,7 @@ struct Reading {
     /// Events that were freed before they were sent, and have to be read again.
     dropped: Option<Dropped>,
     memory: ReadMemory,
+    pacer: ReadPacer,
     /// The bytes of the next event, if the last page has ended because there was no memory for it.
     lacking: Option<usize>,
     /// The bytes of the next page, if the budget allows.
@@ -237,12 +256,13 @@ impl Reading {
             is_over: false,
             dropped: None,
             memory: memory.clone(),
+            pacer: context.log.read_pacer(Kind::Read, memory.caller().name()),
             lacking: None,
             page_bytes: PAGE_BYTES_FIRST,
         }
     }
 
-    /// Starts the read and builds the first page. Blocking.
+    /// Starts the read. If it is short, this also builds the first page. Blocking.
     fn begin(
         context: &Shared,
         memory: &ReadMemory,
@@ -251,7 +271,7 @@ impl Reading {
         source: Source,
         span: &Span,
         (direction, count): (Direction, u64),
-    ) -> Result<Started, Failure> {
+    ) -> Result<(Reading, Option<Result<BuiltPage, Failure>>), Failure> {
         let is_stream = matches!(source, Source::Stream { .. });
         let cursor = Cursor::within(context.log.store(), span, source, direction, count).map_err(
             |error| {
@@ -270,12 +290,15 @@ impl Reading {
             None
         };
         let mut reading = Reading::new(context, memory, options, style, cursor, looked_at);
-        let first = context.log.read_scope(memory.caller()).and_then(|scope| {
-            // The read's position is now fixed. A caller that lost its permission on a link's
-            // target before that must not see the target.
-            reading.options.scope = scope;
-            reading.page(None)
-        });
+
+        // The read's position is now fixed. A caller that lost its permission on a link's target
+        // before that must not see the target.
+        match context.log.read_scope(memory.caller()) {
+            Ok(scope) => reading.options.scope = scope,
+            Err(failure) => return Ok((reading, Some(Err(failure)))),
+        }
+        let permit = reading.pacer.admit_if_short(&reading.cursor);
+        let first = permit.map(|permit| permit.run(|step| reading.page(None, step)));
         Ok((reading, first))
     }
 
@@ -323,21 +346,29 @@ impl Reading {
         if self.is_over {
             return None;
         }
-        let mut reading = self.clone();
-        Some(AbortOnDropHandle::new(tokio::spawn(async move {
-            let memory = reading.memory.clone();
-            let prepaid = memory.wait_for(reading.lacking).await;
-            let make = move || {
-                let made = reading.page(prepaid);
-                (reading, made)
-            };
-            memory.in_turn(make).await
-        })))
+        let next_page = self.clone().next_page();
+        Some(AbortOnDropHandle::new(tokio::spawn(next_page)))
+    }
+
+    /// Waits for the budget and for memory, and builds the next page.
+    async fn next_page(mut self) -> Started {
+        let permit = self.pacer.admit(&self.cursor).await;
+        let memory = self.memory.clone();
+        let prepaid = memory.wait_for(self.lacking).await;
+        let make = move || {
+            let made = permit.run(|step| self.page(prepaid, step));
+            (self, made)
+        };
+        memory.in_turn(make).await
     }
 
     /// Returns the next page. An empty page is not the end: a filter may have found nothing yet,
     /// and the loop must notice when the client goes away. Blocking.
-    fn page(&mut self, prepaid: Option<LargeEventCharge>) -> Result<BuiltPage, Failure> {
+    fn page(
+        &mut self,
+        prepaid: Option<LargeEventCharge>,
+        step_limit: PageLimit,
+    ) -> Result<BuiltPage, Failure> {
         if let Some(Dropped {
             revision,
             position,
@@ -353,7 +384,7 @@ impl Reading {
             // Its client is slow.
             self.page_bytes = PageBudget::LEAST;
         }
-        let space = self.memory.space(self.page_bytes);
+        let space = self.memory.space(self.page_bytes.min(step_limit.bytes));
         self.page_bytes = (self.page_bytes * PAGE_GROWTH).min(answers::BYTES_MAX);
         let limit = PageLimit {
             records: answers::EVENTS_MAX,
@@ -361,7 +392,8 @@ impl Reading {
         };
         let allowance = Allowance::new(&self.memory, space.bytes(), prepaid);
         let answers = Answers::within(self.style.ids, allowance).beginning(self.looked_at.take());
-        let mut page = Page::new(&self.store, &self.options, None, limit, answers);
+        let mut page =
+            Page::new(&self.store, &self.options, None, limit, answers).within(step_limit);
         let step = self.cursor.read(&mut page);
         let events = page.events();
         let answers = page.into_sink();

@@ -19,8 +19,9 @@
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant, SystemTime};
 
+use annals_background::Kind;
 use annals_core::{Permission, Position, StreamName};
-use annals_log::{Caller, Failure, blocking};
+use annals_log::{Caller, Failure, PagePermit, ReadPacer, blocking};
 use annals_proto::event_store::client::streams::read_resp::{
     CaughtUp, Content as Answer, FellBehind, Position as Place, SubscriptionConfirmation,
 };
@@ -71,6 +72,9 @@ pub(super) async fn open(
     };
     let subscription = Subscription {
         wakeup: Wakeup::of(&cursor, &store),
+        pacer: context
+            .log
+            .read_pacer(Kind::Read, watched.memory.caller().name()),
         store,
         options,
         ids,
@@ -158,6 +162,7 @@ struct Subscription {
     watched: Watched,
     cursor: Cursor,
     wakeup: Wakeup,
+    pacer: ReadPacer,
     pace: Pace,
     /// True if the client was notified that it has caught up, and it has not fallen behind since.
     live: bool,
@@ -244,6 +249,8 @@ impl Subscription {
             if self.leaving.is_cancelled() {
                 return Err(self.context.leaving.failure());
             }
+            // Both waits come before the permission check, which must be valid for the page.
+            let permit = self.wait_for_budget().await?;
             let prepaid = self.wait_for_memory().await?;
             // Mark the tail as seen before the page is read, so that no wakeup is lost.
             let tail = self.wakeup.mark_seen();
@@ -265,13 +272,22 @@ impl Subscription {
                     answers,
                     as_of,
                     page_bytes,
+                    permit,
                 )?
             } else {
                 let store = self.store.clone();
                 let options = self.options.clone();
                 let mut cursor = self.cursor;
                 let make = move || {
-                    let read = read(&mut cursor, &store, &options, answers, as_of, page_bytes);
+                    let read = read(
+                        &mut cursor,
+                        &store,
+                        &options,
+                        answers,
+                        as_of,
+                        page_bytes,
+                        permit,
+                    );
                     (cursor, read)
                 };
                 let (cursor, read) = self.watched.memory.in_turn(make).await;
@@ -318,6 +334,15 @@ impl Subscription {
             {
                 return Ok((self, single_response_page(checkpoint(at))));
             }
+        }
+    }
+
+    /// Waits until the next page may be read. Catching up is background work.
+    async fn wait_for_budget(&mut self) -> Result<PagePermit, Failure> {
+        tokio::select! {
+            biased; // a live subscription gets its permit without waiting for anything
+            permit = self.pacer.admit(&self.cursor) => Ok(permit),
+            () = self.leaving.cancelled() => Err(self.context.leaving.failure()),
         }
     }
 
@@ -392,13 +417,16 @@ fn read(
     answers: Answers,
     as_of: Option<Position>,
     page_bytes: usize,
+    permit: PagePermit,
 ) -> Result<(Answers, usize, Step), Failure> {
     let limit = PageLimit {
         records: EVENTS_MAX,
         bytes: page_bytes,
     };
-    let mut page = Page::new(store, options, as_of, limit, answers);
-    let step = cursor.read(&mut page);
+    let (step, page) = permit.run(|step_limit| {
+        let mut page = Page::new(store, options, as_of, limit, answers).within(step_limit);
+        (cursor.read(&mut page), page)
+    });
     let events = page.events();
     let answers = page.into_sink();
     if answers.lacking().is_some() {

@@ -1,0 +1,101 @@
+//! Decides which pages of a reader are background work, and admits them.
+//!
+//! Clients do not say whether a read is a replay, so it is judged by its cursor. A page is foreground
+//! work if the reader is live, or if the read is short. Any other page waits for the
+//! [budget](annals_background) of the node.
+
+use annals_background::{Kind, Permit, Progress, StepSize, Task};
+use annals_reading::{Backlog, Cursor};
+use annals_store::PageLimit;
+
+use crate::Log;
+
+/// A read of one stream with at most this many events is short: an application is loading an
+/// aggregate. The same goes for a subscription that resumes this close to the end.
+const SHORT_ENTRIES: u64 = 10_000;
+/// The limit for counted reads of the log and of indexes. It is lower because some applications
+/// replay these with a loop of reads.
+const SHORT_ENTRIES_OF_LOG: u64 = 256;
+/// The most pages of a short read. Large events or a selective filter can make few events costly.
+const SHORT_PAGES: u8 = 4;
+
+/// Admits the pages of one reader.
+#[derive(Clone)]
+pub struct ReadPacer {
+    task: Task,
+    short_pages_left: u8,
+}
+
+/// The permission to read one page.
+#[must_use = "a page is charged only if it is read through its permit"]
+pub struct PagePermit(Permit);
+
+impl Log {
+    /// Returns the pacer for a new reader. The readers of one `kind` and `owner` share one turn.
+    pub fn read_pacer(&self, kind: Kind, owner: &str) -> ReadPacer {
+        ReadPacer {
+            task: Task::new(self.background(), kind, owner),
+            short_pages_left: SHORT_PAGES,
+        }
+    }
+}
+
+impl ReadPacer {
+    /// Waits until the next page of this cursor may be read. The future may be dropped at any time.
+    pub async fn admit(&mut self, cursor: &Cursor) -> PagePermit {
+        if let Some(permit) = self.admit_if_short(cursor) {
+            return permit;
+        }
+        let permit = match cursor.backlog() {
+            Backlog::Following { next, end } => {
+                let progress = Progress { done: next, end };
+                self.task.admit_at(progress).await
+            }
+            Backlog::Counted { .. } => self.task.admit().await,
+            // The first page shows how far behind the subscription is.
+            Backlog::Unknown => Permit::foreground(),
+        };
+        PagePermit(permit)
+    }
+
+    /// Admits the next page of this cursor if it belongs to a short read. It never waits.
+    pub fn admit_if_short(&mut self, cursor: &Cursor) -> Option<PagePermit> {
+        let is_short = match cursor.backlog() {
+            Backlog::Counted {
+                remaining,
+                is_of_stream: true,
+            } => remaining <= SHORT_ENTRIES,
+            Backlog::Counted { remaining, .. } => remaining <= SHORT_ENTRIES_OF_LOG,
+            // A live subscription needs none of its short pages.
+            Backlog::Following { next, end } => next < end && end - next <= SHORT_ENTRIES,
+            Backlog::Unknown => false,
+        };
+        if !is_short {
+            return None;
+        }
+        self.short_pages_left = self.short_pages_left.checked_sub(1)?;
+        Some(PagePermit(Permit::foreground()))
+    }
+}
+
+impl From<Permit> for PagePermit {
+    fn from(permit: Permit) -> PagePermit {
+        PagePermit(permit)
+    }
+}
+
+impl PagePermit {
+    /// Reads the page and charges the time that it takes. `read` gets the limit of the step, which it
+    /// must apply in addition to its own, for example with [`annals_reading::Page::within`].
+    pub fn run<T>(self, read: impl FnOnce(PageLimit) -> T) -> T {
+        let size = self.0.size(StepSize {
+            entries: usize::MAX,
+            bytes: usize::MAX,
+        });
+        let step = PageLimit {
+            records: size.entries,
+            bytes: size.bytes,
+        };
+        self.0.run(|| read(step))
+    }
+}
