@@ -4,10 +4,11 @@
 //! read is retried from the same place after a delay. The source is abandoned only if it is found
 //! tombstoned when it is opened.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_core::group::GroupName;
-use annals_log::{Failure, blocking};
+use annals_log::{Failure, Log, blocking};
 use annals_reading::Wakeup;
 use annals_store::Store;
 use futures::future::Either;
@@ -95,18 +96,19 @@ impl Feed {
     /// read now. The caller must pass its output to [`Feed::finish`].
     pub(crate) fn read(
         &mut self,
-        store: &Store,
+        log: &Arc<Log>,
         definition: &Definition,
     ) -> Option<impl Future<Output = Attempt> + Send + use<>> {
         if self.live || Instant::now() < self.not_before {
             return None;
         }
-        let store = store.clone();
+        let log = log.clone();
         match std::mem::replace(&mut self.state, FeedState::Busy) {
             FeedState::Closed(after) => {
                 let definition = definition.clone();
-                let open =
-                    move || Attempt::Opened(after, GroupSource::open(&store, &definition, after));
+                let open = move || {
+                    Attempt::Opened(after, GroupSource::open(log.store(), &definition, after))
+                };
                 Some(Either::Left(blocking(open)))
             }
             FeedState::Open(mut source) => {
@@ -114,11 +116,15 @@ impl Feed {
                     wakeup.mark_seen();
                 }
                 let events = definition.settings.read_batch;
-                let read = move || {
-                    let batch = source.read(&store, events, READ_BYTES);
-                    Attempt::Read(source, batch)
-                };
-                Some(Either::Right(blocking(read)))
+                Some(Either::Right(async move {
+                    let permit = source.admit(&log).await;
+                    blocking(move || {
+                        let batch =
+                            permit.run(|step| source.read(log.store(), events, READ_BYTES, step));
+                        Attempt::Read(source, batch)
+                    })
+                    .await
+                }))
             }
             other @ (FeedState::Busy | FeedState::Gone) => {
                 self.state = other;

@@ -326,7 +326,7 @@ impl Runner {
     /// Starts to read the next batch, if there is one and the group can buffer it.
     fn start_read(&mut self) {
         if self.has_room()
-            && let Some(read) = self.feed.read(self.log.store(), &self.definition)
+            && let Some(read) = self.feed.read(&self.log, &self.definition)
         {
             self.run_in_background(async move { Completion::Read(read.await) });
         }

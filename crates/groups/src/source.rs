@@ -9,10 +9,11 @@
 
 use std::collections::HashMap;
 
+use annals_background::Kind;
 use annals_core::filter::{Filter, Subject, TooCostly};
 use annals_core::group::{GroupName, Strategy, key};
 use annals_core::{EventId, Position, Revision, StreamName, metadata};
-use annals_log::Failure;
+use annals_log::{Failure, Log, PagePermit, ReadPacer};
 use annals_reading::metadata::custom_metadata;
 use annals_reading::{
     Cursor, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent, SelectedBy, Sink, Start,
@@ -53,6 +54,8 @@ pub(crate) struct GroupSource {
     cursor: Cursor,
     options: ReadOptions,
     strategy: Strategy,
+    /// `None` until the first batch is admitted.
+    pacer: Option<Box<ReadPacer>>,
 }
 
 impl GroupSource {
@@ -67,6 +70,7 @@ impl GroupSource {
             cursor,
             options: options(definition),
             strategy: definition.settings.strategy,
+            pacer: None,
         })
     }
 
@@ -75,7 +79,15 @@ impl GroupSource {
         Wakeup::of(&self.cursor, store)
     }
 
-    /// Reads the next batch: at most `events` events and about `bytes` bytes. Blocking.
+    /// Waits until the next batch may be read. A group that is catching up is background work.
+    pub(crate) async fn admit(&mut self, log: &Log) -> PagePermit {
+        let new_pacer = || Box::new(log.read_pacer(Kind::Group, ""));
+        let pacer = self.pacer.get_or_insert_with(new_pacer);
+        pacer.admit(&self.cursor).await
+    }
+
+    /// Reads the next batch: at most `events` events and about `bytes` bytes, within the limit of a
+    /// step. Blocking.
     ///
     /// # Errors
     /// After an error nothing has been read, and the next attempt starts at the same place.
@@ -84,13 +96,14 @@ impl GroupSource {
         store: &Store,
         events: usize,
         bytes: usize,
+        step: PageLimit,
     ) -> Result<SourceBatch, Failure> {
         let limit = PageLimit {
             records: events,
             bytes,
         };
         let loading = EventLoader::new(self.strategy, self.cursor.is_of_log());
-        let mut page = Page::new(store, &self.options, None, limit, loading);
+        let mut page = Page::new(store, &self.options, None, limit, loading).within(step);
         let step = self.cursor.read(&mut page)?;
         let EventLoader {
             events, undecided, ..
@@ -424,7 +437,17 @@ mod tests {
 
     fn read(store: &Store, definition: &Definition) -> Vec<Loaded> {
         let mut source = GroupSource::open(store, definition, None).expect("opened");
-        let batch = source.read(store, 100, 1 << 20).expect("read");
+        let batch = source
+            .read(
+                store,
+                100,
+                1 << 20,
+                PageLimit {
+                    records: usize::MAX,
+                    bytes: usize::MAX,
+                },
+            )
+            .expect("read");
         batch.events.into_iter().map(|(_, loaded)| loaded).collect()
     }
 

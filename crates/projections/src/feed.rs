@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use annals_background::Kind;
 use annals_core::Position;
-use annals_log::{Failure, blocking};
+use annals_log::{Failure, ReadPacer, blocking};
 use annals_projector::messages::Event;
 use annals_reading::Wakeup;
 use annals_store::PageLimit;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::definition::Definition;
 use crate::handle::Projections;
@@ -31,28 +32,37 @@ pub(crate) struct Feed {
     /// The login name of the owner, whose permissions are looked up for every page.
     run_as: Option<String>,
     /// `None` while `prefetch` has the reader.
-    reader: Option<SourceReader>,
+    reader: Option<PacedReader>,
     /// The read of the next page, if one was started. It gives the reader back.
-    prefetch: Option<JoinHandle<(SourceReader, Result<SourcePage, Failure>)>>,
+    prefetch: Option<AbortOnDropHandle<(PacedReader, Result<SourcePage, Failure>)>>,
     wakeup: Wakeup,
     buffer: Buffer,
 }
 
+/// A reader whose pages are background work while it is behind.
+struct PacedReader {
+    source: SourceReader,
+    pacer: ReadPacer,
+}
+
 impl Feed {
-    /// Opens the source of a definition after a position.
+    /// Opens the source of a definition after a position. `kind` is the work for which it is read.
     pub(crate) async fn open(
         projections: &Arc<Projections>,
         definition: &Definition,
         after: Position,
+        kind: Kind,
     ) -> Result<Feed, Failure> {
         let store = projections.log.store().clone();
         let filter = Arc::new(definition.filter()?);
-        let reader = blocking(move || SourceReader::open(&store, filter, after)).await?;
+        let source = blocking(move || SourceReader::open(&store, filter, after)).await?;
+        let owner = definition.run_as.as_deref().unwrap_or_default();
+        let pacer = projections.log.read_pacer(kind, owner);
         Ok(Feed {
             projections: projections.clone(),
             run_as: definition.run_as.clone(),
-            wakeup: reader.wakeup(projections.log.store()),
-            reader: Some(reader),
+            wakeup: source.wakeup(projections.log.store()),
+            reader: Some(PacedReader { source, pacer }),
             prefetch: None,
             buffer: Buffer::new(after),
         })
@@ -83,6 +93,19 @@ impl Feed {
         Ok(self.buffer.page.examined)
     }
 
+    /// Returns true if [`Feed::fill`] might have to wait for the background budget. The page is then
+    /// read in the meantime.
+    pub(crate) fn is_throttled(&mut self, until: Position) -> bool {
+        let needs_page = self.pending().is_empty() && self.buffer.page.through < until;
+        if !needs_page || !self.projections.log.background().is_limited() {
+            return false;
+        }
+        self.start_prefetch(until);
+        self.prefetch
+            .as_ref()
+            .is_some_and(|prefetch| !prefetch.is_finished())
+    }
+
     /// Starts to read the next page, unless that read has already started.
     fn start_prefetch(&mut self, until: Position) {
         let Some(mut reader) = self.reader.take() else {
@@ -92,12 +115,24 @@ impl Feed {
         self.wakeup.mark_seen();
         let projections = self.projections.clone();
         let run_as = self.run_as.clone();
-        self.prefetch = Some(tokio::spawn(blocking(move || {
-            let store = projections.log.store();
-            let owner = owner(&projections, run_as.as_deref());
-            let page = owner.and_then(|owner| reader.read(store, owner, until, PAGE));
-            (reader, page)
-        })));
+        let prefetch = tokio::spawn(async move {
+            let permit = reader.pacer.admit(reader.source.cursor()).await;
+            blocking(move || {
+                let page = permit.run(|step| {
+                    let limit = PageLimit {
+                        records: PAGE.records.min(step.records),
+                        bytes: PAGE.bytes.min(step.bytes),
+                    };
+                    let owner = owner(&projections, run_as.as_deref())?;
+                    reader
+                        .source
+                        .read(projections.log.store(), owner, until, limit)
+                });
+                (reader, page)
+            })
+            .await
+        });
+        self.prefetch = Some(AbortOnDropHandle::new(prefetch));
     }
 
     /// Returns the events that were read but not yet consumed.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use annals_background::Kind;
 use annals_core::Position;
 use annals_core::projection::View;
 use annals_log::Failure;
@@ -76,7 +77,7 @@ impl LiveQuery {
         } else {
             before_last(projections, &definition, as_of, last).await?
         };
-        let feed = Feed::open(projections, &definition, after).await?;
+        let feed = Feed::open(projections, &definition, after, Kind::Scan).await?;
 
         // Fold only the requested partition, unless a shared state needs the events of all.
         let mut options = Fold::default();
@@ -214,7 +215,7 @@ async fn before_last(
     let started = Instant::now();
     while length < end.get().saturating_mul(4) {
         let after = Position::new(end.get().saturating_sub(length));
-        let mut feed = Feed::open(projections, definition, after).await?;
+        let mut feed = Feed::open(projections, definition, after, Kind::Scan).await?;
         let mut latest = VecDeque::new();
         while feed.position() < end {
             if started.elapsed() > TIME_MAX {

@@ -461,6 +461,11 @@ impl SourceReader {
         Wakeup::of(&self.cursor, store)
     }
 
+    /// Returns the place of this reader in its source.
+    pub(crate) fn cursor(&self) -> &Cursor {
+        &self.cursor
+    }
+
     /// Reads the next page with the owner's permissions, up to `until` inclusive. Blocking.
     ///
     /// # Errors

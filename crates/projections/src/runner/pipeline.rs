@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use annals_background::Kind;
 use annals_core::projection::{
     FAILED_PARTITIONS_MAX, FailedPartition, Id, Partition, Reason, Step,
 };
@@ -87,7 +88,7 @@ impl Pipeline {
             .map_err(|error| Interruption::from_fold_error(generation, error))?;
 
         let checkpoint = proposer.generation(generation).checkpoint.position;
-        let feed = Feed::open(projections, &definition, checkpoint).await?;
+        let feed = Feed::open(projections, &definition, checkpoint, Kind::Projection).await?;
         Ok(Pipeline {
             generation,
             definition,

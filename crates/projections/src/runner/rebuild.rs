@@ -21,6 +21,9 @@ const BATCHES_PER_SECOND: u32 = 10;
 /// The interval between the turns of a rebuild that has caught up and awaits confirmation.
 const UNCONFIRMED_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The interval between the turns of a rebuild whose next page waits for the background budget.
+const THROTTLED_INTERVAL: Duration = Duration::from_millis(10);
+
 /// The runner's state for a rebuild.
 pub(super) struct Rebuilder {
     pipeline: Pipeline,
@@ -62,6 +65,11 @@ impl Rebuilder {
             Some(live) => live.feed.position(),
             None => proposer.projection().live.checkpoint.position,
         };
+        if self.pipeline.feed.is_throttled(live_position) {
+            // The live generation runs in the same task, and must not wait for the budget.
+            self.next_turn = now + THROTTLED_INTERVAL;
+            return Ok(());
+        }
         let rate_limit = RateLimit::new(self.pipeline.definition.rebuild_rate);
         let events_max = rate_limit.batch_size();
         let events = self

@@ -4,6 +4,7 @@
 //! step records their progress and leaves the generation's checkpoint in place. A partition that reaches
 //! the checkpoint is no longer failed.
 
+use annals_background::Kind;
 use annals_core::projection::{FailedPartition, Partition, Reason, Step};
 use annals_core::{Position, Revision};
 use annals_projector::messages::{Fold, OnError, Only};
@@ -41,7 +42,13 @@ impl Retrier {
         let Some(earliest) = retried.iter().map(|retried| retried.through).min() else {
             return Ok(None);
         };
-        let feed = Feed::open(proposer.projections(), &pipeline.definition, earliest).await?;
+        let feed = Feed::open(
+            proposer.projections(),
+            &pipeline.definition,
+            earliest,
+            Kind::Projection,
+        )
+        .await?;
         Ok(Some(Retrier { feed }))
     }
 
