@@ -14,8 +14,7 @@ use annals_proto::annals::v1::{
     SearchRequest, locate_reply,
 };
 use annals_reading::{ReadOptions, ReadScope, Source, Start, visible_len};
-use annals_store::{Direction, IndexName, Located, Store};
-use tokio::sync::Semaphore;
+use annals_store::{Direction, IndexName, Located};
 use tonic::{Request, Response, Status};
 
 use super::streams::ANSWER_BYTES_MAX;
@@ -78,25 +77,20 @@ impl Events for Service {
 }
 
 impl Service {
-    async fn searching<T: Send + Sync + 'static, R: Send + 'static>(
+    async fn searching<T: Sync, R, F: Future<Output = Result<R, Failure>>>(
         &self,
         request: Request<T>,
         operation: &'static str,
-        search: fn(&Store, &ReadScope, T) -> Result<R, Failure>,
+        search: fn(search::Searcher, T) -> F,
     ) -> Result<Response<R>, Status> {
-        /// Searches are slow and must not occupy all the threads that reads need.
-        static TURNS: Semaphore = Semaphore::const_new(2);
         let context = &self.context;
         let answer = async {
             let caller = context.known(&request, operation).await?;
             let stamp = Freshness::from_headers(request.metadata())?
                 .reach(context)
                 .await?;
-            let store = context.log.store().clone();
-            let scope = context.log.read_scope(&caller)?;
-            let turn = TURNS.acquire().await;
-            let (found, _turn) =
-                blocking(move || (search(&store, &scope, request.into_inner()), turn)).await;
+            let searcher = search::Searcher::new(&context.log, &caller)?;
+            let found = search(searcher, request.into_inner()).await;
             found.map(|found| stamp.answer(found))
         };
         answer

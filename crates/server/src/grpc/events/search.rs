@@ -1,16 +1,19 @@
 //! Searches for which there is no index: an event by its id, streams by a part of their names.
 //!
 //! Each call searches for a limited time and returns a cursor from which the next one resumes. The
-//! response reveals nothing about streams that the caller may not read.
+//! response reveals nothing about streams that the caller may not read. A search runs in steps,
+//! which are background work.
 
 use std::time::{Duration, Instant, SystemTime};
 
+use annals_background::{Kind, Permit, Task};
 use annals_core::{Position, State, StreamName, Timestamp};
-use annals_log::Failure;
+use annals_log::{Caller, Failure, Log, PagePermit, blocking};
 use annals_proto::annals::v1::search_reply::Match;
 use annals_proto::annals::v1::{EventHeader, FindReply, FindRequest, SearchReply, SearchRequest};
 use annals_reading::{ReadScope, view};
 use annals_store::{Direction, IndexName, PageLimit, Record, Store};
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 const SEARCH_TIME: Duration = Duration::from_secs(1);
@@ -28,10 +31,57 @@ const PAGE: PageLimit = PageLimit {
     bytes: 4 * 1024 * 1024,
 };
 
-/// Finds the latest event with an id, or the event at a position. Blocking.
-pub(super) fn find(
-    store: &Store,
-    scope: &ReadScope,
+/// The first steps of a call are foreground work, so that a search that succeeds at once is quick.
+const FOREGROUND_STEPS: u32 = 2;
+
+/// Runs the steps of one call.
+pub(super) struct Searcher {
+    store: Store,
+    scope: ReadScope,
+    task: Task,
+    steps: u32,
+    begun: Instant,
+}
+
+impl Searcher {
+    pub(super) fn new(log: &Log, caller: &Caller) -> Result<Searcher, Failure> {
+        Ok(Searcher {
+            store: log.store().clone(),
+            scope: log.read_scope(caller)?,
+            task: Task::new(log.background(), Kind::Scan, caller.name()),
+            steps: 0,
+            begun: Instant::now(),
+        })
+    }
+
+    /// Runs one step on a blocking thread, within the limit that `step` is given.
+    async fn run<T: Send + 'static>(
+        &mut self,
+        step: impl FnOnce(&Store, &ReadScope, PageLimit) -> T + Send + 'static,
+    ) -> T {
+        /// Searches are slow and must not occupy all the threads that reads need.
+        static TURNS: Semaphore = Semaphore::const_new(2);
+
+        self.steps += 1;
+        let permit = if self.steps <= FOREGROUND_STEPS {
+            Permit::foreground()
+        } else {
+            self.task.admit().await
+        };
+        let turn = TURNS.acquire().await;
+        let store = self.store.clone();
+        let scope = self.scope.clone();
+        blocking(move || {
+            let _turn = turn;
+            PagePermit::from(permit).run(|limit| step(&store, &scope, limit))
+        })
+        .await
+    }
+}
+
+/// Finds the latest event with an id, or the event at a position.
+pub(super) async fn find(
+    mut searcher: Searcher,
     request: FindRequest,
 ) -> Result<FindReply, Failure> {
     let id = if request.id.is_empty() {
@@ -40,38 +90,59 @@ pub(super) fn find(
         let parsed = Uuid::parse_str(&request.id);
         Some(parsed.map_err(|_| Failure::invalid("id", "the event id must be a UUID"))?)
     };
-    let is_wanted = |record: &&Record| match id {
-        Some(id) => record.id().uuid() == id,
-        None => Some(record.position().get()) == request.position,
-    };
-    let begun = Instant::now();
-    let mut limit = ONE;
-    let mut next = request.position.unwrap_or(u64::MAX).min(store.tail().get());
-    while next > 0 && begun.elapsed() < SEARCH_TIME {
-        let page = store.read_all(Position::new(next), Direction::Backward, limit)?;
-        for record in page
-            .iter()
-            .filter(is_wanted)
-            .filter(|record| !record.is_reclaimed())
-        {
-            if may_see(store, scope, record)? {
-                return Ok(FindReply {
-                    event: Some(header(record)),
-                    next: None,
-                });
-            }
-        }
-        // A search by position examines only one record.
-        next = match page.last() {
-            Some(last) if id.is_some() => last.position().get() - 1,
-            Some(_) | None => 0,
+    let position = request.position;
+    let mut wanted = ONE;
+    let mut next = position
+        .unwrap_or(u64::MAX)
+        .min(searcher.store.tail().get());
+    while next > 0 && searcher.begun.elapsed() < SEARCH_TIME {
+        let examine = move |store: &Store, scope: &ReadScope, step: PageLimit| {
+            let limit = PageLimit {
+                records: wanted.records.min(step.records),
+                bytes: wanted.bytes.min(step.bytes),
+            };
+            let page = store.read_all(Position::new(next), Direction::Backward, limit)?;
+            find_in_page(store, scope, &page, id, position)
         };
-        limit = PAGE;
+        let reply = searcher.run(examine).await?;
+        if reply.event.is_some() {
+            return Ok(reply);
+        }
+        next = reply.next.unwrap_or(0);
+        wanted = PAGE;
     }
     Ok(FindReply {
         event: None,
         next: Some(next).filter(|next| *next > 0),
     })
+}
+
+/// Looks for the event among records that were read backwards. Blocking.
+fn find_in_page(
+    store: &Store,
+    scope: &ReadScope,
+    page: &[Record],
+    id: Option<Uuid>,
+    position: Option<u64>,
+) -> Result<FindReply, Failure> {
+    for record in page {
+        let is_wanted = match id {
+            Some(id) => record.id().uuid() == id,
+            None => Some(record.position().get()) == position,
+        };
+        if is_wanted && !record.is_reclaimed() && may_see(store, scope, record)? {
+            return Ok(FindReply {
+                event: Some(header(record)),
+                next: None,
+            });
+        }
+    }
+    // A search by position examines only one record.
+    let next = match page.last() {
+        Some(last) if id.is_some() => Some(last.position().get() - 1),
+        Some(_) | None => None,
+    };
+    Ok(FindReply { event: None, next })
 }
 
 /// Returns true if the caller may see a record. Events that their stream hides require permission
@@ -89,79 +160,115 @@ fn may_see(store: &Store, scope: &ReadScope, record: &Record) -> Result<bool, Fa
         && (is_visible || scope.includes(store, &StreamName::new("$all")?)?))
 }
 
-/// Searches streams or categories. Blocking.
-pub(super) fn search(
-    store: &Store,
-    scope: &ReadScope,
+/// Searches streams or categories.
+pub(super) async fn search(
+    mut searcher: Searcher,
     request: SearchRequest,
 ) -> Result<SearchReply, Failure> {
-    let SearchRequest {
-        prefix,
-        contains,
-        mut after,
-        limit,
-        categories,
-    } = request;
-    let limit = limit as usize;
-    let contains = contains.to_lowercase();
+    let limit = request.limit as usize;
     if !(1..=MATCHES_MAX).contains(&limit) {
         return Err(Failure::invalid(
             "limit",
             format!("the limit must be between 1 and {MATCHES_MAX}"),
         ));
     }
-    let describe = if categories { category } else { stream };
-    let begun = Instant::now();
-    let mut matches = Vec::<Match>::new();
-    let mut at_once = limit + 1;
-    while begun.elapsed() < SEARCH_TIME_MAX {
-        let mut names = if categories {
-            store.list_categories(&prefix, &after, at_once)?
-        } else {
-            let streams = store.list_streams(&prefix, &after, at_once, prefix.starts_with('$'))?;
-            streams
-                .iter()
-                .map(|(name, _)| name.as_str().to_owned())
-                .collect()
+    let mut search = NameSearch {
+        prefix: request.prefix,
+        contains: request.contains.to_lowercase(),
+        categories: request.categories,
+        limit,
+        after: request.after,
+        at_once: limit + 1,
+        matches: Vec::new(),
+        begun: searcher.begun,
+    };
+    while searcher.begun.elapsed() < SEARCH_TIME_MAX {
+        let examine = move |store: &Store, scope: &ReadScope, step: PageLimit| {
+            let reply = search.examine(store, scope, step.records);
+            (search, reply)
         };
+        let (continued, reply) = searcher.run(examine).await;
+        if let Some(reply) = reply? {
+            return Ok(reply);
+        }
+        search = continued;
+    }
+    Err(Failure::invalid(
+        "prefix",
+        "the search timed out: use a longer prefix",
+    ))
+}
+
+/// A search among the names of streams or categories that is in progress.
+struct NameSearch {
+    prefix: String,
+    /// In lower case.
+    contains: String,
+    categories: bool,
+    /// The most matches of the reply.
+    limit: usize,
+    /// The last name that was examined.
+    after: String,
+    /// The number of names to examine in the next step, if the budget allows.
+    at_once: usize,
+    matches: Vec<Match>,
+    begun: Instant,
+}
+
+impl NameSearch {
+    /// Examines at most `names_max` more names. Returns the reply once it is complete. Blocking.
+    fn examine(
+        &mut self,
+        store: &Store,
+        scope: &ReadScope,
+        names_max: usize,
+    ) -> Result<Option<SearchReply>, Failure> {
+        let at_once = self.at_once.min(names_max);
+        let mut names = self.list(store, at_once)?;
+        let describe = if self.categories { category } else { stream };
         for name in &names {
-            let is_match = name.to_lowercase().contains(&contains);
-            let is_late = begun.elapsed() > SEARCH_TIME;
+            let is_match = name.to_lowercase().contains(&self.contains);
+            let is_late = self.begun.elapsed() > SEARCH_TIME;
             if !is_match && !is_late {
                 continue;
             }
             let Some(found) = describe(store, scope, name)? else {
                 continue;
             };
-            if is_match && matches.len() == limit {
-                return Ok(SearchReply {
-                    next: matches.last().map(|last| last.name.clone()),
-                    matches,
-                });
+            if is_match && self.matches.len() == self.limit {
+                let next = self.matches.last().map(|last| last.name.clone());
+                return Ok(Some(self.reply(next)));
             }
             if is_match {
-                matches.push(found);
+                self.matches.push(found);
             }
             if is_late {
-                return Ok(SearchReply {
-                    matches,
-                    next: Some(name.clone()),
-                });
+                return Ok(Some(self.reply(Some(name.clone()))));
             }
         }
         if names.len() < at_once {
-            return Ok(SearchReply {
-                matches,
-                next: None,
-            });
+            return Ok(Some(self.reply(None)));
         }
-        after = names.pop().unwrap_or_default();
-        at_once = NAMES_AT_ONCE;
+        self.after = names.pop().unwrap_or_default();
+        self.at_once = NAMES_AT_ONCE;
+        Ok(None)
     }
-    Err(Failure::invalid(
-        "prefix",
-        "the search timed out: use a longer prefix",
-    ))
+
+    /// Returns the next names.
+    fn list(&self, store: &Store, count: usize) -> Result<Vec<String>, Failure> {
+        if self.categories {
+            return Ok(store.list_categories(&self.prefix, &self.after, count)?);
+        }
+        let with_system_streams = self.prefix.starts_with('$');
+        let streams = store.list_streams(&self.prefix, &self.after, count, with_system_streams)?;
+        let names = streams.iter().map(|(name, _)| name.as_str().to_owned());
+        Ok(names.collect())
+    }
+
+    fn reply(&mut self, next: Option<String>) -> SearchReply {
+        let matches = std::mem::take(&mut self.matches);
+        SearchReply { matches, next }
+    }
 }
 
 fn stream(store: &Store, scope: &ReadScope, name: &str) -> Result<Option<Match>, Failure> {
