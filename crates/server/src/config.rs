@@ -436,19 +436,28 @@ options! {
     /// until half of the reserve is used.
     disk_reserve_bytes: u64 = 1024 * MIB,
 
-    /// The rate limit of a scavenge (compaction), in bytes per second, for scanning the log and for
-    /// rewriting files on each node. While clients append, a scavenge uses an eighth of this rate.
-    /// A lower limit takes longer but leaves more disk bandwidth for appends and reads.
-    scavenge_bytes_per_second: u64 = 32 * MIB,
+    /// The percentage by which background work may raise the latency of appends and short reads on
+    /// this node. Background work is long reads, subscriptions and consumer groups that catch up,
+    /// projection rebuilds, searches, backups, scavenges and the catch-up of other nodes. With a
+    /// higher value, it finishes sooner on a busy node. On an idle node it is never limited.
+    background_latency_increase_percent: u64 = 25,
 
-    /// The rate limit, in bytes per second, for sending records to a node that is new or too far
-    /// behind to catch up from the Raft log. A lower limit takes longer but leaves more disk
-    /// bandwidth for appends and reads.
-    catch_up_bytes_per_second: u64 = 64 * MIB,
+    /// The milliseconds of each second that background work always gets on this node, whatever the
+    /// latency. 1000 keeps one thread busy, and more allows several.
+    background_min_ms_per_second: u64 = 5,
 
-    /// The rate limit, in bytes per second, at which one backup reads records. A lower limit takes
-    /// longer but leaves more disk bandwidth for appends and reads.
-    backup_bytes_per_second: u64 = 64 * MIB,
+    /// An optional rate limit, in bytes per second, for a scavenge (compaction): for scanning the
+    /// log and for rewriting files on each node. With 0, only the background budget limits it.
+    scavenge_bytes_per_second: u64 = 0,
+
+    /// An optional rate limit, in bytes per second, for sending records to a node that is new or too
+    /// far behind to catch up from the Raft log. Set it if the network link is shared with other
+    /// systems. With 0, only the background budget limits it.
+    catch_up_bytes_per_second: u64 = 0,
+
+    /// An optional rate limit, in bytes per second, at which one backup reads records. With 0, only
+    /// the background budget limits it.
+    backup_bytes_per_second: u64 = 0,
 
     /// The size, in bytes, of the RocksDB memtable, which buffers applied events before they are
     /// flushed to disk. As with the other memory limits, the default is lower in a small container;

@@ -19,6 +19,7 @@ use annals_access::first_admin::FirstAdmin;
 use annals_access::local_token::LocalToken;
 use annals_access::users_file::{UsersFile, UsersFileError};
 use annals_access::{Access, Directory};
+use annals_background::Budget;
 use annals_groups::Groups;
 use annals_log::{Log, ProposalTracer};
 use annals_projections::Projections;
@@ -207,7 +208,7 @@ impl Server {
         // Load everything that the configuration refers to, then open the data directory.
         let first_admin = first_admin(&config)?;
         let users_file = users_file(&config)?;
-        let metrics = Metrics::new();
+        let metrics = Metrics::with_background(background_budget(&config));
         let telemetry = Prepared::new(&config, &metrics).map_err(ConfigError::from)?;
         let tls = Tls::open(&config, &metrics)?;
         let peers = tls::peers::connector(&config, tls.as_ref());
@@ -453,6 +454,7 @@ async fn open(
         election_max: Duration::from_millis(config.election_max_ms),
         append_queue_bytes: bytes(config.append_queue_bytes),
         log_keep_bytes: config.log_keep_bytes,
+        background: metrics.background().clone(),
         catch_up_bytes_per_second: config.catch_up_bytes_per_second,
         log_keep_entries: config.log_keep_entries,
         disk_reserve_bytes: config.disk_reserve_bytes,
@@ -466,6 +468,14 @@ async fn open(
         data: config.data.display().to_string(),
         source,
     })
+}
+
+fn background_budget(config: &Config) -> Arc<Budget> {
+    let settings = annals_background::Settings {
+        tolerance: 1.0 + config.background_latency_increase_percent as f64 / 100.0,
+        share_min: config.background_min_ms_per_second as f64 / 1_000.0,
+    };
+    Arc::new(Budget::new(settings))
 }
 
 /// Returns the IP address to announce, if the configuration determines it.

@@ -6,27 +6,29 @@
 //! Steps of a deposed leader have no effect. On every node, [`compact_reclaimed`] rewrites the files
 //! that the scavenge has passed.
 //!
-//! Both yield to appends. Steps are small. Scanning and rewriting are limited to
-//! `scavenge_bytes_per_second`, or an eighth of it while clients append ([`Throttle`]). Each step
-//! is followed by a pause at least as long as the step. Nodes take turns to rewrite their files, as
-//! far as their clocks agree: an append needs only a majority, so it rarely waits for the slow
-//! node.
+//! Both are background work ([`annals_background`]), and are also limited to
+//! `scavenge_bytes_per_second` if that is set. Nodes take turns to rewrite their files, as far as
+//! their clocks agree: an append needs only a majority, so it rarely waits for the slow node.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use annals_background::{Ceiling, Kind, Permit, Progress, StepSize, Task};
 use annals_core::scavenge::Answer;
-use annals_core::{Command, Housekeeping, Position, Scavenge};
+use annals_core::{Command, Housekeeping, Scavenge};
 use annals_log::{Author, Caller, Component, Failure, blocking, broken};
 use annals_raft::{LeaderTask, Leadership, Route, Status};
-use annals_store::{ScanLimit, Store};
+use annals_store::{Compacted, CompactionHook, ScanLimit};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinError;
 use uuid::Uuid;
 
 use crate::context::{Context, Shared};
 use crate::grpc::streams::convert::shortened;
 
 /// The most that one step scans. This limit ends a step if nothing is reclaimable.
-const SCAN_LIMIT: ScanLimit = ScanLimit {
-    records: 20_000,
+const STEP_SIZE: StepSize = StepSize {
+    entries: 20_000,
     bytes: 4 * 1024 * 1024,
 };
 
@@ -39,52 +41,8 @@ const REWRITE_PAUSE: Duration = Duration::from_millis(500);
 /// The length of one node's turn to rewrite files.
 const TURN: Duration = Duration::from_secs(30);
 
-/// While there are appends, the allowed rate is divided by this.
-const BUSY_DIVISOR: u64 = 8;
-
-/// The interval at which append activity is sampled.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Fewer events than this in one interval do not count, because nodes write some themselves.
-const FEW_EVENTS: u64 = 20;
-
 /// The interval at which progress is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Chooses the scavenge rate according to recent append activity.
-struct Throttle {
-    allowed: u64,
-    sampled_at: Instant,
-    tail: Position,
-    is_busy: bool,
-}
-
-impl Throttle {
-    fn new(context: &Context) -> Throttle {
-        let allowed = context.config.scavenge_bytes_per_second;
-        Throttle {
-            allowed,
-            sampled_at: Instant::now(),
-            tail: context.log.store().tail(),
-            is_busy: true,
-        }
-    }
-
-    /// Returns the current rate, in bytes of records per second.
-    fn pace(&mut self, store: &Store) -> u64 {
-        if self.sampled_at.elapsed() >= SAMPLE_INTERVAL {
-            self.sampled_at = Instant::now();
-            let tail = store.tail();
-            self.is_busy = tail.get().saturating_sub(self.tail.get()) >= FEW_EVENTS;
-            self.tail = tail;
-        }
-        if self.is_busy {
-            self.allowed / BUSY_DIVISOR
-        } else {
-            self.allowed
-        }
-    }
-}
 
 /// Returns the last scavenge, whoever started it.
 pub(crate) fn last(context: &Context) -> Option<Scavenge> {
@@ -170,7 +128,8 @@ pub(crate) async fn drive(context: Shared) {
 async fn take_steps(context: Shared, leadership: Leadership) -> Result<(), Failure> {
     let mut registers = context.log.store().watch_registers();
     let mut logged_at = Instant::now();
-    let mut throttle = Throttle::new(&context);
+    let mut task = Task::new(context.log.background(), Kind::Scavenge, "");
+    let mut ceiling = Ceiling::new(context.config.scavenge_bytes_per_second);
     loop {
         let running = registers
             .borrow_and_update()
@@ -195,34 +154,41 @@ async fn take_steps(context: Shared, leadership: Leadership) -> Result<(), Failu
             } = scavenge;
             tracing::info!(%id, at = %cursor, of = %point, events, bytes, "scavenging");
         }
-        let pause = step(&context, &scavenge, throttle.pace(context.log.store())).await?;
-        if leadership
-            .stop
-            .run_until_cancelled(tokio::time::sleep(pause))
-            .await
-            .is_none()
-        {
+
+        // A scavenge must not be slower than appends, or the disk could fill up despite it.
+        let progress = Progress {
+            done: scavenge.cursor.get(),
+            end: context.log.store().tail().get(),
+        };
+        let stop = &leadership.stop;
+        let Some(permit) = stop.run_until_cancelled(task.admit_at(progress)).await else {
             return Ok(());
-        }
+        };
+        let scanned = step(&context, &scavenge, permit).await?;
+        let Some(()) = stop.run_until_cancelled(ceiling.wait_after(scanned)).await else {
+            return Ok(());
+        };
     }
 }
 
-/// Runs one step at this rate, in bytes per second. Returns the pause before the next one.
-async fn step(context: &Shared, scavenge: &Scavenge, rate: u64) -> Result<Duration, Failure> {
+/// Runs one step. Returns the bytes that it scanned.
+async fn step(context: &Shared, scavenge: &Scavenge, permit: Permit) -> Result<u64, Failure> {
     let started = Instant::now();
+    let mut size = permit.size(STEP_SIZE);
+    let ceiling = context.config.scavenge_bytes_per_second;
+    if ceiling > 0 {
+        // Scan at most a quarter of a second's worth of bytes.
+        let bytes_max = usize::try_from(ceiling / 4).unwrap_or(usize::MAX);
+        size.bytes = size.bytes.min(bytes_max.max(64 * 1024));
+    }
+    let limit = ScanLimit {
+        records: size.entries,
+        bytes: size.bytes,
+    };
     let store = context.log.store().clone();
     let at = *scavenge;
-    // Scan at most a quarter of a second's worth of bytes.
-    let bytes = usize::try_from(rate / 4)
-        .unwrap_or(usize::MAX)
-        .clamp(64 * 1024, SCAN_LIMIT.bytes);
-    let limit = ScanLimit {
-        bytes,
-        ..SCAN_LIMIT
-    };
-    let gone = blocking(move || store.find_gone(&at, limit)).await;
+    let gone = blocking(move || permit.run(|| store.find_gone(&at, limit))).await;
     let gone = gone.map_err(|error| broken(&error))?;
-    let due = Duration::from_secs_f64(gone.bytes as f64 / rate as f64);
     // Commit the step, which reclaims the records that were found.
     let reclaim = Command::Housekeeping(Housekeeping::Reclaim(gone.step));
     let author = Author::Component(Component::Scavenger);
@@ -244,15 +210,12 @@ async fn step(context: &Shared, scavenge: &Scavenge, rate: u64) -> Result<Durati
         } = ended;
         tracing::info!(%id, events, bytes, %point, "scavenge completed");
     }
-    // Keep to the rate, and pause at least as long as the step took.
-    let took = started.elapsed();
-    Ok(due.saturating_sub(took).max(took))
+    Ok(gone.bytes as u64)
 }
 
 /// Rewrites this node's files to free the space of reclaimed records. Runs until the process stops.
 pub(crate) async fn compact_reclaimed(context: Shared) {
     let mut registers = context.log.store().watch_registers();
-    let mut throttle = Throttle::new(&context);
     loop {
         let wait = until_turn(&context.node.status());
         if !wait.is_zero() {
@@ -263,21 +226,7 @@ pub(crate) async fn compact_reclaimed(context: Shared) {
         }
         // Marked as seen first, so that later changes are noticed.
         registers.borrow_and_update();
-        let store = context.log.store().clone();
-        let mut rewriting = tokio::task::spawn_blocking(move || store.compact_reclaimed());
-        let rewritten = loop {
-            let store = context.log.store();
-            store.pace_rewriting(throttle.pace(store));
-            tokio::select! {
-                rewritten = &mut rewriting => break rewritten,
-                () = context.stopping.cancelled() => {
-                    // At the limited rate, the current rewrite could exceed the shutdown timeout.
-                    store.pace_rewriting(u64::MAX);
-                    break rewriting.await;
-                }
-                () = tokio::time::sleep(SAMPLE_INTERVAL) => {}
-            }
-        };
+        let rewritten = compact_next_range(&context).await;
         let pause = match rewritten {
             Ok(Ok(Some(rewritten))) => {
                 tracing::info!(
@@ -307,6 +256,48 @@ pub(crate) async fn compact_reclaimed(context: Shared) {
             () = tokio::time::sleep(pause) => {}
         }
     }
+}
+
+/// Compacts the next range that a scavenge has passed, one admitted step at a time.
+async fn compact_next_range(
+    context: &Context,
+) -> Result<Result<Option<Compacted>, annals_store::Error>, JoinError> {
+    // After each step, the compaction's thread waits until its `resume` is dropped.
+    let (report, mut steps) = mpsc::channel(1);
+    let hook: CompactionHook = Arc::new(move |step| {
+        let (resume, resumed) = oneshot::channel::<()>();
+        if report.blocking_send((step, resume)).is_ok() {
+            let _ = resumed.blocking_recv();
+        }
+    });
+    let store = context.log.store().clone();
+    let mut compaction =
+        tokio::task::spawn_blocking(move || store.compact_reclaimed_in_steps(Some(hook)));
+
+    let mut task = Task::new(context.log.background(), Kind::Scavenge, "");
+    let bytes_per_second = context.config.scavenge_bytes_per_second;
+    let throttle = async move {
+        let mut ceiling = Ceiling::new(bytes_per_second);
+        let mut permit = Permit::foreground();
+        let mut done = 0;
+        while let Some((step, resume)) = steps.recv().await {
+            permit.finish(step.took);
+            // One large event must not block RocksDB's thread for more than a second.
+            ceiling.wait_after(step.bytes.min(bytes_per_second)).await;
+            // Automatic compactions may have to wait for this one, so it keeps up with appends.
+            done += step.records;
+            let end = context.log.store().tail().get() + 1;
+            permit = task.admit_at(Progress { done, end }).await;
+            drop(resume);
+        }
+    };
+
+    // Without the throttle, the compaction runs at full speed and ends within the shutdown timeout.
+    tokio::select! {
+        result = &mut compaction => return result,
+        _ = context.stopping.run_until_cancelled(throttle) => {}
+    }
+    compaction.await
 }
 
 /// Returns the time until it is this node's turn; zero during its turn. The members take turns by

@@ -281,8 +281,8 @@ impl Database {
 
     /// Rewrites the files that hold keys from one to another, both inclusive, without what was
     /// overwritten in them. Returns when that is done; other compactions continue meanwhile. Data
-    /// of that range in memory would be flushed. Records are written no faster than at the
-    /// [pace](Database::pace).
+    /// of that range in memory would be flushed. The [hook](Database::pace) is called between its
+    /// steps.
     pub(crate) fn compact(&self, column: Column, from: &[u8], to: &[u8]) {
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
@@ -290,7 +290,7 @@ impl Database {
             .compact_range_cf_opt(&self.column(column), Some(from), Some(to), &options);
     }
 
-    /// The speed limit of [`compact`](Database::compact).
+    /// The hook that can pause [`compact`](Database::compact).
     pub(crate) fn pace(&self) -> &Pace {
         &self.pace
     }

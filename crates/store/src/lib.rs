@@ -67,6 +67,7 @@ pub use keys::{Key, ListId, ListKind};
 pub use list_watch::ListWatch;
 pub use moments::Located;
 pub use options::Options;
+pub use pace::{CompactionHook, CompactionStep};
 pub use read::{Direction, PageLimit, StreamPage, StreamView};
 pub use reclaim::{Compacted, Gone, ScanLimit};
 pub use record::{Author, Corruption, Marks, Record, WriteMark};

@@ -1,37 +1,41 @@
-//! The rate limit for compactions after a scavenge.
+//! Lets the caller of a compaction after a scavenge pause it.
 //!
 //! A manual compaction uses all available CPU and disk bandwidth for seconds. RocksDB's own rate
 //! limit also slows flushes, which would stall appends. So the compaction is throttled in its
-//! filter: [`Paced`] sees every record, keeps it, and sleeps whenever it is ahead of the limit.
+//! filter: [`Paced`] sees every record, keeps it, and calls the caller's hook between steps.
 //! Automatic compactions are not throttled, because appends may be waiting for them.
 
 use std::ffi::CStr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rocksdb::CompactionDecision;
 use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 
-/// The rate limit in bytes of records per second. Initially unlimited.
-#[derive(Debug)]
-pub(crate) struct Pace(AtomicU64);
-
-impl Default for Pace {
-    fn default() -> Self {
-        Pace(AtomicU64::new(u64::MAX))
-    }
+/// A part of a compaction that has just been done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CompactionStep {
+    /// The number of records that were rewritten.
+    pub records: u64,
+    /// The size of their keys and values.
+    pub bytes: u64,
+    /// The time since the previous step, without the pause after it.
+    pub took: Duration,
 }
 
-impl Pace {
-    /// Changes the limit, also for a compaction that is running.
-    pub(crate) fn set(&self, bytes_per_second: u64) {
-        self.0.store(bytes_per_second.max(1), Ordering::Relaxed);
-    }
+/// Called on a thread of RocksDB after each step. The compaction continues when it returns.
+pub type CompactionHook = Arc<dyn Fn(CompactionStep) + Send + Sync>;
 
-    fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+/// The hook for the manual compactions of one database. Initially there is none.
+#[derive(Default)]
+pub(crate) struct Pace(Mutex<Option<CompactionHook>>);
+
+impl Pace {
+    /// Sets the hook for compactions that start from now on.
+    pub(crate) fn set(&self, hook: Option<CompactionHook>) {
+        *self.0.lock() = hook;
     }
 }
 
@@ -44,10 +48,15 @@ impl CompactionFilterFactory for Pacing {
     type Filter = Paced;
 
     fn create(&mut self, context: CompactionFilterContext) -> Paced {
-        let pace = context.is_manual_compaction.then(|| self.0.clone());
+        let hook = if context.is_manual_compaction {
+            self.0.0.lock().clone()
+        } else {
+            None
+        };
         Paced {
-            pace,
+            hook,
             since: Instant::now(),
+            records: 0,
             bytes: 0,
         }
     }
@@ -57,39 +66,31 @@ impl CompactionFilterFactory for Pacing {
     }
 }
 
-/// The compaction filter that throttles one compaction.
+/// The compaction filter that divides one compaction into steps.
 pub(crate) struct Paced {
     /// `None` for a compaction that is not slowed down.
-    pace: Option<Arc<Pace>>,
+    hook: Option<CompactionHook>,
+    /// The start of the current step.
     since: Instant,
-    /// Bytes seen since then.
+    records: u64,
     bytes: u64,
 }
 
-/// The clock is read once per this many bytes.
-const LOOK_BYTES: u64 = 128 * 1024;
-
-/// The longest sleep, so that a new pace or the end of the process waits no longer.
-const SLEEP_MAX: Duration = Duration::from_millis(100);
+/// A step ends with the record that reaches this many bytes.
+const STEP_BYTES: u64 = 128 * 1024;
 
 impl CompactionFilter for Paced {
     fn filter(&mut self, _level: u32, key: &[u8], value: &[u8]) -> CompactionDecision {
-        if let Some(pace) = &self.pace {
+        if let Some(hook) = &self.hook {
+            self.records += 1;
             self.bytes += (key.len() + value.len()) as u64;
-            if self.bytes >= LOOK_BYTES {
-                let now = Instant::now();
-                let ahead = ahead(
-                    self.bytes,
-                    pace.get(),
-                    now.saturating_duration_since(self.since),
-                );
-                if !ahead.is_zero() {
-                    std::thread::sleep(ahead);
-                }
-                // Carry over neither credit nor debt. A 16 MiB event at 64 KiB per second would
-                // otherwise cause minutes of sleep.
+            if self.bytes >= STEP_BYTES {
+                hook(CompactionStep {
+                    records: std::mem::take(&mut self.records),
+                    bytes: std::mem::take(&mut self.bytes),
+                    took: self.since.elapsed(),
+                });
                 self.since = Instant::now();
-                self.bytes = 0;
             }
         }
         CompactionDecision::Keep
@@ -100,52 +101,32 @@ impl CompactionFilter for Paced {
     }
 }
 
-/// Returns how far these bytes are ahead of the rate limit, at most [`SLEEP_MAX`].
-fn ahead(bytes: u64, per_second: u64, elapsed: Duration) -> Duration {
-    // Both are small next to what an f64 holds exactly, or are no limit anyway.
-    Duration::from_secs_f64(bytes as f64 / per_second as f64)
-        .saturating_sub(elapsed)
-        .min(SLEEP_MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const MIB: u64 = 1024 * 1024;
-
-    #[test]
-    fn the_sleep_for_the_rate_limit_is_bounded() {
-        assert_eq!(
-            ahead(MIB, 16 * MIB, Duration::ZERO),
-            Duration::from_micros(62_500)
-        );
-        assert_eq!(
-            ahead(MIB, 16 * MIB, Duration::from_micros(60_000)),
-            Duration::from_micros(2_500)
-        );
-        assert_eq!(ahead(MIB, 16 * MIB, Duration::from_secs(1)), Duration::ZERO);
-        assert_eq!(ahead(16 * MIB, 1, Duration::ZERO), SLEEP_MAX);
-        assert_eq!(ahead(16 * MIB, u64::MAX, Duration::ZERO), Duration::ZERO);
-    }
-
     #[test]
     fn every_record_is_kept_and_only_manual_compactions_are_throttled() {
+        let steps = Arc::new(Mutex::new(Vec::new()));
+        let recorded = steps.clone();
         let pace = Arc::new(Pace::default());
-        pace.set(0);
+        pace.set(Some(Arc::new(move |step: CompactionStep| {
+            recorded.lock().push((step.records, step.bytes));
+        })));
         for is_manual_compaction in [false, true] {
             let context = CompactionFilterContext {
                 is_full_compaction: false,
                 is_manual_compaction,
             };
             let mut paced = Pacing(pace.clone()).create(context);
-            assert_eq!(paced.pace.is_some(), is_manual_compaction);
-            for _ in 0..3 {
+            for _ in 0..7 {
                 assert!(matches!(
                     paced.filter(6, b"key", &[0; 60_000]),
                     CompactionDecision::Keep
                 ));
             }
+            assert_eq!(steps.lock().is_empty(), !is_manual_compaction);
         }
+        assert_eq!(*steps.lock(), [(3, 180_009), (3, 180_009)]);
     }
 }

@@ -387,12 +387,22 @@ impl Store {
 
     /// Compacts the next range of the log that a scavenge has passed, to free disk space on this
     /// node. Returns `None` if there is nothing to compact now. Takes a second or two of CPU and
-    /// disk time, or longer with a [rate limit](Store::pace_rewriting). Concurrent calls wait for
-    /// each other.
+    /// disk time. Concurrent calls wait for each other.
     ///
     /// # Errors
     /// [`Error`].
     pub fn compact_reclaimed(&self) -> Result<Option<Compacted>, Error> {
+        self.compact_reclaimed_in_steps(None)
+    }
+
+    /// As [`Store::compact_reclaimed`], with a hook that can pause the compaction between its steps.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn compact_reclaimed_in_steps(
+        &self,
+        hook: Option<crate::CompactionHook>,
+    ) -> Result<Option<Compacted>, Error> {
         let _turn = self.inner.compacting.lock();
         let Some((from, through, is_last)) = self.state().next_stretch()? else {
             return Ok(None);
@@ -400,7 +410,10 @@ impl Store {
         self.flush()?;
         let state = self.state();
         let before = state.record_file_bytes();
-        state.compact_stretch(from, through)?;
+        state.database.pace().set(hook);
+        let compacted = state.compact_stretch(from, through);
+        state.database.pace().set(None);
+        compacted?;
         Ok(Some(Compacted {
             from,
             through,
@@ -417,12 +430,6 @@ impl Store {
     /// [`Error`].
     pub fn pending_compaction(&self) -> Result<u64, Error> {
         self.state().pending_compaction()
-    }
-
-    /// Limits the bytes of records that [`Store::compact_reclaimed`] writes per second, also while it runs.
-    /// There is no limit at first, and none after a snapshot was installed.
-    pub fn pace_rewriting(&self, bytes_per_second: u64) {
-        self.state().database.pace().set(bytes_per_second);
     }
 
     /// Watches a stream. The watch wakes after new events, a tombstone or metadata of the stream

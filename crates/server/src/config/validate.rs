@@ -209,23 +209,35 @@ impl Config {
             "but must not be below `append_bytes_max`: the largest append would never fit",
         )?;
         check(
+            "background_latency_increase_percent",
+            self.background_latency_increase_percent,
+            (1..=100_000).contains(&self.background_latency_increase_percent),
+            "but must be between 1 and 100000",
+        )?;
+        check(
+            "background_min_ms_per_second",
+            self.background_min_ms_per_second,
+            (1..=1_000_000).contains(&self.background_min_ms_per_second),
+            "but must be between 1 and 1000000: background work must always make progress",
+        )?;
+        check(
             "scavenge_bytes_per_second",
             self.scavenge_bytes_per_second,
-            self.scavenge_bytes_per_second >= 64 * 1024,
-            "but must be at least 65536 (64 KiB): a scavenge would never finish",
+            !(1..64 * 1024).contains(&self.scavenge_bytes_per_second),
+            "but must be 0 or at least 65536 (64 KiB): a scavenge would never finish",
         )?;
         check(
             "catch_up_bytes_per_second",
             self.catch_up_bytes_per_second,
-            self.catch_up_bytes_per_second >= MIB,
-            "but must be at least 1048576 (1 MiB): the receiving node would time out between \
+            !(1..MIB).contains(&self.catch_up_bytes_per_second),
+            "but must be 0 or at least 1048576 (1 MiB): the receiving node would time out between \
              messages",
         )?;
         check(
             "backup_bytes_per_second",
             self.backup_bytes_per_second,
-            self.backup_bytes_per_second >= 64 * 1024,
-            "but must be at least 65536 (64 KiB): a backup would never finish",
+            !(1..64 * 1024).contains(&self.backup_bytes_per_second),
+            "but must be 0 or at least 65536 (64 KiB): a backup would never finish",
         )?;
         for (option, value) in [
             ("keep_alive_interval_ms", self.keep_alive_interval_ms),

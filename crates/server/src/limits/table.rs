@@ -855,6 +855,15 @@ fn projections(config: &Config) -> Vec<Limit> {
     ]
 }
 
+/// Formats a limit for which 0 means none.
+fn optional_bytes(limit: u64) -> String {
+    if limit == 0 {
+        "none".to_owned()
+    } else {
+        bytes(limit)
+    }
+}
+
 fn backups(config: &Config) -> Vec<Limit> {
     vec![
         limit(
@@ -866,14 +875,14 @@ fn backups(config: &Config) -> Vec<Limit> {
         ),
         limit(
             "bytes per second sent to a node that is catching up",
-            bytes(config.catch_up_bytes_per_second),
+            optional_bytes(config.catch_up_bytes_per_second),
             "catch_up_bytes_per_second",
             "`raft/state/snapshot`",
             "waits",
         ),
         limit(
             "bytes per second sent to one backup",
-            bytes(config.backup_bytes_per_second),
+            optional_bytes(config.backup_bytes_per_second),
             "backup_bytes_per_second",
             "`server/grpc/backup/records`",
             "waits",

@@ -1,7 +1,7 @@
 //! Streams the stored records of a range of the log.
 //!
-//! They are read page by page and sent at `backup_bytes_per_second` at most, so that appends and
-//! reads keep most of the disk. Only two pages are in memory. Records that are reclaimed meanwhile
+//! They are read page by page as background work, and sent at `backup_bytes_per_second` at most if
+//! that is set. Only two pages are in memory. Records that are reclaimed meanwhile
 //! are sent as they are found, whole or as their stub: the chain hash is the same.
 //!
 //! The states of projections come first, at the same rate. They are read from one snapshot of the
@@ -11,6 +11,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use annals_background::{Ceiling, Kind, Progress, StepSize, Task};
 use annals_core::Position;
 use annals_log::{Failure, blocking, broken};
 use annals_proto::annals::v1::records_reply::{Begin, Chunk, Content, End, Scavenge, View, Views};
@@ -26,8 +27,8 @@ use crate::consistency::reject_v1;
 use crate::context::Context;
 
 /// The limits of one message.
-const CHUNK: PageLimit = PageLimit {
-    records: 10_000,
+const CHUNK: StepSize = StepSize {
+    entries: 10_000,
     bytes: 1024 * 1024,
 };
 
@@ -38,13 +39,15 @@ pub(super) struct RecordRange {
     begin: Begin,
     after: Position,
     through: Position,
+    /// 0 means no limit besides the background budget.
     bytes_per_second: u64,
     /// The views as of `through`, if they were requested.
     views: Option<ViewPages>,
 }
 
-/// The parts of an export of views. Dropping it ends the export.
-type ViewPages = mpsc::Receiver<Result<ViewExport, ViewError>>;
+/// The parts of an export of views, each with the time that reading it took. Dropping it ends the
+/// export.
+type ViewPages = mpsc::Receiver<(Result<ViewExport, ViewError>, Duration)>;
 
 /// The projections as of one position.
 struct ExportedStates {
@@ -59,13 +62,18 @@ async fn export_states(store: Store) -> Result<ExportedStates, Failure> {
     let (sender, mut views) = mpsc::channel(1);
     // This thread waits for the client, so it must not be one of those that reads depend on.
     tokio::task::spawn_blocking(move || {
-        let exported =
-            store.export_views(CHUNK.bytes, |part| sender.blocking_send(Ok(part)).is_ok());
+        let mut started = Instant::now();
+        let exported = store.export_views(CHUNK.bytes, |part| {
+            let sent = sender.blocking_send((Ok(part), started.elapsed()));
+            started = Instant::now();
+            sent.is_ok()
+        });
         if let Err(error) = exported {
-            let _ = sender.blocking_send(Err(error));
+            let _ = sender.blocking_send((Err(error), Duration::ZERO));
         }
     });
-    match views.recv().await.transpose()? {
+    let first = views.recv().await.map(|(part, _)| part);
+    match first.transpose()? {
         Some(ViewExport::Begin { tail, registry }) => {
             let registry = if registry.is_untouched() {
                 Bytes::new()
@@ -147,11 +155,16 @@ pub(super) async fn resolve_range(
         events: last.events,
         commands: last.commands,
     });
-    let rate_max = context.config.backup_bytes_per_second;
-    let bytes_per_second = match request.bytes_per_second {
-        0 => rate_max,
-        requested => requested.min(rate_max),
-    };
+    // The lower of both limits applies. 0 means none.
+    let limits = [
+        request.bytes_per_second,
+        context.config.backup_bytes_per_second,
+    ];
+    let bytes_per_second = limits
+        .into_iter()
+        .filter(|limit| *limit > 0)
+        .min()
+        .unwrap_or(0);
     let begin = Begin {
         cluster: cluster.to_string(),
         node: status.node,
@@ -198,16 +211,27 @@ async fn send_all(context: &Context, wanted: RecordRange, replies: &Replies) -> 
         views,
     } = wanted;
     send_message(context, replies, Content::Begin(begin)).await?;
+    let mut task = Task::new(context.log.background(), Kind::Backup, "");
+    let mut ceiling = Ceiling::new(bytes_per_second);
     if let Some(views) = views {
-        send_views(context, views, bytes_per_second, replies).await?;
+        send_views(context, views, &task, &mut ceiling, replies).await?;
     }
-    let mut due = tokio::time::Instant::now();
     let mut next = after.next();
     while next <= through {
-        // Idle time, for example while the client was stalled, does not allow a burst later.
-        due = due.max(tokio::time::Instant::now());
+        // A series of incremental backups must not fall behind the log, however low the budget is.
+        let progress = Progress {
+            done: next.get(),
+            end: store.tail().next().get(),
+        };
+        let permit = unless_stopping(context, task.admit_at(progress)).await?;
+        let size = permit.size(CHUNK);
+        let limit = PageLimit {
+            records: size.entries,
+            bytes: size.bytes,
+        };
         let reader = store.clone();
-        let page = blocking(move || reader.read_all(next, Direction::Forward, CHUNK)).await;
+        let read = move || permit.run(|| reader.read_all(next, Direction::Forward, limit));
+        let page = blocking(read).await;
         let page = page.map_err(|error| reject_v1(context, &broken(&error)))?;
         let records: Vec<_> = page
             .into_iter()
@@ -220,16 +244,12 @@ async fn send_all(context: &Context, wanted: RecordRange, replies: &Replies) -> 
         };
         next = last.position().next();
         let sent: usize = records.iter().map(|record| record.encoded().len()).sum();
-        due += Duration::from_secs_f64(sent as f64 / bytes_per_second as f64);
         let records = records
             .iter()
             .map(|record| record.encoded().clone())
             .collect();
         send_message(context, replies, Content::Chunk(Chunk { records })).await?;
-        tokio::select! {
-            () = tokio::time::sleep_until(due) => {}
-            () = context.stopping.cancelled() => return Err(reject_v1(context, &Failure::ShuttingDown)),
-        }
+        unless_stopping(context, ceiling.wait_after(sent as u64)).await?;
     }
     let hash = chain_hash(context, &store, through).await?;
     send_message(
@@ -246,10 +266,14 @@ async fn send_all(context: &Context, wanted: RecordRange, replies: &Replies) -> 
 async fn send_views(
     context: &Context,
     mut pages: ViewPages,
-    bytes_per_second: u64,
+    task: &Task,
+    ceiling: &mut Ceiling,
     replies: &Replies,
 ) -> Result<(), Status> {
-    while let Some(page) = pages.recv().await {
+    while let Some((page, took)) = pages.recv().await {
+        // The export reads only two pages ahead, so a wait here pauses it.
+        let permit = unless_stopping(context, task.admit()).await?;
+        permit.finish(took);
         let page = page.map_err(|error| reject_v1(context, &Failure::from(error)))?;
         let ViewExport::Views(page) = page else {
             return Err(reject_v1(context, &Failure::Broken));
@@ -258,17 +282,12 @@ async fn send_views(
             .iter()
             .map(|(key, value)| key.len() + value.len())
             .sum();
-        let due = tokio::time::Instant::now()
-            + Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64);
         let views = page
             .into_iter()
             .map(|(key, value)| View { key, value })
             .collect();
         send_message(context, replies, Content::Views(Views { views })).await?;
-        tokio::select! {
-            () = tokio::time::sleep_until(due) => {}
-            () = context.stopping.cancelled() => return Err(reject_v1(context, &Failure::ShuttingDown)),
-        }
+        unless_stopping(context, ceiling.wait_after(bytes as u64)).await?;
     }
     Ok(())
 }
@@ -280,11 +299,17 @@ async fn send_message(
     replies: &Replies,
     content: Content,
 ) -> Result<(), Status> {
-    let sent = tokio::select! {
-        sent = replies.send(Ok(RecordsReply { content: Some(content) })) => sent,
-        () = context.stopping.cancelled() => return Err(reject_v1(context, &Failure::ShuttingDown)),
+    let reply = RecordsReply {
+        content: Some(content),
     };
+    let sent = unless_stopping(context, replies.send(Ok(reply))).await?;
     sent.map_err(|_| Status::cancelled("the client disconnected"))
+}
+
+/// Awaits something, or fails as soon as the node is about to stop.
+async fn unless_stopping<T>(context: &Context, wait: impl Future<Output = T>) -> Result<T, Status> {
+    let result = context.stopping.run_until_cancelled(wait).await;
+    result.ok_or_else(|| reject_v1(context, &Failure::ShuttingDown))
 }
 
 async fn chain_hash(context: &Context, store: &Store, at: Position) -> Result<String, Status> {
