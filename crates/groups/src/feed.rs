@@ -35,6 +35,7 @@ pub(crate) struct Feed {
     stuck: bool,
 }
 
+#[expect(clippy::large_enum_variant, reason = "it is almost always open")]
 enum FeedState {
     /// The source has yet to be opened. Reading starts after this place.
     Closed(Option<u64>),
