@@ -13,8 +13,8 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use crate::{
-    Bound, Cursor, Error, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent, SelectedBy,
-    Selection, Sink, Source, Span, Start, Step, failing,
+    Backlog, Bound, Cursor, Error, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent,
+    SelectedBy, Selection, Sink, Source, Span, Start, Step, failing,
 };
 
 const OPTIONS: ReadOptions = ReadOptions {
@@ -1281,4 +1281,62 @@ fn a_link_to_an_entry_of_an_index_leads_to_the_event() {
         [Some(1), Some(1), Some(1), None, None]
     );
     assert!(kept.events.iter().all(|event| event.link.is_some()));
+}
+
+#[test]
+fn the_backlog_of_a_counted_read_is_what_it_may_still_examine() {
+    let (store, _directory) = store(&["a-1", "b-1", "a-1", "a-1", "b-1"]);
+    let remaining = |cursor: &Cursor| match cursor.backlog() {
+        Backlog::Counted { remaining, .. } => remaining,
+        other => panic!("{other:?}"),
+    };
+    for (source, entries) in sources().into_iter().zip([3, 3, 5, 3]) {
+        let mut cursor =
+            Cursor::counted(&store, source, Direction::Forward, u64::MAX).expect("a cursor");
+        assert_eq!(remaining(&cursor), entries);
+        read_all(&mut cursor, &store);
+        assert_eq!(remaining(&cursor), 0);
+    }
+    for (count, entries) in [(2, 2), (u64::MAX, 3)] {
+        let from_end = Source::Stream {
+            name: name("a-1"),
+            start: Start::End,
+        };
+        let cursor = Cursor::counted(&store, from_end, Direction::Backward, count);
+        assert_eq!(remaining(&cursor.expect("a cursor")), entries);
+    }
+}
+
+#[test]
+fn a_subscription_knows_its_backlog_after_its_first_page() {
+    let (store, _directory) = store(&["a-1", "a-1", "a-1"]);
+    let behind = |cursor: &Cursor| match cursor.backlog() {
+        Backlog::Following { next, end } => end - next,
+        other => panic!("{other:?}"),
+    };
+    let one = PageLimit {
+        records: 1,
+        ..LIMIT
+    };
+    for source in sources() {
+        let mut cursor = Cursor::subscription(&store, source).expect("a cursor");
+        assert_eq!(cursor.backlog(), Backlog::Unknown);
+        read(&mut cursor, &store, one).expect("read");
+        assert_eq!(behind(&cursor), 2);
+        read(&mut cursor, &store, LIMIT).expect("read");
+        assert_eq!(behind(&cursor), 0);
+    }
+}
+
+#[test]
+fn a_step_bounds_the_entries_that_a_filter_examines() {
+    let (store, _directory) = store(&["b-1"; 20]);
+    let mut cursor = Cursor::subscription(&store, log(prefix("a-"))).expect("a cursor");
+    let step = PageLimit {
+        records: 5,
+        ..LIMIT
+    };
+    let mut page = Page::new(&store, &OPTIONS, None, LIMIT, Kept::default()).within(step);
+    assert!(!cursor.read(&mut page).expect("read").at_end);
+    assert_eq!(cursor.passed(), Some(5));
 }

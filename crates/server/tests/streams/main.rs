@@ -8,6 +8,7 @@
 mod append;
 mod append_records;
 mod authority;
+mod background;
 mod batch_append;
 mod broken_off;
 mod consistency;

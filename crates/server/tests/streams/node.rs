@@ -134,3 +134,19 @@ pub(crate) async fn assert_serving(channel: &Channel) {
         [0]
     );
 }
+
+/// Returns the value of a series, which is given with its labels.
+pub(crate) fn metric(address: &str, series: &str) -> f64 {
+    use std::io::{Read as _, Write as _};
+
+    let mut connection = std::net::TcpStream::connect(address).expect("it listens");
+    let request = format!("GET /metrics HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
+    connection.write_all(request.as_bytes()).expect("sent");
+    let mut response = String::new();
+    connection.read_to_string(&mut response).expect("text");
+    let value = response
+        .lines()
+        .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+    let value = value.unwrap_or_else(|| panic!("there is no series {series}"));
+    value.trim().parse().expect("a number")
+}

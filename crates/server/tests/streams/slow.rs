@@ -1,7 +1,5 @@
 //! Readers that stall for a while and then resume.
 
-use std::io::{Read as _, Write as _};
-
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::streams as s;
 use bytes::Bytes;
@@ -16,18 +14,7 @@ use crate::requests::*;
 
 /// Returns the number of parked readers.
 fn parked(address: &str) -> usize {
-    let mut connection = std::net::TcpStream::connect(address).expect("it listens");
-    let request = format!("GET /metrics HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
-    connection.write_all(request.as_bytes()).expect("sent");
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).expect("text");
-    let line = answer
-        .lines()
-        .find_map(|line| line.strip_prefix("annals_readers_parked_total "));
-    line.expect("the metric is there")
-        .trim()
-        .parse()
-        .expect("a number")
+    metric(address, "annals_readers_parked_total") as usize
 }
 
 async fn until_parked(address: &str, readers: usize) {
