@@ -27,6 +27,9 @@ const BURST_SPAN: Duration = Duration::from_millis(10);
 /// all background work for minutes.
 const REPAYMENT_MAX: Duration = Duration::from_secs(1);
 
+/// A longer step counts as this long in the estimate for the next ones.
+const ESTIMATE_MAX: Duration = Duration::from_millis(10);
+
 /// The longest sleep of a waiting task, after which it looks at the share again.
 const SLEEP_MAX: Duration = Duration::from_millis(50);
 
@@ -118,6 +121,8 @@ struct State {
     /// The seconds of work that may start now. Negative after a step that took more.
     balance: f64,
     refilled_at: Instant,
+    /// The time of the last charge. Its debt expires after [`REPAYMENT_MAX`].
+    charged_at: Instant,
     /// The moving average of the time that a step takes.
     step_estimate: Duration,
     /// The queues in which a task is waiting, and some that have become empty.
@@ -147,6 +152,7 @@ impl Budget {
             controller: Controller::new(settings, now),
             balance: 0.0,
             refilled_at: now,
+            charged_at: now,
             step_estimate: Duration::from_micros(200),
             queues: HashMap::new(),
             kinds: Default::default(),
@@ -234,7 +240,8 @@ impl Budget {
         let mut state = self.current();
         if admission.share.is_some() {
             state.balance += admission.charged.as_secs_f64() - took.as_secs_f64();
-            state.step_estimate = (state.step_estimate * 7 + took) / 8;
+            state.charged_at = state.refilled_at;
+            state.step_estimate = (state.step_estimate * 7 + took.min(ESTIMATE_MAX)) / 8;
         }
         state.kinds[kind as usize].worked += took;
         state.controller.record_work(took, Instant::now());
@@ -258,10 +265,11 @@ impl State {
             self.balance = 0.0;
             return;
         };
-        let debt_max = share * REPAYMENT_MAX.as_secs_f64();
+        let time_to_repay = REPAYMENT_MAX.saturating_sub(now - self.charged_at);
+        let debt_max = share * time_to_repay.as_secs_f64();
         let savings_max = BURST.as_secs_f64() + share * BURST_SPAN.as_secs_f64();
         let earned = share * elapsed.as_secs_f64();
-        self.balance = (self.balance.max(-debt_max) + earned).min(savings_max);
+        self.balance = (self.balance + earned).clamp(-debt_max, savings_max);
     }
 
     /// Admits a step, or returns the time until the balance allows one.
@@ -282,6 +290,7 @@ impl State {
         let charged = self.step_estimate;
         if share.is_some() {
             self.balance -= charged.as_secs_f64();
+            self.charged_at = self.refilled_at;
         }
         Admission { share, charged }
     }

@@ -177,6 +177,10 @@ async fn a_task_catches_up_with_a_source_that_grows_faster_than_the_budget_allow
     let (budget, _reads) = struggling_node().await;
     let mut task = Task::new(&budget, Kind::Read, "ann");
 
+    while budget.usage().share > Some(Settings::default().share_min) {
+        task.admit().await.finish(STEP);
+    }
+
     // The budget allows about 640 entries per second, and 50,000 are appended.
     let started = Instant::now();
     let end = || 6_000 + started.elapsed().as_millis() as u64 * 50;
