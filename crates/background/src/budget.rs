@@ -189,6 +189,12 @@ impl Budget {
         state.controller.record_latency(signal, latency);
     }
 
+    /// Records that an append was rejected or held back because the node is overloaded. The share
+    /// then falls to its minimum.
+    pub fn record_overload(&self) {
+        self.state.lock().controller.record_overload();
+    }
+
     /// True if the node has foreground work, so that steps may have to wait.
     pub fn is_limited(&self) -> bool {
         self.current().controller.share().is_some()

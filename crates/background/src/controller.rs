@@ -103,6 +103,8 @@ pub(crate) struct Controller {
     work: Duration,
     /// True if a step had to wait in this window.
     was_throttled: bool,
+    /// True if the node limited appends in this window.
+    was_overloaded: bool,
     /// The moving average of the share that steps really used.
     usage: f64,
     last_demand: Option<Instant>,
@@ -126,6 +128,7 @@ impl Controller {
             window_start: now,
             work: Duration::ZERO,
             was_throttled: false,
+            was_overloaded: false,
             usage: 0.0,
             last_demand: None,
             near_min_since: None,
@@ -166,6 +169,11 @@ impl Controller {
         self.last_demand = Some(now);
     }
 
+    /// Records that an append was rejected or held back because the node is overloaded.
+    pub(crate) fn record_overload(&mut self) {
+        self.was_overloaded = true;
+    }
+
     /// Ends the current window if it is over. Call it before any other method.
     pub(crate) fn advance(&mut self, now: Instant) {
         let elapsed = now.saturating_duration_since(self.window_start);
@@ -189,6 +197,11 @@ impl Controller {
             self.share = self.share.max(SHARE_INITIAL).min(self.share_max);
         }
 
+        // Rejections hold latency constant, so it no longer shows what background work costs.
+        if self.was_overloaded {
+            self.share = self.settings.share_min;
+        }
+
         // Start the next window.
         for latency in &mut self.latencies {
             latency.clear_window();
@@ -196,6 +209,7 @@ impl Controller {
         self.window_start = now;
         self.work = Duration::ZERO;
         self.was_throttled = false;
+        self.was_overloaded = false;
     }
 
     /// Evaluates a window in which there was background work.
@@ -423,6 +437,16 @@ mod tests {
         assert!(mean(&before) > 1.0, "the old baseline allows everything");
         node.run(30, contended);
         assert_near_tolerance(&node.run(30, contended));
+    }
+
+    #[test]
+    fn a_node_that_rejects_appends_allows_only_the_minimum() {
+        let mut node = Simulation::new();
+        node.run(5, |_| 250.0);
+        node.demand = 2.0;
+        node.run(10, |_| 250.0);
+        node.controller.record_overload();
+        assert_eq!(node.run(1, |_| 250.0)[..2], [2.0, 0.005]);
     }
 
     #[test]

@@ -67,6 +67,7 @@ struct PermitSlot(Arc<Mutex<Option<Permit>>>);
 pub(crate) fn admit(context: &Arc<Context>, request: &mut Parts) -> bool {
     let flow = Flow::Single(sender_before_authentication(context, request));
     let Some(permit) = context.overload.try_admit(flow) else {
+        context.log.background().record_overload();
         return false;
     };
     let slot = PermitSlot(Arc::new(Mutex::new(Some(permit))));

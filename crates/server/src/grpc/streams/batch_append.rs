@@ -170,7 +170,13 @@ impl Call {
     fn has_capacity(&self) -> bool {
         match self.in_flight.len() {
             ..IN_FLIGHT_MIN => true,
-            IN_FLIGHT_MIN..IN_FLIGHT_MAX => !self.context.overload.must_wait(&self.flow),
+            IN_FLIGHT_MIN..IN_FLIGHT_MAX => {
+                let must_wait = self.context.overload.must_wait(&self.flow);
+                if must_wait {
+                    self.context.log.background().record_overload();
+                }
+                !must_wait
+            }
             _ => false,
         }
     }
