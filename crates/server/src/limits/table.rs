@@ -982,6 +982,7 @@ const REASONS: &str = "
   one connection per hundred consumers.
 - **Appends wait before they are rejected.** When 64 MiB are queued, up to 4,096 more appends
   wait for at most the write timeout. This backpressure absorbs bursts and a slow disk.
+  Only under sustained overload does `append_latency_target_ms` reject appends earlier.
   The rejection is `UNAVAILABLE` rather than `RESOURCE_EXHAUSTED`, because clients treat it
   as \"too busy\" and fail over to another node.
 - **No compression.** This rules out decompression bombs.
