@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::controller::{Controller, Settings, Signal};
@@ -210,8 +211,8 @@ impl Budget {
         }
     }
 
-    /// Waits until a task of this queue may run a step. If the future is dropped, nothing is charged.
-    pub(crate) async fn admit(&self, key: &QueueKey) -> Admission {
+    /// Waits until a task of this queue may run a step. The future may be dropped at any time.
+    pub(crate) async fn admit(self: &Arc<Self>, key: &QueueKey) -> Admission {
         // Fast path: nobody is waiting and there is budget, or the node is idle.
         let has_turn = self.next.try_lock();
         if (has_turn.is_ok() || !self.is_limited())
@@ -221,7 +222,22 @@ impl Budget {
         }
         drop(has_turn);
 
-        // Wait for the head of the queue, and then for the queue's turn.
+        // The wait holds locks that all other tasks need. It runs as a task of its own, so that a
+        // caller that stops polling for a while cannot block them. Dropping the set aborts it.
+        let budget = self.clone();
+        let key = key.clone();
+        let mut wait = JoinSet::new();
+        wait.spawn(async move { budget.wait_in_queue(&key).await });
+        match wait.join_next().await {
+            Some(Ok(admission)) => admission,
+            Some(Err(error)) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The runtime is shutting down, and so is the caller.
+            Some(Err(_)) | None => std::future::pending().await,
+        }
+    }
+
+    /// Waits for the head of the queue, and then for the queue's turn.
+    async fn wait_in_queue(&self, key: &QueueKey) -> Admission {
         let waiter = Waiter::new(self, key);
         let _head = waiter.queue.lock().await;
         match tokio::time::timeout(WAIT_MAX, self.wait_for_balance()).await {

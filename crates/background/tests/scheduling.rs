@@ -143,11 +143,26 @@ async fn a_cancelled_wait_leaves_nothing_behind() {
     task.admit().await.finish(Duration::from_secs(1));
     let cancelled = tokio::time::timeout(STEP, task.admit()).await;
     assert!(cancelled.is_err(), "it had to wait");
+    sleep(STEP).await;
 
     assert_eq!(budget.usage().kinds[Kind::Read as usize].waiting, 0);
     let started = Instant::now();
     let _permit = task.admit().await;
     assert!(started.elapsed() < WAIT_MAX);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_that_is_not_polled_does_not_block_others() {
+    let (budget, _reads) = struggling_node().await;
+    let task = Task::new(&budget, Kind::Group, "");
+    task.admit().await.finish(Duration::from_secs(1));
+    let mut neglected = std::pin::pin!(task.admit());
+    let polled = tokio::time::timeout(STEP, &mut neglected).await;
+    assert!(polled.is_err(), "it had to wait");
+
+    let steps = spawn_task(&budget, Kind::Group, "", STEP);
+    sleep(Duration::from_secs(4)).await;
+    assert!(steps.load(Ordering::Relaxed) >= 10);
 }
 
 #[tokio::test(start_paused = true)]
