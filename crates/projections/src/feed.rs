@@ -1,6 +1,7 @@
 //! Buffers the events of a source that have yet to be folded, and reads the next page in the background.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use annals_background::Kind;
 use annals_core::Position;
@@ -22,6 +23,9 @@ const PAGE: PageLimit = PageLimit {
 
 /// A last page with at most this many events is new input, not a backlog.
 const CAUGHT_UP_EVENTS_MAX: usize = 100;
+
+/// The interval at which a runner asks again whether a feed [is throttled](Feed::is_throttled).
+pub(crate) const THROTTLED_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The end position of an unbounded read.
 pub(crate) const NO_END: Position = Position::new(u64::MAX);

@@ -14,15 +14,13 @@ use tokio::time::Instant;
 use super::Interruption;
 use super::pipeline::Pipeline;
 use super::proposer::Proposer;
+use crate::feed::THROTTLED_INTERVAL;
 
 /// The number of batches into which a rate limit divides one second.
 const BATCHES_PER_SECOND: u32 = 10;
 
 /// The interval between the turns of a rebuild that has caught up and awaits confirmation.
 const UNCONFIRMED_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The interval between the turns of a rebuild whose next page waits for the background budget.
-const THROTTLED_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The runner's state for a rebuild.
 pub(super) struct Rebuilder {

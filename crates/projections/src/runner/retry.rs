@@ -14,7 +14,7 @@ use super::proposer::Proposer;
 use super::{Interruption, Turn};
 use crate::blame::{BatchOutcome, EventFailure};
 use crate::failures;
-use crate::feed::Feed;
+use crate::feed::{Feed, THROTTLED_INTERVAL};
 
 /// The second read of the live generation's source. It uses the folder of that generation's pipeline.
 pub(super) struct Retrier {
@@ -58,6 +58,12 @@ impl Retrier {
         proposer: &mut Proposer,
         pipeline: &mut Pipeline,
     ) -> Result<Turn, Interruption> {
+        // The other partitions are folded by the same task, and must not wait for the budget.
+        let checkpoint = proposer.projection().live.checkpoint.position;
+        if self.feed.is_throttled(checkpoint) {
+            tokio::time::sleep(THROTTLED_INTERVAL).await;
+            return Ok(Turn::MoreWork);
+        }
         self.fold_batch(proposer, pipeline).await?;
 
         // Near the checkpoint, finish within this turn. Otherwise the other partitions would move the
