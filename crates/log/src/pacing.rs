@@ -17,13 +17,16 @@ const SHORT_ENTRIES: u64 = 10_000;
 /// replay these with a loop of reads.
 const SHORT_ENTRIES_OF_LOG: u64 = 256;
 /// The most pages of a short read. Large events or a selective filter can make few events costly.
-const SHORT_PAGES: u8 = 4;
+const SHORT_PAGES: u16 = 4;
+/// The limit for a consumer group, whose pages have 20 events by default. After an election, it
+/// gets through the events of the outage without waiting.
+const SHORT_PAGES_OF_GROUP: u16 = 500;
 
 /// Admits the pages of one reader.
 #[derive(Clone)]
 pub struct ReadPacer {
     task: Task,
-    short_pages_left: u8,
+    short_pages_left: u16,
 }
 
 /// The permission to read one page.
@@ -33,9 +36,14 @@ pub struct PagePermit(Permit);
 impl Log {
     /// Returns the pacer for a new reader. The readers of one `kind` and `owner` share one turn.
     pub fn read_pacer(&self, kind: Kind, owner: &str) -> ReadPacer {
+        let short_pages_left = if kind == Kind::Group {
+            SHORT_PAGES_OF_GROUP
+        } else {
+            SHORT_PAGES
+        };
         ReadPacer {
             task: Task::new(self.background(), kind, owner),
-            short_pages_left: SHORT_PAGES,
+            short_pages_left,
         }
     }
 }
