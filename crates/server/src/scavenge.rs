@@ -286,7 +286,8 @@ async fn compact_next_range(
             ceiling.wait_after(step.bytes.min(bytes_per_second)).await;
             // Automatic compactions may have to wait for this one, so it keeps up with appends.
             done += step.records;
-            let end = context.log.store().tail().get() + 1;
+            // Only the growth of the end matters here. A compaction never reaches it.
+            let end = u64::MAX / 2 + context.log.store().tail().get();
             permit = task.admit_at(Progress { done, end }).await;
             drop(resume);
         }
