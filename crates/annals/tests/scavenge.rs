@@ -189,12 +189,12 @@ fn a_scavenge_goes_on_when_its_leader_is_killed_and_all_nodes_come_to_the_same()
 
 #[test]
 fn a_stop_does_not_wait_for_the_pace_at_which_space_is_given_back() {
-    // At this pace it takes a minute and a half to rewrite the kept events. They are written during
+    // At this rate it takes three minutes to rewrite the kept events. They are written during
     // the scavenge, which does not look at them, and are in the same file as the removed ones.
     const KEPT_EVENTS: usize = 360;
     let slow = [
         "--set",
-        "scavenge_bytes_per_second=400000",
+        "scavenge_bytes_per_second=200000",
         "--set",
         "shutdown_timeout_ms=120000",
     ];

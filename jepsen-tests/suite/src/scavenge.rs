@@ -19,7 +19,7 @@ use crate::harness::{Harness, Job, Report, Shape};
 use crate::scenario::Amount;
 
 /// The rate limit of a scavenge, low enough that it takes several seconds.
-const BYTES_PER_SECOND: &str = "262144";
+const BYTES_PER_SECOND: &str = "65536";
 
 /// The minimum numbers of completed scavenges, reclaimed events and views for a conclusive run.
 const SCAVENGES_MIN: usize = 2;
