@@ -123,7 +123,7 @@ pub(crate) fn response_deadline(
 }
 
 /// Returns the time that the caller waits for the response, if it has set a deadline.
-fn callers_timeout(headers: &HeaderMap) -> Option<Duration> {
+pub(crate) fn callers_timeout(headers: &HeaderMap) -> Option<Duration> {
     headers
         .get("grpc-timeout")
         .and_then(|value| value.to_str().ok())

@@ -193,10 +193,10 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
         // An overloaded node rejects an append before it spends anything on its body.
         if let Some(method) = append_method
             && is_grpc
-            && !overload::calls::admit(context, &mut parts)
+            && let Err(rejected) = overload::calls::admit(context, &mut parts)
         {
-            let response = overload::calls::rejection(context, method, parts);
-            return ResponseFuture::after_discarding(body, response, until);
+            let response = overload::calls::reject(context, method, parts, body, rejected);
+            return ResponseFuture::unhandled(response, until);
         }
 
         // Calls to the streams service bypass the router, whose layer would observe them.
@@ -307,15 +307,13 @@ impl ResponseFuture {
         }
     }
 
-    /// Responds to a gRPC call once its client has sent the body, which is ignored.
-    fn after_discarding(
-        body: Incoming,
-        response: Response,
+    /// Responds to a gRPC call that no handler sees.
+    fn unhandled(
+        response: impl Future<Output = Response> + Send + 'static,
         until: Option<tokio::time::Instant>,
     ) -> Self {
-        let discarded = overload::calls::discard(body).map(|()| Ok(response));
         ResponseFuture {
-            pending: PendingResponse::Routed(discarded.boxed(), true),
+            pending: PendingResponse::Routed(response.map(Ok).boxed(), true),
             until,
             timeout: None,
             limits: None,

@@ -9,6 +9,10 @@
 //! - A `BatchAppend` call is not read ([`Overload::must_wait`]). Nothing in it is rejected, so its
 //!   appends keep their order.
 //!
+//! A rejection costs about a quarter of a small append, so a flood of them could use up the CPU.
+//! Above a budget they are therefore delayed ([`Limit::delay_rejection`]). A delayed call occupies
+//! one of its connection's streams, which slows its client down.
+//!
 //! The limit is divided among [`Flow`]s by max-min fairness, and only a flow above its share is
 //! limited. A follower protects itself in the same way, and its latencies include the leader's
 //! queue. The leader never rejects a forwarded append here.
@@ -42,8 +46,22 @@ const APPEND_COST: u64 = 1024;
 pub(crate) const BACKLOG_APPENDS_MIN: u64 = 64;
 pub(crate) const BACKLOG_COST_MIN: u64 = 1024 * 1024;
 
-/// The limit is lifted when it has not affected any append for this long.
-const RECOVERY: Duration = Duration::from_secs(1);
+/// The limit is lifted when it has not affected any append for this long. Clients whose
+/// rejections are delayed must have had time to return.
+const RECOVERY: Duration = REJECTION_DELAY_MAX.saturating_add(Duration::from_secs(1));
+
+/// The time for which a computed share is used.
+const SHARE_LIFETIME: Duration = Duration::from_millis(10);
+
+/// The budget for immediate rejections is one for each of this much committed cost. With small
+/// appends, they then take less than a tenth of the CPU time.
+const COST_PER_REJECTION: u64 = 4 * APPEND_COST;
+
+/// Rejections may run ahead of their budget by this long before they are delayed.
+const REJECTION_BURST: Duration = Duration::from_millis(500);
+
+/// The longest delay of a rejection.
+const REJECTION_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// The origin of appends, as far as fairness is concerned.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -71,11 +89,12 @@ pub(crate) enum Flow {
 pub(crate) struct Overload(Arc<Mutex<State>>);
 
 struct State {
+    target: Duration,
     /// None if the protection is disabled.
     detector: Option<Detector>,
     total: Backlog,
-    /// The flows that have appends in flight.
-    flows: HashMap<Flow, Backlog>,
+    /// The flows that have appends in flight and, under overload, those that had some recently.
+    flows: HashMap<Flow, Usage>,
     /// Set while the node is overloaded.
     limit: Option<Limit>,
 }
@@ -87,14 +106,63 @@ struct Backlog {
     cost: u64,
 }
 
+/// What one flow uses, and what it asks for.
+#[derive(Clone, Copy, Debug, Default)]
+struct Usage {
+    backlog: Backlog,
+    /// The cost of its recent appends, including rejected ones. It decays so that it approximates
+    /// the cost that arrives within the latency target.
+    demand: u64,
+    /// The size of its latest append, which is the estimate for those that are not received yet.
+    latest_bytes: u64,
+}
+
+impl Usage {
+    /// Counts an append whose size is not known yet. Returns its estimated cost.
+    fn arrive(&mut self) -> u64 {
+        let cost = APPEND_COST + self.latest_bytes;
+        self.demand = self.demand.saturating_add(cost);
+        cost
+    }
+
+    /// Returns true if the flow takes more than its share. The backlog alone does not show that: at
+    /// the start of an overload, even a modest flow accumulates one behind the appends of others.
+    fn exceeds(&self, share: u64) -> bool {
+        self.backlog.cost >= share.max(1) && self.demand >= share / 2
+    }
+}
+
+/// An append that was not admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Rejected {
+    /// The time for which the response should be withheld.
+    pub(crate) delay: Duration,
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Limit {
     /// The cost of the backlog from which flows are limited.
     total: u64,
     /// The cost that one flow may always have in flight.
     share: u64,
+    /// The time from which `share` must be computed again.
+    share_expires: Instant,
     /// The last time at which an append was rejected or had to wait.
     enforced_at: Instant,
+    /// The time until which earlier rejections have used their budget.
+    budget_used_until: Instant,
+}
+
+impl Limit {
+    /// Charges a rejection to the budget, which is a token bucket, and returns its delay.
+    fn delay_rejection(&mut self, target: Duration) -> Duration {
+        let now = Instant::now();
+        let price = target.mul_f64(COST_PER_REJECTION as f64 / self.total as f64);
+        let debt = self.budget_used_until.saturating_duration_since(now) + price;
+        let debt = debt.min(REJECTION_BURST + REJECTION_DELAY_MAX);
+        self.budget_used_until = now + debt;
+        debt.saturating_sub(REJECTION_BURST)
+    }
 }
 
 impl Overload {
@@ -106,6 +174,7 @@ impl Overload {
             Some(Detector::new(target))
         };
         Overload(Arc::new(Mutex::new(State {
+            target,
             detector,
             total: Backlog::default(),
             flows: HashMap::new(),
@@ -113,13 +182,19 @@ impl Overload {
         })))
     }
 
-    /// Returns a permit for an append that has just arrived, or none if it must be rejected.
-    pub(crate) fn try_admit(&self, flow: Flow) -> Option<Permit> {
+    /// Returns a permit for an append that has just arrived.
+    ///
+    /// # Errors
+    /// The node is overloaded, and the flow exceeds its share.
+    pub(crate) fn try_admit(&self, flow: Flow) -> Result<Permit, Rejected> {
         let mut state = self.0.lock();
-        if state.enforce(&flow) {
-            return None;
-        }
-        Some(self.permit(&mut state, flow))
+        let target = state.target;
+        let Some((limit, usage)) = state.enforce(&flow) else {
+            return Ok(self.permit(&mut state, flow));
+        };
+        usage.arrive();
+        let delay = limit.delay_rejection(target);
+        Err(Rejected { delay })
     }
 
     /// Returns a permit regardless of the limit, for a caller that observes [`Overload::must_wait`].
@@ -130,7 +205,7 @@ impl Overload {
     /// Returns true if the flow must not start another append. Nothing notifies the caller of a
     /// change, so it should ask again whenever one of its appends ends.
     pub(crate) fn must_wait(&self, flow: &Flow) -> bool {
-        self.0.lock().enforce(flow)
+        self.0.lock().enforce(flow).is_some()
     }
 
     /// Returns true while the backlog is limited.
@@ -141,11 +216,9 @@ impl Overload {
     }
 
     fn permit(&self, state: &mut State, flow: Flow) -> Permit {
-        // The size of the append is not known yet. Assume that it is typical of its flow.
-        let backlog = state.flows.entry(flow.clone()).or_default();
-        let cost = backlog.cost.checked_div(backlog.appends);
-        let cost = cost.unwrap_or(APPEND_COST);
-        for backlog in [backlog, &mut state.total] {
+        let usage = state.flows.entry(flow.clone()).or_default();
+        let cost = usage.arrive();
+        for backlog in [&mut usage.backlog, &mut state.total] {
             backlog.appends += 1;
             backlog.cost += cost;
         }
@@ -160,26 +233,35 @@ impl Overload {
 }
 
 impl State {
-    /// Returns true if the flow is limited now, and records that the limit is still needed.
-    fn enforce(&mut self, flow: &Flow) -> bool {
+    /// Returns the limit if it applies to the flow now, and records that it is still needed.
+    fn enforce(&mut self, flow: &Flow) -> Option<(&mut Limit, &mut Usage)> {
         self.lift_unused_limit();
-        let Some(limit) = &mut self.limit else {
-            return false;
-        };
+        let limit = self.limit.as_mut()?;
         if self.total.cost < limit.total || self.total.appends < BACKLOG_APPENDS_MIN {
-            return false;
+            return None;
         }
-        let backlog = self.flows.get(flow);
-        if backlog.is_none_or(|backlog| backlog.cost < limit.share) {
-            return false;
+
+        // Compute the share only while the limit is reached. Below it, every flow would be offered
+        // all of the remainder.
+        let now = Instant::now();
+        if now >= limit.share_expires {
+            let costs = self.flows.values().map(|usage| usage.backlog.cost);
+            limit.share = fair_share(limit.total, costs.collect());
+            limit.share_expires = now + SHARE_LIFETIME;
         }
-        limit.enforced_at = Instant::now();
-        true
+
+        let usage = self.flows.get_mut(flow)?;
+        if !usage.exceeds(limit.share) {
+            return None;
+        }
+        limit.enforced_at = now;
+        Some((limit, usage))
     }
 
     fn lift_unused_limit(&mut self) {
         let is_unused = |limit: &mut Limit| limit.enforced_at.elapsed() >= RECOVERY;
         if self.limit.take_if(is_unused).is_some() {
+            self.flows.retain(|_, usage| usage.backlog.appends > 0);
             tracing::info!("no longer overloaded: all appends are accepted");
         }
     }
@@ -193,36 +275,38 @@ impl State {
             return;
         };
         self.lift_unused_limit();
+        let retained = (-estimate.interval.div_duration_f64(self.target)).exp();
+        self.flows.retain(|_, usage| {
+            usage.demand = (usage.demand as f64 * retained) as u64;
+            usage.backlog.appends > 0 || usage.demand > 0
+        });
 
         let total = estimate.backlog_at_target.max(BACKLOG_COST_MIN);
         let exceeds_limit = self.total.cost >= total && self.total.appends >= BACKLOG_APPENDS_MIN;
-        let enforced_at = match self.limit {
-            Some(limit) => limit.enforced_at,
-            None if estimate.has_standing_queue && exceeds_limit => {
-                tracing::warn!(
-                    appends_in_flight = self.total.appends,
-                    "overloaded: appends exceed `append_latency_target_ms`; rejecting the excess"
-                );
-                Instant::now()
-            }
-            None => return,
-        };
-        let costs = self.flows.values().map(|backlog| backlog.cost).collect();
-        self.limit = Some(Limit {
-            total,
-            share: fair_share(total, costs),
-            enforced_at,
-        });
+        if let Some(limit) = &mut self.limit {
+            limit.total = total;
+        } else if estimate.has_standing_queue && exceeds_limit {
+            tracing::warn!(
+                appends_in_flight = self.total.appends,
+                "overloaded: appends exceed `append_latency_target_ms`; rejecting the excess"
+            );
+            let now = Instant::now();
+            self.limit = Some(Limit {
+                total,
+                share: total,
+                share_expires: now,
+                enforced_at: now,
+                budget_used_until: now,
+            });
+        }
     }
 
-    /// Changes the backlog of a flow that has a permit, and the total.
-    fn update(&mut self, flow: &Flow, change: impl Fn(&mut Backlog)) {
-        let backlog = self.flows.get_mut(flow).expect("the flow has a permit");
-        change(backlog);
+    /// Changes the backlog of a flow that has a permit, and the total. Returns the flow's usage.
+    fn update(&mut self, flow: &Flow, change: impl Fn(&mut Backlog)) -> &mut Usage {
+        let usage = self.flows.get_mut(flow).expect("the flow has a permit");
+        change(&mut usage.backlog);
         change(&mut self.total);
-        if backlog.appends == 0 {
-            self.flows.remove(flow);
-        }
+        usage
     }
 }
 
@@ -268,7 +352,10 @@ impl Permit {
         let estimate = self.cost;
         let cost = APPEND_COST + bytes as u64;
         let correct = |backlog: &mut Backlog| backlog.cost = backlog.cost - estimate + cost;
-        self.overload.0.lock().update(&self.flow, correct);
+        let mut state = self.overload.0.lock();
+        let usage = state.update(&self.flow, correct);
+        usage.demand = usage.demand.saturating_add(cost).saturating_sub(estimate);
+        usage.latest_bytes = bytes as u64;
         self.cost = cost;
         self.stage = Stage::Submitted;
     }
@@ -296,9 +383,12 @@ impl Drop for Permit {
             Stage::Submitted | Stage::Committed => state.observe(sample),
             Stage::Receiving | Stage::Failed => {}
         }
-        state.update(&self.flow, |backlog| {
+        let usage = state.update(&self.flow, |backlog| {
             backlog.appends -= 1;
             backlog.cost -= cost;
         });
+        if usage.backlog.appends == 0 && state.limit.is_none() {
+            state.flows.remove(&self.flow);
+        }
     }
 }

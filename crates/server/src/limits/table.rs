@@ -444,7 +444,7 @@ fn appends(config: &Config) -> Vec<Limit> {
             milliseconds(config.append_latency_target_ms),
             "append_latency_target_ms",
             "`server/overload`, before the request is decoded",
-            "UNAVAILABLE `Server Is Too Busy` immediately, guaranteed not applied; the server \
+            "UNAVAILABLE `Server Is Too Busy` within 2 s, guaranteed not applied; the server \
              stops reading from a batch call",
         ),
         limit(

@@ -6,6 +6,7 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use annals_log::{Caller, Failure};
 use axum::response::Response;
@@ -13,9 +14,10 @@ use http::Extensions;
 use http::request::Parts;
 use hyper::body::{Body as _, Incoming};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 
-use super::{Flow, Permit, Sender};
+use super::{Flow, Permit, Rejected, Sender};
 use crate::context::Context;
 use crate::http::sender_of;
 use crate::limits::RemotePeer;
@@ -63,16 +65,17 @@ impl AppendMethod {
 #[derive(Clone)]
 struct PermitSlot(Arc<Mutex<Option<Permit>>>);
 
-/// Admits a call, and stores its permit for [`take_permit`]. Returns false if it must be rejected.
-pub(crate) fn admit(context: &Arc<Context>, request: &mut Parts) -> bool {
+/// Admits a call, and stores its permit for [`take_permit`].
+///
+/// # Errors
+/// The call must be rejected.
+pub(crate) fn admit(context: &Arc<Context>, request: &mut Parts) -> Result<(), Rejected> {
     let flow = Flow::Single(sender_before_authentication(context, request));
-    let Some(permit) = context.overload.try_admit(flow) else {
-        context.log.background().record_overload();
-        return false;
-    };
+    let admitted = context.overload.try_admit(flow);
+    let permit = admitted.inspect_err(|_| context.log.background().record_overload())?;
     let slot = PermitSlot(Arc::new(Mutex::new(Some(permit))));
     request.extensions.insert(slot);
-    true
+    Ok(())
 }
 
 /// Returns the permit of a call of an [`AppendMethod`].
@@ -120,8 +123,29 @@ fn connection(extensions: &Extensions) -> Sender {
     }
 }
 
-/// Returns the response to a call that was not admitted.
-pub(crate) fn rejection(context: &Context, method: AppendMethod, request: Parts) -> Response {
+/// Responds to a call that was not admitted.
+pub(crate) fn reject(
+    context: &Context,
+    method: AppendMethod,
+    request: Parts,
+    body: Incoming,
+    rejected: Rejected,
+) -> impl Future<Output = Response> + use<> {
+    // After its deadline, the client would no longer learn that the append was not applied.
+    let timeout = calls::callers_timeout(&request.headers).unwrap_or(Duration::MAX);
+    let delay = rejected.delay.min(timeout / 2);
+    let respond_at = Instant::now() + delay;
+    let response = rejection(context, method, request);
+    async move {
+        discard(body).await;
+        if !delay.is_zero() {
+            tokio::time::sleep_until(respond_at).await;
+        }
+        response
+    }
+}
+
+fn rejection(context: &Context, method: AppendMethod, request: Parts) -> Response {
     let failure = Failure::Overloaded;
     context.metrics.append_rejected(method.api(), &failure);
     let status = match method {
@@ -138,7 +162,7 @@ pub(crate) fn rejection(context: &Context, method: AppendMethod, request: Parts)
 ///
 /// An earlier response would reset the stream. Its remaining frames would then count towards
 /// [`crate::listener::LOCAL_RESETS_MAX`], which closes the connection with its accepted appends.
-pub(crate) async fn discard(mut body: Incoming) {
+async fn discard(mut body: Incoming) {
     let mut bytes = 0;
     while bytes <= DISCARDED_BYTES_MAX {
         let Some(Ok(frame)) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await else {

@@ -31,6 +31,8 @@ pub(super) struct Sample {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Estimate {
     pub(super) has_standing_queue: bool,
+    /// The time since the previous estimate.
+    pub(super) interval: Duration,
     /// The cost that the node commits within the latency target.
     pub(super) backlog_at_target: u64,
 }
@@ -114,6 +116,7 @@ impl Detector {
         let throughput = committed as f64 / elapsed.as_secs_f64();
         Estimate {
             has_standing_queue: self.recent.len() == INTERVALS && is_slow && !is_shrinking,
+            interval: latest.started.elapsed(),
             backlog_at_target: (throughput * self.target.as_secs_f64()) as u64,
         }
     }

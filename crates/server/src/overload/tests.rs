@@ -31,6 +31,8 @@ struct Results {
     cancelled: usize,
     rejected: HashMap<Flow, usize>,
     latency_max: Duration,
+    /// The longest delay of a rejection.
+    delay_max: Duration,
 }
 
 impl Model {
@@ -47,8 +49,11 @@ impl Model {
     fn offer(&mut self, flow: &Flow, appends: usize, bytes: usize) {
         for _ in 0..appends {
             match self.overload.try_admit(flow.clone()) {
-                Some(permit) => self.enqueue(permit, bytes),
-                None => *self.results.rejected.entry(flow.clone()).or_default() += 1,
+                Ok(permit) => self.enqueue(permit, bytes),
+                Err(Rejected { delay }) => {
+                    *self.results.rejected.entry(flow.clone()).or_default() += 1;
+                    self.results.delay_max = self.results.delay_max.max(delay);
+                }
             }
         }
     }
@@ -117,7 +122,7 @@ async fn the_limit_follows_the_capacity() {
 async fn the_limit_is_lifted_after_the_overload() {
     let mut model = Model::new(TARGET);
     model.run(4, percent(300)).await;
-    model.run(2, percent(50)).await;
+    model.run(4, percent(50)).await;
     assert!(!model.overload.is_overloaded());
 
     model.run(1, percent(0)).await;
@@ -192,6 +197,57 @@ async fn a_flood_does_not_get_a_modest_account_rejected() {
     };
     let results = model.run(8, load).await;
     assert_eq!(Vec::from_iter(results.rejected.keys()), [&account("flood")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_modest_account_is_not_rejected_for_waiting_behind_many_floods() {
+    let mut model = Model::new(TARGET);
+    let floods = Vec::from_iter((0..30).map(|number| account(&format!("flood-{number}"))));
+    let load = |model: &mut Model| {
+        for flood in &floods {
+            model.offer(flood, CAPACITY / 10, APPEND_BYTES);
+        }
+        model.offer(&account("modest"), CAPACITY / 100, APPEND_BYTES);
+    };
+    let onset = model.run(5, load).await;
+    assert_eq!(onset.rejected.get(&account("modest")), None);
+    let steady = model.run(1, load).await;
+    assert_eq!(steady.rejected.get(&account("modest")), None);
+    assert!(steady.latency_max <= 2 * TARGET, "{steady:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_arrive_together_are_limited_before_their_size_is_known() {
+    const BYTES: usize = 100 * APPEND_BYTES;
+    let mut model = Model::new(TARGET);
+    let floods = Vec::from_iter((0..30).map(|number| account(&format!("flood-{number}"))));
+    let load = |model: &mut Model| {
+        for flood in &floods {
+            model.offer(flood, CAPACITY / 10, BYTES);
+        }
+    };
+    model.run(5, load).await;
+
+    // The clients pause until the backlog is gone. Then only the headers of many calls arrive.
+    while !model.queue.is_empty() {
+        model.step().await;
+    }
+    let calls = floods.iter().cycle().take(30_000);
+    let admitted = calls.filter_map(|flood| model.overload.try_admit(flood.clone()).ok());
+    let permits = Vec::from_iter(admitted);
+    let appends_in_half_a_second = CAPACITY * STEPS_PER_SECOND / 2;
+    assert!(permits.len() < appends_in_half_a_second);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejections_are_delayed_only_above_their_budget() {
+    for (load, delay) in [(120, Duration::ZERO), (300, REJECTION_DELAY_MAX)] {
+        let mut model = Model::new(TARGET);
+        model.run(8, percent(load)).await;
+        let steady = model.run(1, percent(load)).await;
+        assert!(!steady.rejected.is_empty());
+        assert_eq!(steady.delay_max, delay, "at {load} %");
+    }
 }
 
 #[tokio::test(start_paused = true)]
