@@ -46,6 +46,10 @@ const APPEND_COST: u64 = 1024;
 pub(crate) const BACKLOG_APPENDS_MIN: u64 = 64;
 pub(crate) const BACKLOG_COST_MIN: u64 = 1024 * 1024;
 
+/// A node is overloaded only while appends of at least this cost wait for their commit. Slow or
+/// stalled uploads add to the backlog and to the latency, but put no load on the cluster.
+const SUBMITTED_COST_MIN: u64 = BACKLOG_COST_MIN / 2;
+
 /// The limit is lifted when it has not affected any append for this long. Clients whose
 /// rejections are delayed must have had time to return.
 const RECOVERY: Duration = REJECTION_DELAY_MAX.saturating_add(Duration::from_secs(1));
@@ -93,6 +97,8 @@ struct State {
     /// None if the protection is disabled.
     detector: Option<Detector>,
     total: Backlog,
+    /// The cost of the appends in the backlog that have been received completely.
+    submitted: u64,
     /// The flows that have appends in flight and, under overload, those that had some recently.
     flows: HashMap<Flow, Usage>,
     /// Set while the node is overloaded.
@@ -147,7 +153,7 @@ struct Limit {
     share: u64,
     /// The time from which `share` must be computed again.
     share_expires: Instant,
-    /// The last time at which an append was rejected or had to wait.
+    /// The last time at which an append was rejected or had to wait while the node was loaded.
     enforced_at: Instant,
     /// The time until which earlier rejections have used their budget.
     budget_used_until: Instant,
@@ -177,6 +183,7 @@ impl Overload {
             target,
             detector,
             total: Backlog::default(),
+            submitted: 0,
             flows: HashMap::new(),
             limit: None,
         })))
@@ -254,7 +261,9 @@ impl State {
         if !usage.exceeds(limit.share) {
             return None;
         }
-        limit.enforced_at = now;
+        if self.submitted >= SUBMITTED_COST_MIN {
+            limit.enforced_at = now;
+        }
         Some((limit, usage))
     }
 
@@ -283,9 +292,10 @@ impl State {
 
         let total = estimate.backlog_at_target.max(BACKLOG_COST_MIN);
         let exceeds_limit = self.total.cost >= total && self.total.appends >= BACKLOG_APPENDS_MIN;
+        let is_loaded = self.submitted >= SUBMITTED_COST_MIN;
         if let Some(limit) = &mut self.limit {
             limit.total = total;
-        } else if estimate.has_standing_queue && exceeds_limit {
+        } else if estimate.has_standing_queue && exceeds_limit && is_loaded {
             tracing::warn!(
                 appends_in_flight = self.total.appends,
                 "overloaded: appends exceed `append_latency_target_ms`; rejecting the excess"
@@ -353,6 +363,7 @@ impl Permit {
         let cost = APPEND_COST + bytes as u64;
         let correct = |backlog: &mut Backlog| backlog.cost = backlog.cost - estimate + cost;
         let mut state = self.overload.0.lock();
+        state.submitted += cost;
         let usage = state.update(&self.flow, correct);
         usage.demand = usage.demand.saturating_add(cost).saturating_sub(estimate);
         usage.latest_bytes = bytes as u64;
@@ -362,6 +373,11 @@ impl Permit {
 
     /// Releases the permit of an append for which the log has returned this result.
     pub(crate) fn finish<T>(mut self, result: &Result<T, Failure>) {
+        assert_eq!(
+            self.stage,
+            Stage::Submitted,
+            "only submitted appends finish"
+        );
         self.stage = match result {
             Ok(_) => Stage::Committed,
             Err(Failure::TimedOut(_) | Failure::Overloaded) => Stage::Submitted,
@@ -382,6 +398,9 @@ impl Drop for Permit {
         match self.stage {
             Stage::Submitted | Stage::Committed => state.observe(sample),
             Stage::Receiving | Stage::Failed => {}
+        }
+        if self.stage != Stage::Receiving {
+            state.submitted -= cost;
         }
         let usage = state.update(&self.flow, |backlog| {
             backlog.appends -= 1;

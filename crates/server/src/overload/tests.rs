@@ -128,7 +128,37 @@ async fn the_limit_is_lifted_after_the_overload() {
     model.run(1, percent(0)).await;
     let state = model.overload.0.lock();
     assert_eq!(state.total, Backlog::default());
+    assert_eq!(state.submitted, 0);
     assert!(state.flows.is_empty());
+}
+
+/// Opens calls that never send their append.
+fn stalled_calls(model: &Model) -> Vec<Permit> {
+    let calls = 0..10_000;
+    Vec::from_iter(calls.map(|_| model.overload.admit(account("app"))))
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_and_stalled_uploads_are_not_overload() {
+    let mut model = Model::new(TARGET);
+    let _stalled = stalled_calls(&model);
+    for _ in 0..10 {
+        let upload = model.overload.try_admit(account("app")).expect("admitted");
+        tokio::time::advance(2 * TARGET).await;
+        model.enqueue(upload, 32 * 1024);
+        model.step().await;
+        assert!(!model.overload.is_overloaded());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_uploads_do_not_prolong_an_overload() {
+    let mut model = Model::new(TARGET);
+    model.run(4, percent(300)).await;
+    let _stalled = stalled_calls(&model);
+    model.run(4, percent(10)).await;
+    let later = model.run(1, percent(10)).await;
+    assert!(later.rejected.is_empty(), "{later:?}");
 }
 
 #[tokio::test(start_paused = true)]
