@@ -281,6 +281,34 @@ test("the live tail follows 1,000 events a second, and counts while it is paused
     ]);
 });
 
+test("each member shows whether it limits background work, and which work it has done", async () => {
+  const region = (name) => page.getByRole("region", { name, exact: true });
+  const leaderCard = page.locator(".member.leader");
+
+  // Appends continue until both pages have shown the limit.
+  let isAppending = true;
+  const writers = Array.from({ length: 4 }, async (_, n) => {
+    while (isAppending) await append(`busy-${n}`, [{ type: "Ticked", data: n }]);
+  });
+  try {
+    await page.goto("/");
+    await leaderCard.getByText(/^limited to [\d.,]+ ms\/s$/).waitFor();
+    await page.goto("/operations");
+    await region("Limits of the members").getByText("limited to").first().waitFor();
+  } finally {
+    isAppending = false;
+    await Promise.all(writers);
+  }
+
+  // A backup is background work on an idle node, too.
+  await annals(["backup", "create", "--to", `${ANNALS_CLUSTER_DIR}/throttled-backup`]);
+  await region("Background work").getByText("Backups").first().waitFor();
+  assert.equal(await region("Limits of the members").getByText("not overloaded").count(), NODES.length);
+  await look("throttling");
+  await page.goto("/");
+  await leaderCard.getByText("unlimited").waitFor();
+});
+
 test("a flow grows while it is open, and is folded beyond 1,000 events", async () => {
   await page.goto("/correlations/long");
   const ids = Array.from({ length: 1_200 }, () => randomUUID());

@@ -6,3 +6,4 @@ pub(crate) mod layout;
 pub(crate) mod links;
 pub(crate) mod markdown;
 pub(crate) mod parts;
+pub(crate) mod throttling;

@@ -1,4 +1,5 @@
-//! `/operations`: scavenge, backups, certificates, and the node's log, configuration and limits.
+//! `/operations`: scavenge, throttling, backups, certificates, and the node's log, configuration
+//! and limits.
 
 use std::collections::VecDeque;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -16,6 +17,7 @@ use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::markdown;
 use crate::view::parts::{empty, fact, param_field, select, table};
+use crate::view::throttling;
 
 /// The path segment and the label of each tab.
 const TABS: [(&str, &str); 4] = [
@@ -90,6 +92,8 @@ async fn maintenance(context: &RequestContext) -> Result<Markup> {
                     (fact("Space reclaimed", size(scavenge.bytes)))
                 }
             }
+            h2 { "Throttling" }
+            (throttling::details(&metrics))
             h2 { "Backups" }
             @if let Some((_, metrics)) = local_metrics { (backups(metrics)) }
             h2 { "Certificates" }

@@ -12,6 +12,7 @@ use crate::view::format::{NO_VALUE, clip, counted, duration, measured, size};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::parts::{copyable, fact};
+use crate::view::throttling::{background_limit, overload_badge};
 
 /// The height of a chart in SVG units. Its width is [`SAMPLES_MAX`].
 const CHART_HEIGHT: f64 = 40.0;
@@ -145,6 +146,7 @@ fn member_card(
                 @else if node.voter { span.badge { "follower" } }
                 @else { span.badge { "learner" } }
                 @if is_drained { span.badge.warning { "in maintenance" } }
+                (overload_badge(metrics))
             }
             p.quiet {
                 @if is_this_node { (node.address) " · this node" }
@@ -155,6 +157,7 @@ fn member_card(
                 (fact("Replication lag", lag.as_deref().unwrap_or(NO_VALUE)))
                 (fact("Free disk space", free_disk.as_deref().unwrap_or(NO_VALUE)))
                 (fact("Memory", memory.as_deref().unwrap_or(NO_VALUE)))
+                (fact("Background work", background_limit(metrics)))
                 (fact("Version", version))
             }
             @if context.is_operator() {
