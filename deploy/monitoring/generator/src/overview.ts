@@ -200,6 +200,65 @@ export const overview = dashboard(
       ],
     },
     {
+      title: "Throttling",
+      panels: [
+        timeline({
+          title: "Admission state",
+          description:
+            "A node limits background work while it has appends or short reads to protect, which is normal. An overloaded node also rejects or delays appends.",
+          unit: "none",
+          width: 24,
+          height: 6,
+          states: [
+            { value: 0, text: "unlimited", color: "light-blue" },
+            { value: 1, text: "background work limited", color: "green" },
+            { value: 2, text: "overloaded", color: "red" },
+          ],
+          queries: [
+            {
+              expr: `
+                (2 * max by (cluster, instance) (annals_append_overloaded{${NODE}} == 1))
+                or max by (cluster, instance) (annals_background_limited{${NODE}})`,
+              legend: "{{instance}}",
+            },
+          ],
+        }),
+        series({
+          title: "Background share",
+          description:
+            "The time that each node allows for background work. 100 % keeps one thread busy. It is 0 while the node is idle and there is no limit.",
+          unit: "percentunit",
+          width: 6,
+          queries: [{ expr: `annals_background_share{${NODE}}`, legend: "{{instance}}" }],
+        }),
+        series({
+          title: "Background work",
+          description: "The time that each kind of background work uses, summed over the nodes. 100 % is one thread.",
+          unit: "percentunit",
+          width: 6,
+          stacked: true,
+          queries: [{ expr: rate("annals_background_work_seconds_total", ["kind"]), legend: "{{kind}}" }],
+        }),
+        series({
+          title: "Throttled tasks",
+          description:
+            "The average number of background tasks that wait for the budget. To speed them up, raise background_latency_increase_percent or background_min_ms_per_second.",
+          unit: "short",
+          width: 6,
+          stacked: true,
+          queries: [{ expr: rate("annals_background_throttled_seconds_total", ["kind"]), legend: "{{kind}}" }],
+        }),
+        series({
+          title: "Baseline latency",
+          description:
+            "The p99 latency of foreground work without background work, as last measured; 0 before that. The share falls when latency rises too far above it.",
+          unit: "s",
+          width: 6,
+          queries: [{ expr: `annals_background_baseline_p99_seconds{${NODE}}`, legend: "{{instance}} {{signal}}" }],
+        }),
+      ],
+    },
+    {
       title: "Early warnings",
       panels: [
         series({
