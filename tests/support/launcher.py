@@ -499,8 +499,6 @@ The command finds these variables:
 """
 
 RUN_SETTINGS = [
-    # The client suites write a lot, and one of them waits for a scavenge of all of it.
-    "scavenge_bytes_per_second=1073741824",
     # Tests of slow clients would take too long with the default.
     "stall_timeout_ms=1000",
 ]
