@@ -34,9 +34,6 @@ const ESTIMATE_MAX: Duration = Duration::from_millis(10);
 /// The longest sleep of a waiting task, after which it looks at the share again.
 const SLEEP_MAX: Duration = Duration::from_millis(50);
 
-/// The most applied writes whose latency has yet to be reported. Writes in flight are fewer.
-const UNREPORTED_WRITES_MAX: u32 = 16;
-
 /// A kind of background work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
@@ -129,8 +126,6 @@ struct State {
     /// The queues in which a task is waiting, and some that have become empty.
     queues: HashMap<QueueKey, Weak<Turn>>,
     kinds: [KindUsage; Kind::ALL.len()],
-    /// For each signal, the clients' writes for which no latency was recorded yet.
-    unreported_writes: [u32; Signal::ALL.len()],
 }
 
 /// The terms on which a step was admitted.
@@ -157,7 +152,6 @@ impl Budget {
             step_estimate: Duration::from_micros(200),
             queues: HashMap::new(),
             kinds: Default::default(),
-            unreported_writes: Default::default(),
         };
         Budget {
             state: Mutex::new(state),
@@ -165,27 +159,9 @@ impl Budget {
         }
     }
 
-    /// Records that an entry with a client's write was applied.
-    ///
-    /// Background work writes too, for example checkpoints, and must not be throttled to protect
-    /// itself. So [`Budget::record_latency`] accepts one write latency for each call of this method.
-    pub fn record_client_write(&self) {
-        let mut state = self.state.lock();
-        for unreported in &mut state.unreported_writes {
-            *unreported = (*unreported + 1).min(UNREPORTED_WRITES_MAX);
-        }
-    }
-
     /// Records the latency of foreground work. It never waits for a background task.
     pub fn record_latency(&self, signal: Signal, latency: Duration) {
         let mut state = self.state.lock();
-        if signal != Signal::Read {
-            let unreported = &mut state.unreported_writes[signal as usize];
-            if *unreported == 0 {
-                return;
-            }
-            *unreported -= 1;
-        }
         state.controller.advance(Instant::now());
         state.controller.record_latency(signal, latency);
     }

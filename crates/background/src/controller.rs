@@ -58,23 +58,22 @@ impl Default for Settings {
 /// A latency that foreground work sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
-    /// On the leader, the time from the proposal of a client's write until it is applied.
-    Commit,
-    /// The time until a client's write is durable in this node's log. Followers protect this.
-    LogSync,
+    /// The time from the arrival of a client's write in this node's log until it is applied here.
+    /// On a follower it includes the leader's commit, and is what live subscribers wait for. Writes
+    /// of background work, such as checkpoints, must not be reported: it would protect itself.
+    Write,
     /// The time that a short read takes.
     Read,
 }
 
 impl Signal {
     /// All signals, in the order of their discriminants.
-    pub const ALL: [Signal; 3] = [Signal::Commit, Signal::LogSync, Signal::Read];
+    pub const ALL: [Signal; 2] = [Signal::Write, Signal::Read];
 
     /// Returns the label of the signal in metrics.
     pub fn label(self) -> &'static str {
         match self {
-            Signal::Commit => "commit",
-            Signal::LogSync => "log_sync",
+            Signal::Write => "write",
             Signal::Read => "read",
         }
     }
@@ -138,9 +137,7 @@ impl Controller {
 
     /// Returns the current share, or `None` if the node is idle and there is no limit.
     pub(crate) fn share(&self) -> Option<f64> {
-        if !self.latencies.iter().any(Latency::is_active) {
-            return None;
-        }
+        self.protected().next()?;
         match self.phase {
             Phase::Adapting => Some(self.share),
             Phase::Settling { .. } | Phase::Measuring { .. } => Some(self.settings.share_min),
@@ -255,17 +252,7 @@ impl Controller {
 
     /// Returns the latencies that the share depends on now.
     fn protected(&self) -> impl Iterator<Item = &Latency> {
-        // On the leader, the commit latency includes all that matters about its log.
-        let is_leader = self.latencies[Signal::Commit as usize].is_active();
-        let write = if is_leader {
-            Signal::Commit
-        } else {
-            Signal::LogSync
-        };
-        [write, Signal::Read]
-            .into_iter()
-            .map(|signal| &self.latencies[signal as usize])
-            .filter(|latency| latency.is_active())
+        self.latencies.iter().filter(|latency| latency.is_active())
     }
 
     /// True if protected work has no recent baseline.
@@ -355,7 +342,7 @@ mod tests {
                 for commit in 1..=100 {
                     let seconds = millis(used) / 1e3 * (0.5 + f64::from(commit) / 200.0);
                     let latency = Duration::from_secs_f64(seconds);
-                    self.controller.record_latency(Signal::Commit, latency);
+                    self.controller.record_latency(Signal::Write, latency);
                 }
                 self.now += WINDOW;
                 self.controller.advance(self.now);

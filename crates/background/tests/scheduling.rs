@@ -65,22 +65,6 @@ async fn an_idle_node_neither_delays_nor_shortens_steps() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_writes_of_background_work_do_not_make_a_node_busy() {
-    let budget = idle_node();
-    for is_from_client in [false, true] {
-        for _ in 0..100 {
-            if is_from_client {
-                budget.record_client_write();
-            }
-            budget.record_latency(Signal::LogSync, STEP);
-            budget.record_latency(Signal::Commit, STEP);
-            sleep(Duration::from_millis(10)).await;
-        }
-        assert_eq!(budget.is_limited(), is_from_client);
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn all_kinds_together_get_the_minimum_share() {
     let (budget, _reads) = struggling_node().await;
     let steps = Kind::ALL.map(|kind| spawn_task(&budget, kind, "", STEP));

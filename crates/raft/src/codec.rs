@@ -435,6 +435,7 @@ pub(crate) fn seal_entry(entry: &mut Entry) -> Bytes {
         *proposal = Proposal {
             batch: encoded.slice(ENTRY_HEADER..),
             encoded: Some(encoded.clone()),
+            arrived: proposal.arrived,
         };
     }
     encoded
@@ -472,6 +473,7 @@ pub(crate) fn decode_entry(bytes: Bytes) -> Result<Entry, CodecError> {
         KIND_BATCH => EntryPayload::Normal(Proposal {
             batch: rest,
             encoded: Some(bytes),
+            arrived: std::time::Instant::now(),
         }),
         KIND_MEMBERSHIP => EntryPayload::Membership(decode_either::<
             MembershipForm<PlainNode>,

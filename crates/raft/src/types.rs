@@ -4,6 +4,7 @@
 //! to a peer is written by [`crate::codec`].
 
 use std::fmt;
+use std::time::Instant;
 
 use annals_core::Outcome;
 use bytes::Bytes;
@@ -37,6 +38,8 @@ pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 pub(crate) struct Proposal {
     pub(crate) batch: Bytes,
     pub(crate) encoded: Option<Bytes>,
+    /// The time at which this node proposed the batch, received it, or read it from its log.
+    pub(crate) arrived: Instant,
 }
 
 impl Proposal {
@@ -45,6 +48,7 @@ impl Proposal {
         Proposal {
             batch,
             encoded: None,
+            arrived: Instant::now(),
         }
     }
 }

@@ -176,11 +176,14 @@ impl<S: EventStore, L: SnapshotStorage> Shared<S, L> {
     fn apply(&self, entry: Entry) -> Vec<Outcome> {
         let log_id = entry.log_id;
         let mut bytes = 0;
+        let mut contents = Contents::default();
         let batch = match entry.payload {
             EntryPayload::Blank => None,
             EntryPayload::Normal(proposal) => {
                 bytes = proposal.batch.len();
-                Some(decode(&log_id, proposal.batch))
+                let batch = decode(&log_id, proposal.batch);
+                contents = Contents::of(&batch, proposal.arrived);
+                Some(batch)
             }
             EntryPayload::Membership(membership) => {
                 let is_member =
@@ -195,7 +198,6 @@ impl<S: EventStore, L: SnapshotStorage> Shared<S, L> {
                 None
             }
         };
-        let contents = batch.as_ref().map(Contents::of).unwrap_or_default();
         let started = Instant::now();
         match self.store.apply(self.mark(&log_id), batch) {
             Ok(outcomes) => {
@@ -221,7 +223,7 @@ impl<S: EventStore, L: SnapshotStorage> Shared<S, L> {
             return None;
         }
         let batch = decode(log_id, proposal.batch.clone());
-        let contents = Contents::of(&batch);
+        let contents = Contents::of(&batch, proposal.arrived);
         let started = Instant::now();
         match self.store.try_apply(self.mark(log_id), batch) {
             Ok(outcomes) => {
@@ -250,8 +252,8 @@ impl<S: EventStore, L: SnapshotStorage> Shared<S, L> {
         if contents.events > 0 {
             self.observer.applied(took, contents.events);
         }
-        if contents.has_client_write {
-            self.observer.client_write_applied();
+        if let Some(arrived) = contents.client_write_arrived {
+            self.observer.client_write_applied(arrived.elapsed());
         }
         self.applied.send_replace(log_id.index() + 1);
     }
@@ -293,14 +295,16 @@ fn decode(log_id: &LogId, batch: Bytes) -> Batch {
 #[derive(Clone, Copy, Default)]
 struct Contents {
     events: usize,
-    has_client_write: bool,
+    /// The time at which the batch arrived, if it has a client's write.
+    client_write_arrived: Option<Instant>,
 }
 
 impl Contents {
-    fn of(batch: &Batch) -> Contents {
+    fn of(batch: &Batch, arrived: Instant) -> Contents {
+        let has_client_write = batch.commands.iter().any(is_client_write);
         Contents {
             events: batch.commands.iter().map(events).sum(),
-            has_client_write: batch.commands.iter().any(is_client_write),
+            client_write_arrived: has_client_write.then_some(arrived),
         }
     }
 }

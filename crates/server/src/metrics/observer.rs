@@ -20,13 +20,11 @@ impl Observer for Metrics {
     fn log_appended(&self, took: Duration) {
         self.0.disk.append_duration.observe(took.as_secs_f64());
         self.0.compat.queueing_seconds.observe(took.as_secs_f64());
-        self.background().record_latency(Signal::LogSync, took);
     }
 
     fn committed(&self, took: Duration) {
         self.0.raft.proposals.inc();
         self.0.raft.commit_duration.observe(took.as_secs_f64());
-        self.background().record_latency(Signal::Commit, took);
     }
 
     fn applied(&self, took: Duration, events: usize) {
@@ -34,8 +32,8 @@ impl Observer for Metrics {
         self.0.raft.events_applied.inc_by(events as u64);
     }
 
-    fn client_write_applied(&self) {
-        self.background().record_client_write();
+    fn client_write_applied(&self, took: Duration) {
+        self.background().record_latency(Signal::Write, took);
     }
 
     fn proposal_failed(&self) {

@@ -129,3 +129,27 @@ async fn readers_on_a_busy_node_get_every_event_once() {
     appends.abort();
     node.stop.cancel();
 }
+
+#[tokio::test]
+async fn writes_to_system_streams_do_not_limit_background_work() {
+    let node = start("background-own-writes");
+    let channel = connect(&node.address).await;
+
+    // Connecting has written to a stream of an application.
+    let idle = async {
+        while metric(&node.address, "annals_background_limited") != 0.0 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let waited = tokio::time::timeout(PATIENCE, idle).await;
+    waited.expect("the node becomes idle");
+
+    // Checkpoints and the reports of connectors are such writes.
+    for _ in 0..20 {
+        for _ in 0..20 {
+            must_append(&channel, "$reports", &events(1)).await;
+        }
+        assert_eq!(metric(&node.address, "annals_background_limited"), 0.0);
+    }
+    node.stop.cancel();
+}
