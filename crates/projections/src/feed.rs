@@ -1,7 +1,7 @@
 //! Buffers the events of a source that have yet to be folded, and reads the next page in the background.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use annals_background::Kind;
 use annals_core::Position;
@@ -41,12 +41,16 @@ pub(crate) struct Feed {
     prefetch: Option<AbortOnDropHandle<(PacedReader, Result<SourcePage, Failure>)>>,
     wakeup: Wakeup,
     buffer: Buffer,
+    /// The time that all pages so far waited for the budget.
+    throttled: Duration,
 }
 
 /// A reader whose pages are background work while it is behind.
 struct PacedReader {
     source: SourceReader,
     pacer: ReadPacer,
+    /// The time that the last page waited for the budget.
+    throttled: Duration,
 }
 
 impl Feed {
@@ -66,9 +70,14 @@ impl Feed {
             projections: projections.clone(),
             run_as: definition.run_as.clone(),
             wakeup: source.wakeup(projections.log.store()),
-            reader: Some(PacedReader { source, pacer }),
+            reader: Some(PacedReader {
+                source,
+                pacer,
+                throttled: Duration::ZERO,
+            }),
             prefetch: None,
             buffer: Buffer::new(after),
+            throttled: Duration::ZERO,
         })
     }
 
@@ -88,6 +97,7 @@ impl Feed {
         let prefetch = self.prefetch.take().ok_or(Failure::ShuttingDown)?;
         let (reader, page) = prefetch.await.map_err(|_| Failure::ShuttingDown)?;
         self.buffer.load(page?);
+        self.throttled += reader.throttled;
         self.reader = Some(reader);
 
         // Read the page after it while this one is folded.
@@ -120,7 +130,9 @@ impl Feed {
         let projections = self.projections.clone();
         let run_as = self.run_as.clone();
         let prefetch = tokio::spawn(async move {
+            let started = Instant::now();
             let permit = reader.pacer.admit(reader.source.cursor()).await;
+            reader.throttled = started.elapsed();
             blocking(move || {
                 let page = permit.run(|step| {
                     let limit = PageLimit {
@@ -137,6 +149,11 @@ impl Feed {
             .await
         });
         self.prefetch = Some(AbortOnDropHandle::new(prefetch));
+    }
+
+    /// Returns the time that the pages so far waited for the background budget.
+    pub(crate) fn throttled(&self) -> Duration {
+        self.throttled
     }
 
     /// Returns the events that were read but not yet consumed.

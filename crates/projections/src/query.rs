@@ -22,8 +22,10 @@ use crate::folder::Folder;
 use crate::handle::Projections;
 use crate::states::{StateSource, bytes_of, view_of};
 
-/// The longest time that a query may fold.
+/// The longest time that a query may fold, without its waits for the background budget.
 pub const TIME_MAX: Duration = Duration::from_secs(60);
+/// The longest time that a query may wait for the background budget. It holds an engine meanwhile.
+const THROTTLED_MAX: Duration = Duration::from_secs(600);
 /// The maximum size of a query's states in bytes. They are kept in the node's memory.
 pub const STATES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The maximum number of latest events to which a query can be restricted.
@@ -116,7 +118,7 @@ impl LiveQuery {
     /// # Errors
     /// An event has failed, a limit is reached, or the caller may not read the source.
     pub async fn advance(&mut self) -> Result<(), Failure> {
-        if self.started.elapsed() > TIME_MAX {
+        if is_out_of_time(self.started, self.feed.throttled())? {
             return Err(self.limit_exceeded(&format!("takes more than {} s", TIME_MAX.as_secs())));
         }
         self.feed.fill(self.as_of).await?;
@@ -213,12 +215,13 @@ async fn before_last(
     }
     let mut length = last as u64;
     let started = Instant::now();
+    let mut throttled = Duration::ZERO;
     while length < end.get().saturating_mul(4) {
         let after = Position::new(end.get().saturating_sub(length));
         let mut feed = Feed::open(projections, definition, after, Kind::Scan).await?;
         let mut latest = VecDeque::new();
         while feed.position() < end {
-            if started.elapsed() > TIME_MAX {
+            if is_out_of_time(started, throttled + feed.throttled())? {
                 return Err(Failure::ProjectionLimit(
                     "The last events were not found in time. Request fewer.".to_owned(),
                 ));
@@ -231,7 +234,19 @@ async fn before_last(
         if latest.len() == last {
             return Ok(Position::new(latest[0] - 1));
         }
+        throttled += feed.throttled();
         length *= 4;
     }
     Ok(Position::START)
+}
+
+/// True if a query has used up its time.
+///
+/// # Errors
+/// [`Failure::Overloaded`] if it has been throttled for too long. It may succeed on a quieter node.
+fn is_out_of_time(started: Instant, throttled: Duration) -> Result<bool, Failure> {
+    if throttled > THROTTLED_MAX {
+        return Err(Failure::Overloaded);
+    }
+    Ok(started.elapsed().saturating_sub(throttled) > TIME_MAX)
 }

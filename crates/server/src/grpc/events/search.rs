@@ -18,8 +18,10 @@ use uuid::Uuid;
 
 const SEARCH_TIME: Duration = Duration::from_secs(1);
 /// A search can resume only after a name that the caller may see. It fails if it finds none within
-/// this time.
+/// this time, not counting its waits for the background budget.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
+/// A search that has waited for the budget for longer than this fails with a retryable error.
+const THROTTLED_MAX: Duration = Duration::from_secs(60);
 const MATCHES_MAX: usize = 1_000;
 const NAMES_AT_ONCE: usize = 10_000;
 const ONE: PageLimit = PageLimit {
@@ -40,6 +42,8 @@ pub(super) struct Searcher {
     scope: ReadScope,
     task: Task,
     steps: u32,
+    /// The time that its steps waited for the budget.
+    throttled: Duration,
     begun: Instant,
 }
 
@@ -50,6 +54,7 @@ impl Searcher {
             scope: log.read_scope(caller)?,
             task: Task::new(log.background(), Kind::Scan, caller.name()),
             steps: 0,
+            throttled: Duration::ZERO,
             begun: Instant::now(),
         })
     }
@@ -66,7 +71,10 @@ impl Searcher {
         let permit = if self.steps <= FOREGROUND_STEPS {
             Permit::foreground()
         } else {
-            self.task.admit().await
+            let started = Instant::now();
+            let permit = self.task.admit().await;
+            self.throttled += started.elapsed();
+            permit
         };
         let turn = TURNS.acquire().await;
         let store = self.store.clone();
@@ -182,7 +190,10 @@ pub(super) async fn search(
         matches: Vec::new(),
         begun: searcher.begun,
     };
-    while searcher.begun.elapsed() < SEARCH_TIME_MAX {
+    while searcher.begun.elapsed() < SEARCH_TIME_MAX + searcher.throttled {
+        if searcher.throttled > THROTTLED_MAX {
+            return Err(Failure::Overloaded);
+        }
         let examine = move |store: &Store, scope: &ReadScope, step: PageLimit| {
             let reply = search.examine(store, scope, step.records);
             (search, reply)
