@@ -18,6 +18,8 @@ const SHORT_ENTRIES: u64 = 10_000;
 const SHORT_ENTRIES_OF_LOG: u64 = 256;
 /// The most pages of a short read. Large events or a selective filter can make few events costly.
 const SHORT_PAGES: u16 = 4;
+/// The limit for a read of one stream, which is about 25 MiB.
+const SHORT_PAGES_OF_STREAM: u16 = 8;
 /// The limit for a consumer group, whose pages have 20 events by default. After an election, it
 /// gets through the events of the outage without waiting.
 const SHORT_PAGES_OF_GROUP: u16 = 500;
@@ -26,7 +28,9 @@ const SHORT_PAGES_OF_GROUP: u16 = 500;
 #[derive(Clone)]
 pub struct ReadPacer {
     task: Task,
-    short_pages_left: u16,
+    kind: Kind,
+    /// The pages that were admitted because the read was short.
+    short_pages: u16,
 }
 
 /// The permission to read one page.
@@ -36,14 +40,10 @@ pub struct PagePermit(Permit);
 impl Log {
     /// Returns the pacer for a new reader. The readers of one `kind` and `owner` share one turn.
     pub fn read_pacer(&self, kind: Kind, owner: &str) -> ReadPacer {
-        let short_pages_left = if kind == Kind::Group {
-            SHORT_PAGES_OF_GROUP
-        } else {
-            SHORT_PAGES
-        };
         ReadPacer {
             task: Task::new(self.background(), kind, owner),
-            short_pages_left,
+            kind,
+            short_pages: 0,
         }
     }
 }
@@ -68,20 +68,31 @@ impl ReadPacer {
 
     /// Admits the next page of this cursor if it belongs to a short read. It never waits.
     pub fn admit_if_short(&mut self, cursor: &Cursor) -> Option<PagePermit> {
-        let is_short = match cursor.backlog() {
+        let pages_max = match cursor.backlog() {
             Backlog::Counted {
                 remaining,
                 is_of_stream: true,
-            } => remaining <= SHORT_ENTRIES,
-            Backlog::Counted { remaining, .. } => remaining <= SHORT_ENTRIES_OF_LOG,
+            } => match remaining {
+                ..=SHORT_ENTRIES => SHORT_PAGES_OF_STREAM,
+                // A client that looks for the latest event of some type often sets no limit, and
+                // stops at the first match.
+                _ => 1,
+            },
+            Backlog::Counted { remaining, .. } if remaining <= SHORT_ENTRIES_OF_LOG => SHORT_PAGES,
             // A live subscription needs none of its short pages.
-            Backlog::Following { next, end } => next < end && end - next <= SHORT_ENTRIES,
-            Backlog::Unknown => false,
+            Backlog::Following { next, end } if next < end && end - next <= SHORT_ENTRIES => {
+                if self.kind == Kind::Group {
+                    SHORT_PAGES_OF_GROUP
+                } else {
+                    SHORT_PAGES
+                }
+            }
+            Backlog::Counted { .. } | Backlog::Following { .. } | Backlog::Unknown => 0,
         };
-        if !is_short {
+        if self.short_pages >= pages_max {
             return None;
         }
-        self.short_pages_left = self.short_pages_left.checked_sub(1)?;
+        self.short_pages += 1;
         Some(PagePermit(Permit::foreground()))
     }
 }

@@ -35,13 +35,20 @@ impl Cursor {
                 None => Backlog::Unknown,
             };
         }
+        // Truncated events are skipped without being read.
+        let first = match &self.list {
+            List::Stream {
+                view: Some(view), ..
+            } => self.bounds.first.max(view.first_visible.get()),
+            _ => self.bounds.first,
+        };
         let entries = match (self.reachable(), self.direction) {
             (None, _) => 0,
             (Some(next), Direction::Forward) => {
                 let end = self.list_end().unwrap_or(0).min(self.bounds.end);
-                end.saturating_sub(next)
+                end.saturating_sub(next.max(first))
             }
-            (Some(next), Direction::Backward) => next.saturating_sub(self.bounds.first) + 1,
+            (Some(next), Direction::Backward) => next.saturating_add(1).saturating_sub(first),
         };
         Backlog::Counted {
             remaining: entries.min(self.left),

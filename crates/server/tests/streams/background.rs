@@ -16,7 +16,7 @@ use crate::requests::*;
 const READ_WORK: &str = r#"annals_background_work_seconds_total{kind="read"}"#;
 
 /// More than the 10,000 events of a short read.
-const LONG: u64 = 12_000;
+const LONG: u64 = 16_000;
 
 async fn fill(channel: &Channel, stream: &str, count: u64) {
     for _ in 0..count / 1_000 {
@@ -71,9 +71,19 @@ async fn only_long_reads_and_catching_up_are_charged_to_the_budget() {
         let responses = read(&channel, short).await.expect("read");
         assert_eq!(events_of(&responses).len(), count);
     }
+
+    // So does a long stream that shows only its last events.
+    let truncated = fresh("truncated");
+    fill(&channel, &truncated, LONG).await;
+    let metadata = metadata_event(r#"{"$maxCount": 3000}"#);
+    must_append(&channel, &format!("$${truncated}"), &[metadata]).await;
+    for short in [forwards(&truncated), backwards(&truncated)] {
+        let responses = read(&channel, limited(short, u64::MAX)).await;
+        assert_eq!(events_of(&responses.expect("read")).len(), 3_000);
+    }
     assert_eq!(metric(&node.address, READ_WORK), 0.0);
 
-    // Each of these is charged.
+    // Each of these is charged, because more than 10,000 events remain after its first page.
     let mut charged = 0.0;
     let mut assert_charged = |what: &str| {
         let before = std::mem::replace(&mut charged, metric(&node.address, READ_WORK));
