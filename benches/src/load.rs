@@ -25,6 +25,9 @@ const TIMER_LATE_MAX: Duration = Duration::from_millis(2);
 
 /// A client that sends one request after another.
 pub trait Worker: Send + 'static {
+    /// Called before each request, with the time from which its latency is measured.
+    fn scheduled(&mut self, _at: Instant) {}
+
     /// Sends one request, waits for its response and checks it.
     ///
     /// Returns the number of completed units: events, streams or reads.
@@ -199,6 +202,7 @@ async fn work<W: Worker>(
         if from >= clock.end || stopped.is_cancelled() {
             return Ok(own);
         }
+        worker.scheduled(from);
         let units = match worker.request().await {
             Ok(units) => units,
             Err(error) if error.is::<GaveUp>() => {
