@@ -10,7 +10,7 @@ use crate::rows::{Figure, Row};
 const WIDTH: f64 = 760.0;
 const LABELS: f64 = 170.0;
 /// Space for the value after the longest bar.
-const VALUES: f64 = 90.0;
+const VALUES: f64 = 160.0;
 const TOP: f64 = 56.0;
 const LINE: f64 = 30.0;
 const THICKNESS: f64 = 18.0;
@@ -25,16 +25,38 @@ const STYLE: &str = "
       .peer { fill: #6e7681 } .annals { fill: #4493f8 } .spread { stroke: #e6edf3 }
     }";
 
-/// Returns none if no system has this figure.
+/// Returns the name of the file for a chart.
+pub(crate) fn file_name(row: &Row, figure: Figure) -> String {
+    let figure = match figure {
+        Figure::OfferedRate => "offered",
+        Figure::Rate => "rate",
+        Figure::P50Ms => "p50",
+        Figure::P99Ms => "p99",
+        Figure::P999Ms => "p999",
+        Figure::DeliveryP50Ms => "delivery-p50",
+        Figure::DeliveryP99Ms => "delivery-p99",
+        Figure::DeliveryP999Ms => "delivery-p999",
+        Figure::GroupP99Ms => "group-p99",
+        Figure::ReplayRate => "replay",
+        Figure::DrainMs => "drain",
+        Figure::CpuPerMillion => "cpu",
+        Figure::WrittenPerByte => "written",
+        Figure::MemoryMb => "memory",
+    };
+    format!("{}.{figure}.svg", row.name)
+}
+
+/// Returns none if no system has this figure. The baseline is not drawn.
 pub(crate) fn svg(row: &Row, measured: &RowResults, figure: Figure) -> Option<String> {
-    let bars: Vec<(Contestant, Spread)> = row
-        .contestants
-        .iter()
-        .filter_map(|one| Some((*one, measured.spread(*one, figure)?)))
+    let bars: Vec<(Contestant, Spread)> = measured
+        .contestants()
+        .into_iter()
+        .filter(|one| *one != Contestant::Baseline)
+        .filter_map(|one| Some((one, measured.spread(one, figure)?)))
         .collect();
     let longest = bars.iter().map(|(_, spread)| spread.max).reduce(f64::max)?;
     let height = TOP + LINE * bars.len() as f64 + 10.0;
-    let direction = if figure == Figure::Rate {
+    let direction = if figure.more_is_better() {
         "more is better"
     } else {
         "less is better"
@@ -50,15 +72,20 @@ pub(crate) fn svg(row: &Row, measured: &RowResults, figure: Figure) -> Option<St
         title = row.title,
         unit = figure_title(figure, row.unit),
     );
-    let scale = (WIDTH - LABELS - VALUES) / longest;
+    let scale = (WIDTH - LABELS - VALUES) / longest.max(f64::EPSILON);
     for (turn, (contestant, spread)) in bars.iter().enumerate() {
-        text.push_str(&bar(*contestant, *spread, TOP + LINE * turn as f64, scale));
+        let mut caption = number(spread.median);
+        if measured.overloaded_rounds(*contestant) > 0 {
+            caption.push_str(" (overloaded)");
+        }
+        let y = TOP + LINE * turn as f64;
+        text.push_str(&bar(*contestant, *spread, &caption, y, scale));
     }
     text.push_str("</svg>\n");
     Some(text)
 }
 
-fn bar(contestant: Contestant, spread: Spread, y: f64, scale: f64) -> String {
+fn bar(contestant: Contestant, spread: Spread, caption: &str, y: f64, scale: f64) -> String {
     let class = if contestant == Contestant::Annals {
         "annals"
     } else {
@@ -76,11 +103,10 @@ fn bar(contestant: Contestant, spread: Spread, y: f64, scale: f64) -> String {
         r#"  <text x="{label:.1}" y="{baseline:.1}" text-anchor="end">{name}</text>
   <rect class="{class}" x="{x:.1}" y="{y:.1}" width="{length:.1}" height="{THICKNESS}" rx="2"/>
   <line class="spread" x1="{from:.1}" y1="{middle:.1}" x2="{to:.1}" y2="{middle:.1}"/>
-  <text x="{value:.1}" y="{baseline:.1}">{median}</text>"#,
+  <text x="{value:.1}" y="{baseline:.1}">{caption}</text>"#,
         label = LABELS - 8.0,
         name = contestant.title(),
         value = to.max(x + length) + 8.0,
-        median = number(spread.median),
     );
     text
 }

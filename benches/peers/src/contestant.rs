@@ -1,22 +1,25 @@
 //! The systems that are measured.
 
 use clap::ValueEnum;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-/// A system in the configuration in which it is measured.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ValueEnum)]
+/// A system in the configuration in which it is measured. Tables list them in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Contestant {
     Annals,
+    /// The other `annals` program that `--baseline` names.
+    #[value(skip)]
+    Baseline,
     /// Annals with one call per append and 64 clients, to compare its batches with.
     #[value(skip)]
     AnnalsUnary,
     Etcd,
     Nats,
-    /// A single node.
-    Postgres,
     /// With a synchronous standby.
     PostgresStandby,
+    /// A single node.
+    Postgres,
     #[serde(rename = "umadb")]
     #[value(name = "umadb")]
     UmaDb,
@@ -25,12 +28,13 @@ pub(crate) enum Contestant {
 impl Contestant {
     /// True if it is measured when only these systems are selected.
     pub(crate) fn is_among(self, systems: &[Self]) -> bool {
-        let system = if self == Self::AnnalsUnary {
-            Self::Annals
-        } else {
-            self
-        };
+        let system = if self.is_annals() { Self::Annals } else { self };
         systems.is_empty() || systems.contains(&system)
+    }
+
+    /// False for the peers.
+    pub(crate) fn is_annals(self) -> bool {
+        matches!(self, Self::Annals | Self::Baseline | Self::AnnalsUnary)
     }
 
     /// Returns its name in tables.
@@ -38,6 +42,7 @@ impl Contestant {
         match self {
             Self::Annals => "Annals",
             Self::AnnalsUnary => "Annals, unary",
+            Self::Baseline => "Annals, baseline",
             Self::Etcd => "etcd",
             Self::Nats => "NATS JetStream",
             Self::Postgres => "PostgreSQL",

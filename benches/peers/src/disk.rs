@@ -9,19 +9,19 @@ use std::path::Path;
 use std::time::Instant;
 
 use hdrhistogram::Histogram;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 const WRITES: u64 = 500;
 const BLOCK: [u8; 4_096] = [0x5a; 4_096];
 
 /// In milliseconds.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Sync {
     pub(crate) p50_ms: f64,
     pub(crate) p99_ms: f64,
 }
 
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Disk {
     pub(crate) growing: Sync,
     pub(crate) written_before: Sync,

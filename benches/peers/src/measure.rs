@@ -1,4 +1,4 @@
-//! One load on one fresh cluster.
+//! One load on one empty cluster.
 //!
 //! Everything that sends requests is a [`Worker`] of the loop that Annals' own benchmark uses, so
 //! that measurements differ in the system only. Clients talk to the leader, which is the best case
@@ -19,7 +19,7 @@ use annals_bench::load::{Pace, Plan, Worker, run};
 
 use crate::contestant::Contestant;
 use crate::place::Place;
-use crate::rows::{Figure, Load, Row};
+use crate::rows::{Figure, Fill, Load, Row};
 use crate::system::annals::Annals;
 use crate::system::etcd::Etcd;
 use crate::system::nats::Nats;
@@ -43,6 +43,10 @@ pub(crate) struct Setup<'a> {
     pub(crate) place: &'a Place,
     pub(crate) warm_up: Duration,
     pub(crate) measure: Duration,
+    /// Number of times that the failover load kills the leader.
+    pub(crate) kills: usize,
+    /// Divisor for the amount of data that is written before a read is measured.
+    pub(crate) shrink: usize,
 }
 
 impl Setup<'_> {
@@ -64,12 +68,15 @@ impl Setup<'_> {
         contestant: Contestant,
     ) -> anyhow::Result<Figures> {
         match contestant {
-            Contestant::Annals => match row.load {
-                Load::BatchAppend { streams, in_flight } => {
-                    self.batches(row.nodes, streams, in_flight).await
-                }
-                load => self.on::<Annals>(row.nodes, load).await,
-            },
+            Contestant::Annals => self.on_annals(row).await,
+            Contestant::Baseline => {
+                let programs = self.programs.with_baseline()?;
+                let baseline = Setup {
+                    programs: &programs,
+                    ..*self
+                };
+                baseline.on_annals(row).await
+            }
             Contestant::AnnalsUnary => {
                 self.on::<Annals>(
                     row.nodes,
@@ -88,40 +95,58 @@ impl Setup<'_> {
         }
     }
 
+    async fn on_annals(&self, row: &Row) -> anyhow::Result<Figures> {
+        match row.load {
+            Load::BatchAppend { streams, in_flight } => {
+                self.batches(row.nodes, streams, in_flight).await
+            }
+            load => self.on::<Annals>(row.nodes, load).await,
+        }
+    }
+
     async fn on<S: System>(&self, nodes: usize, load: Load) -> anyhow::Result<Figures> {
         let mut system = S::start(self.programs, self.place, nodes).await?;
+        self.apply(&mut system, load).await
+    }
+
+    /// Runs a load on a cluster that holds no events.
+    async fn apply<S: System>(&self, system: &mut S, load: Load) -> anyhow::Result<Figures> {
         match load {
             Load::Append { clients, events } => {
-                let workers =
-                    append::appenders(leaders(&mut system, clients).await?, STREAMS, events);
-                self.appends(&mut system, workers, Pace::Closed).await
+                let workers = append::appenders(leaders(system, clients).await?, STREAMS, events);
+                self.appends(system, workers, Pace::Closed).await
             }
             Load::BatchAppend { .. } => anyhow::bail!("only Annals has this call"),
             Load::CatchUp(fill) => {
-                append::fill(leaders(&mut system, fill.clients).await?, fill).await?;
-                let reader = leaders(&mut system, 1).await?.remove(0);
-                self.catch_up(&mut system, reader, fill.all_events()).await
+                let fill = self.fill(system, fill).await?;
+                let reader = leaders(system, 1).await?.remove(0);
+                self.catch_up(system, reader, fill.all_events()).await
             }
             Load::Streams { fill, readers } => {
-                append::fill(leaders(&mut system, fill.clients).await?, fill).await?;
-                let readers = read::stream_readers(leaders(&mut system, readers).await?, fill);
-                self.reads(&mut system, readers).await
+                let fill = self.fill(system, fill).await?;
+                let readers = read::stream_readers(leaders(system, readers).await?, fill);
+                self.reads(system, readers).await
             }
             Load::LinearReads { fill, readers } => {
-                append::fill(leaders(&mut system, fill.clients).await?, fill).await?;
-                let readers = read::event_readers(followers(&mut system, readers).await?, fill);
-                self.reads(&mut system, readers).await
+                let fill = self.fill(system, fill).await?;
+                let readers = read::event_readers(followers(system, readers).await?, fill);
+                self.reads(system, readers).await
             }
             Load::Live { clients, rate } => {
-                let subscriber = leaders(&mut system, 1).await?.remove(0);
+                let subscriber = leaders(system, 1).await?.remove(0);
                 let workers =
-                    live::appenders(leaders(&mut system, clients).await?, subscriber, STREAMS)
-                        .await?;
-                self.appends(&mut system, workers, Pace::Open { rate })
-                    .await
+                    live::appenders(leaders(system, clients).await?, subscriber, STREAMS).await?;
+                self.appends(system, workers, Pace::Open { rate }).await
             }
-            Load::Failover { kills } => failover::measure(&mut system, kills).await,
+            Load::Failover => failover::measure(system, self.kills).await,
         }
+    }
+
+    /// Writes the data for a read, and returns how much it wrote.
+    async fn fill<S: System>(&self, system: &mut S, fill: Fill) -> anyhow::Result<Fill> {
+        let fill = fill.shrunk(self.shrink);
+        append::fill(leaders(system, fill.clients).await?, fill).await?;
+        Ok(fill)
     }
 
     /// Measures workers that append. Their unit is the event.
@@ -207,11 +232,17 @@ async fn followers<S: System>(system: &mut S, clients: usize) -> anyhow::Result<
 
 /// Returns the resources that the servers used for these units. All servers must be alive.
 fn servers<S: System>(system: &mut S, used: Usage, units: u64) -> anyhow::Result<Figures> {
+    let mut figures =
+        Figures::from([(Figure::CpuPerMillion, used.cpu_seconds * 1e6 / units as f64)]);
+    figures.extend(memory(system)?);
+    Ok(figures)
+}
+
+/// Returns the peak memory of a node, if it can be measured. All servers must be alive.
+fn memory<S: System>(system: &mut S) -> anyhow::Result<Option<(Figure, f64)>> {
     for process in system.processes() {
         process.check()?;
     }
-    let mut figures =
-        Figures::from([(Figure::CpuPerMillion, used.cpu_seconds * 1e6 / units as f64)]);
-    figures.extend(peak_memory_mb(system.processes())?.map(|memory| (Figure::MemoryMb, memory)));
-    Ok(figures)
+    let peak = peak_memory_mb(system.processes())?;
+    Ok(peak.map(|megabytes| (Figure::MemoryMb, megabytes)))
 }

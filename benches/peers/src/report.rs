@@ -2,37 +2,32 @@
 
 use std::fmt::Write as _;
 
+use crate::chart;
 use crate::contestant::Contestant;
 use crate::disk::Disk;
-use crate::results::{Results, RowResults, Spread, Verdict};
+use crate::results::{Change, Results, RowResults, Spread, Verdict};
 use crate::rows::{Bar, Claim, Figure, ROWS, Row};
 
-/// All figures that a row can have, in the order of the columns.
-const FIGURES: [Figure; 6] = [
-    Figure::Rate,
-    Figure::P50Ms,
-    Figure::P99Ms,
-    Figure::CpuPerMillion,
-    Figure::WrittenPerByte,
-    Figure::MemoryMb,
-];
-
-/// Returns the whole report.
+/// Returns the whole report. Its links expect the charts in the directory `charts`.
 pub(crate) fn markdown(results: &Results) -> String {
+    let rows: Vec<(&Row, &RowResults)> = ROWS
+        .iter()
+        .filter_map(|row| Some((row, results.row(row)?)))
+        .collect();
     let mut text = preamble(results);
-    text.push_str(&bars(results));
-    for row in ROWS {
-        if let Some(measured) = results.row(row) {
-            text.push_str(&details(row, measured));
-        }
+    text.push_str(&bars(&rows));
+    text.push_str(&changes(&rows));
+    text.push_str("\n### Results by workload\n");
+    for (row, measured) in rows {
+        text.push_str(&details(row, measured));
     }
     text
 }
 
 fn preamble(results: &Results) -> String {
     let mut text = format!(
-        "{}. {} rounds of {} s after {} s of warm-up; median (lowest–highest).\n\n",
-        results.machine, results.rounds, results.seconds, results.warm_up_seconds
+        "### Targets\n\n{}. Figures are medians (lowest–highest).\n\n",
+        results.machine
     );
     for (contestant, version) in &results.versions {
         let _ = writeln!(text, "- {}: {version}", contestant.title());
@@ -60,22 +55,21 @@ fn preamble(results: &Results) -> String {
 }
 
 /// Returns one line for each bar.
-fn bars(results: &Results) -> String {
+fn bars(rows: &[(&Row, &RowResults)]) -> String {
     let mut text =
-        "\n## Bars\n\n| row | figure | Annals | Annals ÷ peer | must | goal |\n|---|---|---:|---|---|---|\n".to_owned();
-    for row in ROWS {
-        let Some(measured) = results.row(row) else {
-            continue;
-        };
+        "\n| row | figure | Annals | Annals ÷ peer | must | goal |\n|---|---|---:|---|---|---|\n"
+            .to_owned();
+    for (row, measured) in rows {
         for bar in row.bars {
-            let own = measured.spread(Contestant::Annals, bar.figure);
+            let annals = measured.spread(Contestant::Annals, bar.figure);
+            let annals = annals.map(|annals| number(annals.median));
             let _ = writeln!(
                 text,
                 "| {} | {} | {} | {} | {} | {} |",
                 row.name,
                 figure_title(bar.figure, row.unit),
-                own.map_or_else(|| "–".to_owned(), |own| number(own.median)),
-                ratios(measured, row, bar),
+                cell(measured, Contestant::Annals, annals),
+                ratios(measured, bar),
                 judged(measured, bar.figure, bar.must),
                 judged(measured, bar.figure, bar.goal),
             );
@@ -84,17 +78,66 @@ fn bars(results: &Results) -> String {
     text
 }
 
-fn ratios(measured: &RowResults, row: &Row, bar: &Bar) -> String {
-    let others = row
-        .contestants
-        .iter()
-        .filter(|contestant| **contestant != Contestant::Annals);
-    let ratio = |other: &Contestant| {
-        measured
-            .ratio(*other, bar.figure)
-            .map(|ratio| format!("{} {ratio:.2}", other.title()))
-    };
-    others.filter_map(ratio).collect::<Vec<_>>().join(", ")
+/// Returns a system's value with a note if it was overloaded, or the reason why there is none.
+fn cell(measured: &RowResults, contestant: Contestant, value: Option<String>) -> String {
+    match value {
+        Some(value) if measured.overloaded_rounds(contestant) > 0 => {
+            format!("{value} (overloaded)")
+        }
+        Some(value) => value,
+        None if measured.failures.contains_key(&contestant) => "**failed**".to_owned(),
+        None => "–".to_owned(),
+    }
+}
+
+fn ratios(measured: &RowResults, bar: &Bar) -> String {
+    let mut ratios = Vec::new();
+    for other in measured.contestants() {
+        if matches!(other, Contestant::Annals | Contestant::Baseline) {
+            continue;
+        }
+        let ratio = measured.ratio(other, bar.figure);
+        let ratio = cell(measured, other, ratio.map(|ratio| format!("{ratio:.2}")));
+        ratios.push(format!("{} {ratio}", other.title()));
+    }
+    ratios.join(", ")
+}
+
+/// Compares Annals with the baseline in every figure that has a bar. Empty without a baseline.
+fn changes(rows: &[(&Row, &RowResults)]) -> String {
+    let mut lines = String::new();
+    for (row, measured) in rows {
+        if !measured.contestants().contains(&Contestant::Baseline) {
+            continue;
+        }
+        for figure in row.bars.iter().map(|bar| bar.figure) {
+            let value = |one| cell(measured, one, measured.spread(one, figure).map(spread));
+            let ratio = measured.ratio(Contestant::Baseline, figure);
+            let verdict = match measured.change(figure) {
+                Change::Better => "better",
+                Change::WithinSpread => "not worse than its spread",
+                Change::Worse => "**worse**",
+                Change::Unknown => "none: it needs two rounds of each",
+            };
+            let _ = writeln!(
+                lines,
+                "| {} | {} | {} | {} | {} | {verdict} |",
+                row.name,
+                figure_title(figure, row.unit),
+                value(Contestant::Baseline),
+                value(Contestant::Annals),
+                ratio.map_or_else(|| "–".to_owned(), |ratio| format!("{ratio:.2}")),
+            );
+        }
+    }
+    if lines.is_empty() {
+        return lines;
+    }
+    format!(
+        "\n### Compared with the baseline\n\n\
+         | row | figure | baseline | Annals | Annals ÷ baseline | verdict |\n\
+         |---|---|---:|---:|---:|---|\n{lines}"
+    )
 }
 
 fn judged(measured: &RowResults, figure: Figure, claims: &[Claim]) -> String {
@@ -131,40 +174,67 @@ fn claim_text(claim: Claim) -> String {
 
 /// Returns all figures of all systems of one row.
 fn details(row: &Row, measured: &RowResults) -> String {
-    let has = |figure: &Figure| {
-        row.contestants
-            .iter()
-            .any(|one| measured.spread(*one, *figure).is_some())
-    };
-    let figures: Vec<Figure> = FIGURES.into_iter().filter(has).collect();
-    let mut text = format!("\n## {}\n\n{}.\n\n| system |", row.name, row.title);
+    let mut text = format!("\n#### {}\n\n{}.\n", row.name, row.title);
+    let _ = writeln!(text, "{}", measured.conditions);
+    let figures = measured.figures();
+    for bar in row.bars {
+        if chart::svg(row, measured, bar.figure).is_some() {
+            let title = figure_title(bar.figure, row.unit);
+            let file = chart::file_name(row, bar.figure);
+            let _ = writeln!(text, "[Chart of {title}](charts/{file}).");
+        }
+    }
+
+    text.push_str("\n| system | rounds |");
     for figure in &figures {
         let _ = write!(text, " {} |", figure_title(*figure, row.unit));
     }
-    let _ = write!(text, "\n|---|{}\n", "---:|".repeat(figures.len()));
-    for contestant in row
-        .contestants
-        .iter()
-        .filter(|one| measured.0.contains_key(one))
-    {
-        let _ = write!(text, "| {} |", contestant.title());
+    let _ = write!(text, "\n|---|---:|{}\n", "---:|".repeat(figures.len()));
+    for contestant in measured.contestants() {
+        let rounds = rounds(measured, contestant);
+        let _ = write!(text, "| {} | {rounds} |", contestant.title());
         for figure in &figures {
             let cell = measured
-                .spread(*contestant, *figure)
+                .spread(contestant, *figure)
                 .map_or_else(|| "–".to_owned(), spread);
             let _ = write!(text, " {cell} |");
         }
         text.push('\n');
     }
+
+    // An error may continue with the log of a server, which only `results.json` keeps.
+    for (contestant, error) in &measured.failures {
+        let summary = error.lines().next().unwrap_or_default();
+        let _ = write!(text, "\n{} failed in {summary}\n", contestant.title());
+    }
     text
+}
+
+fn rounds(measured: &RowResults, contestant: Contestant) -> String {
+    if measured.failures.contains_key(&contestant) {
+        return "**failed**".to_owned();
+    }
+    let rounds = measured.round_count(contestant);
+    match measured.overloaded_rounds(contestant) {
+        0 => rounds.to_string(),
+        overloaded => format!("{rounds}, **overloaded** in {overloaded}"),
+    }
 }
 
 /// Returns the title of a figure, with its unit.
 pub(crate) fn figure_title(figure: Figure, unit: &str) -> String {
     match figure {
+        Figure::OfferedRate => format!("offered {unit}/s"),
         Figure::Rate => format!("{unit}/s"),
         Figure::P50Ms => "p50 ms".to_owned(),
         Figure::P99Ms => "p99 ms".to_owned(),
+        Figure::P999Ms => "p99.9 ms".to_owned(),
+        Figure::DeliveryP50Ms => "delivery p50 ms".to_owned(),
+        Figure::DeliveryP99Ms => "delivery p99 ms".to_owned(),
+        Figure::DeliveryP999Ms => "delivery p99.9 ms".to_owned(),
+        Figure::GroupP99Ms => "group p99 ms".to_owned(),
+        Figure::ReplayRate => "replayed events/s".to_owned(),
+        Figure::DrainMs => "drain ms".to_owned(),
         Figure::CpuPerMillion => format!("server CPU s per million {unit}"),
         Figure::WrittenPerByte => "bytes written per event byte".to_owned(),
         Figure::MemoryMb => "peak MB of a node".to_owned(),

@@ -3,7 +3,7 @@
 //! A row is one load on one kind of deployment. A bar is the value that Annals has to reach in one
 //! figure of a row: *must* for a release, *goal* for the work after it.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::contestant::Contestant::{
     self, Annals, AnnalsUnary, Etcd, Nats, Postgres, PostgresStandby, UmaDb,
@@ -37,7 +37,7 @@ pub(crate) enum Load {
     /// Appends at a fixed rate, each until a subscriber has seen it.
     Live { clients: usize, rate: f64 },
     /// The leader is killed, repeatedly.
-    Failover { kills: usize },
+    Failover,
     /// Readers read single events on the nodes that do not lead.
     LinearReads { fill: Fill, readers: usize },
 }
@@ -53,6 +53,14 @@ pub(crate) struct Fill {
 }
 
 impl Fill {
+    /// Returns it with fewer streams, but at least one for each client.
+    pub(crate) fn shrunk(self, divisor: usize) -> Self {
+        Self {
+            streams: (self.streams / divisor).max(self.clients),
+            ..self
+        }
+    }
+
     pub(crate) const fn stream_events(self) -> u64 {
         (self.appends * self.events) as u64
     }
@@ -62,14 +70,27 @@ impl Fill {
     }
 }
 
-/// One number of a measurement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+/// One number of a measurement. Tables list them in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Figure {
+    /// Appends per second that an open loop schedules.
+    OfferedRate,
     /// Throughput, in units per second.
     Rate,
     P50Ms,
     P99Ms,
+    P999Ms,
+    /// From the scheduled time of an append until a subscriber has its event.
+    DeliveryP50Ms,
+    DeliveryP99Ms,
+    DeliveryP999Ms,
+    /// The same until the member of a consumer group has it.
+    GroupP99Ms,
+    /// Events per second that all replaying readers receive together.
+    ReplayRate,
+    /// From the end of the schedule until all events are appended, delivered and projected.
+    DrainMs,
     /// Processor seconds of all servers per million units.
     CpuPerMillion,
     /// Bytes written by all servers per byte of event data.
@@ -78,7 +99,15 @@ pub(crate) enum Figure {
     MemoryMb,
 }
 
-/// A value that Annals has to reach.
+impl Figure {
+    /// True for throughputs, false for latencies and costs.
+    pub(crate) fn more_is_better(self) -> bool {
+        matches!(self, Self::OfferedRate | Self::Rate | Self::ReplayRate)
+    }
+}
+
+/// A value that Annals has to reach. Without claims, it only selects a figure for the summary and
+/// for a chart.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bar {
     pub(crate) figure: Figure,
@@ -100,20 +129,21 @@ pub(crate) enum Claim {
 use Claim::{AtLeast, AtMost, TimesAtLeast, TimesAtMost};
 
 const REPLICATED: &[Contestant] = &[Annals, Etcd, Nats, PostgresStandby];
+const SUBSCRIBABLE: &[Contestant] = &[Annals, Nats, PostgresStandby];
 const ALONE: &[Contestant] = &[Annals, Postgres, UmaDb];
 
 const fn bar(figure: Figure, must: &'static [Claim], goal: &'static [Claim]) -> Bar {
     Bar { figure, must, goal }
 }
 
-/// Bar for appends of one event, with any number of clients.
+/// Bar for appends of one event by many clients.
 const SINGLE_APPENDS: Bar = bar(
     Figure::Rate,
     &[
         TimesAtLeast(4.0, &[Etcd]),
         TimesAtLeast(1.0, &[PostgresStandby]),
     ],
-    &[TimesAtLeast(1.0, &[Nats])],
+    &[TimesAtLeast(5.0, &[Etcd]), TimesAtLeast(1.0, &[Nats])],
 );
 
 /// The rows, in the order in which they run.
@@ -159,7 +189,7 @@ pub(crate) const ROWS: &[Row] = &[
         bars: &[bar(
             Figure::P50Ms,
             &[TimesAtMost(0.5, Etcd)],
-            &[AtMost(0.6)],
+            &[TimesAtMost(1.0, PostgresStandby)],
         )],
     },
     Row {
@@ -241,7 +271,7 @@ pub(crate) const ROWS: &[Row] = &[
         bars: &[bar(
             Figure::Rate,
             &[TimesAtLeast(2.0, &[Nats])],
-            &[AtLeast(800_000.0)],
+            &[TimesAtLeast(1.5, &[PostgresStandby, UmaDb])],
         )],
     },
     Row {
@@ -269,7 +299,7 @@ pub(crate) const ROWS: &[Row] = &[
         name: "live",
         title: "From an append to a live subscriber, 1,000 appends a second",
         nodes: 3,
-        contestants: &[Annals, Nats, PostgresStandby],
+        contestants: SUBSCRIBABLE,
         load: Load::Live {
             clients: 64,
             rate: 1_000.0,
@@ -285,7 +315,7 @@ pub(crate) const ROWS: &[Row] = &[
         title: "The leader is killed: until the next append is acknowledged",
         nodes: 3,
         contestants: &[Annals, Etcd, Nats],
-        load: Load::Failover { kills: 10 },
+        load: Load::Failover,
         unit: "failovers",
         bars: &[
             bar(Figure::P50Ms, &[AtMost(1_000.0)], &[AtMost(400.0)]),

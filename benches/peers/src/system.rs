@@ -14,7 +14,7 @@ pub(crate) mod umadb;
 use std::future::Future;
 use std::path::PathBuf;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use uuid::Uuid;
@@ -33,11 +33,23 @@ pub(crate) const CLIENTS_PER_CONNECTION: usize = 16;
 #[derive(Clone, Debug)]
 pub(crate) struct Programs {
     pub(crate) annals: PathBuf,
+    /// Another `annals` program to compare with.
+    pub(crate) baseline: Option<PathBuf>,
     pub(crate) etcd: PathBuf,
     pub(crate) nats: PathBuf,
     /// The directory with `initdb`, `postgres` and `pg_basebackup`.
     pub(crate) postgres: PathBuf,
     pub(crate) umadb: PathBuf,
+}
+
+impl Programs {
+    /// Returns these programs with the baseline in the place of `annals`.
+    pub(crate) fn with_baseline(&self) -> anyhow::Result<Self> {
+        Ok(Self {
+            annals: self.baseline.clone().context("there is no baseline")?,
+            ..self.clone()
+        })
+    }
 }
 
 /// One event to append.

@@ -12,6 +12,7 @@ use crate::system::Programs;
 pub(crate) fn of(contestant: Contestant, programs: &Programs) -> anyhow::Result<String> {
     let program = match contestant {
         Contestant::Annals | Contestant::AnnalsUnary => programs.annals.clone(),
+        Contestant::Baseline => programs.with_baseline()?.annals,
         Contestant::Etcd => programs.etcd.clone(),
         Contestant::Nats => programs.nats.clone(),
         Contestant::Postgres | Contestant::PostgresStandby => programs.postgres.join("postgres"),
