@@ -8,6 +8,7 @@ mod append;
 mod batch;
 mod failover;
 mod live;
+mod mixed;
 mod read;
 
 use std::collections::BTreeMap;
@@ -139,6 +140,15 @@ impl Setup<'_> {
                 self.appends(system, workers, Pace::Open { rate }).await
             }
             Load::Failover => failover::measure(system, self.kills).await,
+            Load::Mixed {
+                history,
+                streams,
+                readers,
+            } => {
+                let history = self.fill(system, history).await?;
+                self.mixed(system, history.all_events(), streams, readers)
+                    .await
+            }
         }
     }
 

@@ -40,6 +40,13 @@ pub(crate) enum Load {
     Failover,
     /// Readers read single events on the nodes that do not lead.
     LinearReads { fill: Fill, readers: usize },
+    /// Appends at half of the maximum throughput to streams that have one subscriber each, while a
+    /// consumer group and two projections process them and readers replay the history.
+    Mixed {
+        history: Fill,
+        streams: usize,
+        readers: usize,
+    },
 }
 
 /// Data that is written before a read is measured: every stream gets this many appends of this many
@@ -308,6 +315,29 @@ pub(crate) const ROWS: &[Row] = &[
         bars: &[
             bar(Figure::P50Ms, &[AtMost(2.0)], &[AtMost(1.0)]),
             bar(Figure::P99Ms, &[AtMost(8.0)], &[AtMost(4.0)]),
+        ],
+    },
+    Row {
+        name: "mixed",
+        title: "Appends at half of the maximum, with 100 subscribers and 4 readers that replay",
+        nodes: 3,
+        contestants: SUBSCRIBABLE,
+        load: Load::Mixed {
+            history: Fill {
+                clients: 16,
+                streams: 1_000,
+                appends: 3,
+                events: 100,
+            },
+            streams: 100,
+            readers: 4,
+        },
+        unit: "appends",
+        bars: &[
+            bar(Figure::Rate, &[], &[]),
+            bar(Figure::P99Ms, &[], &[]),
+            bar(Figure::DeliveryP99Ms, &[], &[]),
+            bar(Figure::ReplayRate, &[], &[]),
         ],
     },
     Row {

@@ -13,6 +13,7 @@ pub(crate) mod umadb;
 
 use std::future::Future;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -28,6 +29,9 @@ pub(crate) const EVENT_TYPE: &str = "Measured";
 /// Number of clients that share one connection, if the protocol allows it: the figures are those of
 /// an application and not of one connection.
 pub(crate) const CLIENTS_PER_CONNECTION: usize = 16;
+
+/// Number of events that the member of a consumer group may have received and not acknowledged.
+pub(crate) const GROUP_IN_FLIGHT: u16 = 1_000;
 
 /// The programs of all systems.
 #[derive(Clone, Debug)]
@@ -86,9 +90,48 @@ impl Head {
     }
 }
 
+/// A count of events that another task can watch.
+#[derive(Debug, Default)]
+pub(crate) struct Progress(AtomicU64);
+
+impl Progress {
+    pub(crate) fn add(&self, events: u64) {
+        self.0.fetch_add(events, Ordering::Relaxed);
+    }
+
+    pub(crate) fn events(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// The parts of the mixed load that a system runs, besides appends and replays.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Parts {
+    pub(crate) subscribers: Subscribers,
+    /// It has [`Client::join_group`].
+    pub(crate) group: bool,
+    /// It has [`Client::create_projections`].
+    pub(crate) projections: bool,
+}
+
+/// The way in which the subscribers of single streams get their events.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Subscribers {
+    /// Each has its own subscription, from [`Client::subscribe_to_stream`].
+    PerStream,
+    /// The server cannot push one stream, so all share one subscription to the whole log.
+    Shared,
+}
+
 /// A running cluster. Dropping it ends it and removes its data.
 pub(crate) trait System: Sized {
     type Client: Client;
+
+    const MIXED: Parts = Parts {
+        subscribers: Subscribers::Shared,
+        group: false,
+        projections: false,
+    };
 
     /// Starts a fresh cluster and waits until it takes appends.
     async fn start(programs: &Programs, place: &Place, nodes: usize) -> anyhow::Result<Self>;
@@ -123,6 +166,15 @@ pub(crate) trait Client: Send + 'static {
     /// Reads this many events of the whole log, from the first one.
     fn read_all(&mut self, events: u64) -> impl Future<Output = anyhow::Result<()>> + Send;
 
+    /// Reads the first `events` of a log that is longer and still grows.
+    fn replay(
+        &mut self,
+        _events: u64,
+        _progress: &Progress,
+    ) -> impl Future<Output = anyhow::Result<()>> + Send {
+        async { bail!("no replay from this system is modelled") }
+    }
+
     /// Reads one event linearizably: everything that was acknowledged before is visible.
     fn read_linearizable(
         &mut self,
@@ -140,5 +192,48 @@ pub(crate) trait Client: Send + 'static {
         Self: Sized,
     {
         async { bail!("no subscription to this system is modelled") }
+    }
+
+    /// Like [`Client::subscribe`], for one stream that is still empty.
+    fn subscribe_to_stream(
+        self,
+        _stream: &str,
+    ) -> impl Future<Output = anyhow::Result<BoxStream<'static, anyhow::Result<Bytes>>>> + Send
+    where
+        Self: Sized,
+    {
+        async { bail!("this system has no subscription to one stream") }
+    }
+
+    /// Creates a consumer group and joins it as its only member, which acknowledges every event.
+    /// All events from now on belong to streams of this category.
+    fn join_group(
+        self,
+        _category: &str,
+    ) -> impl Future<Output = anyhow::Result<BoxStream<'static, anyhow::Result<Bytes>>>> + Send
+    where
+        Self: Sized,
+    {
+        async { bail!("this system has no consumer groups") }
+    }
+
+    /// Creates two projections that count the events of a category: one in total, and one for each
+    /// stream.
+    fn create_projections(
+        &mut self,
+        _category: &str,
+    ) -> impl Future<Output = anyhow::Result<()>> + Send {
+        async { bail!("this system has no projections") }
+    }
+
+    /// Waits until both projections reflect all acknowledged events, and checks their counts: the
+    /// total, and that of one stream.
+    fn check_projections(
+        &mut self,
+        _total: u64,
+        _stream: &str,
+        _stream_events: u64,
+    ) -> impl Future<Output = anyhow::Result<()>> + Send {
+        async { bail!("this system has no projections") }
     }
 }

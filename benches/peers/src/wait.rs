@@ -6,7 +6,10 @@ use anyhow::bail;
 
 use crate::process::Process;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Time limit for a wait.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// Pause between two attempts.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Calls `ask` until it returns no error.
 ///
@@ -33,6 +36,6 @@ pub(crate) async fn until<T>(
                 said.join("\n")
             );
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }

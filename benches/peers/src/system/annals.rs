@@ -4,8 +4,9 @@
 //! strings for every event would cost more than the work of the server.
 
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use annals_client::{Cursor, Group, Lifetime, NewGroup};
 use annals_proto::event_store::client::streams::append_req::proposed_message::MetadataEntry;
 use annals_proto::event_store::client::streams::read_req::Options;
 use annals_proto::event_store::client::streams::read_req::options::{
@@ -26,15 +27,30 @@ use tokio::net::TcpStream;
 use tonic::Streaming;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::metadata::MetadataValue;
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
 use super::grpc::{MESSAGE_BYTES_MAX, channels};
-use super::{EVENT_TYPE, Event, Head, Programs, System};
+use super::{
+    EVENT_TYPE, Event, GROUP_IN_FLIGHT, Head, Parts, Programs, Progress, Subscribers, System,
+};
 use crate::place::Place;
 use crate::process::{Farewell, Process};
-use crate::wait::until;
+use crate::wait::{PATIENCE, until};
+
+/// The projections of the mixed load.
+const TOTAL: &str = "total";
+const PER_STREAM: &str = "per-stream";
+
+/// The handlers of both projections.
+const COUNT: &str = "when({
+    $init: () => ({ events: 0 }),
+    $any: (state) => { state.events += 1; },
+})";
+
+/// Pause between two reads of a projection that is behind.
+const PROJECTION_POLL: Duration = Duration::from_millis(5);
 
 pub(crate) struct Annals {
     // Declared before its data, so that no process outlives the data.
@@ -45,6 +61,12 @@ pub(crate) struct Annals {
 
 impl System for Annals {
     type Client = AnnalsClient;
+
+    const MIXED: Parts = Parts {
+        subscribers: Subscribers::PerStream,
+        group: true,
+        projections: true,
+    };
 
     async fn start(programs: &Programs, place: &Place, nodes: usize) -> anyhow::Result<Self> {
         let data = place.directory()?;
@@ -159,6 +181,8 @@ async fn get(port: u16, path: &str) -> anyhow::Result<(u16, String)> {
 pub(crate) struct AnnalsClient {
     streams: StreamsClient<Channel>,
     reads: Grpc<Channel>,
+    /// For consumer groups and projections.
+    full: annals_client::Client,
 }
 
 impl AnnalsClient {
@@ -166,6 +190,7 @@ impl AnnalsClient {
         Self {
             streams: StreamsClient::new(channel.clone())
                 .max_decoding_message_size(MESSAGE_BYTES_MAX),
+            full: annals_client::Client::on_channel(channel.clone(), MetadataMap::new()),
             reads: Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX),
         }
     }
@@ -201,6 +226,64 @@ impl AnnalsClient {
             .await
             .context("a read failed")?
             .into_inner())
+    }
+
+    /// Reads at most `limit` events from the start of the log. Returns the number of all events,
+    /// and of those that the benchmark wrote.
+    async fn read_log(&mut self, limit: u64, progress: &Progress) -> anyhow::Result<(u64, u64)> {
+        let mut answers = self
+            .read::<OfAll>(all_options(CountOption::Count(limit)), false)
+            .await?;
+        let mut all = 0;
+        let mut ours = 0;
+        let mut last = None;
+        while let Some(event) = next_event(&mut answers).await? {
+            if last.is_some_and(|last| event.commit_position <= last) {
+                bail!("position {} came after {last:?}", event.commit_position);
+            }
+            last = Some(event.commit_position);
+            all += 1;
+            if is_ours(&event) {
+                ours += 1;
+                progress.add(1);
+            }
+        }
+        Ok((all, ours))
+    }
+
+    /// Subscribes, and waits for the confirmation.
+    async fn follow(
+        mut self,
+        options: Options,
+    ) -> anyhow::Result<BoxStream<'static, anyhow::Result<Bytes>>> {
+        let mut answers = self.read::<OfAll>(options, false).await?;
+        let first = answers.message().await?.unwrap_or_default();
+        anyhow::ensure!(first.confirmation.is_some(), "{first:?} for a confirmation");
+        let events = answers.filter_map(async |answer| match answer {
+            Err(status) => Some(Err(status.into())),
+            Ok(answer) => answer
+                .event
+                .and_then(|event| event.event)
+                .filter(is_ours)
+                .map(|event| Ok(event.data)),
+        });
+        Ok(events.boxed())
+    }
+
+    /// Waits until a projection has counted this many events in a partition.
+    async fn await_count(&self, name: &str, partition: &str, events: u64) -> anyhow::Result<()> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let state = self.full.projections().state(name, partition).await?;
+            let counted = state["events"].as_f64().unwrap_or_default();
+            if counted == events as f64 {
+                return Ok(());
+            }
+            if counted > events as f64 || Instant::now() > deadline {
+                bail!("projection {name} has counted {counted} events, not {events}");
+            }
+            tokio::time::sleep(PROJECTION_POLL).await;
+        }
     }
 }
 
@@ -252,19 +335,15 @@ impl super::Client for AnnalsClient {
     }
 
     async fn read_all(&mut self, events: u64) -> anyhow::Result<()> {
-        let mut answers = self
-            .read::<OfAll>(all_options(CountOption::Count(u64::from(u32::MAX))), false)
-            .await?;
-        let mut count = 0;
-        let mut last = None;
-        while let Some(event) = next_event(&mut answers).await? {
-            if last.is_some_and(|last| event.commit_position <= last) {
-                bail!("position {} came after {last:?}", event.commit_position);
-            }
-            last = Some(event.commit_position);
-            count += u64::from(is_ours(&event));
-        }
-        anyhow::ensure!(count == events, "{count} events were read, not {events}");
+        let limit = u64::from(u32::MAX);
+        let (_, ours) = self.read_log(limit, &Progress::default()).await?;
+        anyhow::ensure!(ours == events, "{ours} events were read, not {events}");
+        Ok(())
+    }
+
+    async fn replay(&mut self, events: u64, progress: &Progress) -> anyhow::Result<()> {
+        let (all, _) = self.read_log(events, progress).await?;
+        anyhow::ensure!(all == events, "{all} events were read, not {events}");
         Ok(())
     }
 
@@ -289,20 +368,76 @@ impl super::Client for AnnalsClient {
         Ok(())
     }
 
-    async fn subscribe(mut self) -> anyhow::Result<BoxStream<'static, anyhow::Result<Bytes>>> {
+    async fn subscribe(self) -> anyhow::Result<BoxStream<'static, anyhow::Result<Bytes>>> {
         let subscription = CountOption::Subscription(SubscriptionOptions {});
-        let mut answers = self.read::<OfAll>(all_options(subscription), false).await?;
-        let first = answers.message().await?.unwrap_or_default();
-        anyhow::ensure!(first.confirmation.is_some(), "{first:?} for a confirmation");
-        let events = answers.filter_map(async |answer| match answer {
-            Err(status) => Some(Err(status.into())),
-            Ok(answer) => answer
-                .event
-                .and_then(|event| event.event)
-                .filter(is_ours)
-                .map(|event| Ok(event.data)),
+        self.follow(all_options(subscription)).await
+    }
+
+    async fn subscribe_to_stream(
+        self,
+        stream: &str,
+    ) -> anyhow::Result<BoxStream<'static, anyhow::Result<Bytes>>> {
+        let options = Options {
+            stream_option: Some(StreamOption::Stream(StreamOptions {
+                stream_identifier: Some(identifier(stream)),
+                revision_option: Some(stream_options::RevisionOption::Start(Empty {})),
+            })),
+            count_option: Some(CountOption::Subscription(SubscriptionOptions {})),
+            ..unfiltered()
+        };
+        self.follow(options).await
+    }
+
+    async fn join_group(
+        self,
+        category: &str,
+    ) -> anyhow::Result<BoxStream<'static, anyhow::Result<Bytes>>> {
+        let group = Group {
+            source: "$all".to_owned(),
+            name: "compare".to_owned(),
+        };
+        let settings = NewGroup {
+            from: Cursor::End,
+            stream_prefixes: vec![format!("{category}-")],
+            ..NewGroup::default()
+        };
+        let groups = self.full.groups();
+        groups.create(&group, &settings).await?;
+        let consumer = groups.consume(&group, GROUP_IN_FLIGHT).await?;
+        let events = futures::stream::try_unfold(consumer, async |mut consumer| {
+            let message = consumer.next().await?;
+            consumer.ack(&message).await?;
+            let event = message.resolved.event.context("a message without event")?;
+            anyhow::Ok(Some((event.data, consumer)))
         });
         Ok(events.boxed())
+    }
+
+    async fn create_projections(&mut self, category: &str) -> anyhow::Result<()> {
+        let source = format!("fromCategory('{category}')");
+        let scripts = [
+            (TOTAL, format!("{source}.{COUNT}")),
+            (PER_STREAM, format!("{source}.foreachStream().{COUNT}")),
+        ];
+        for (name, script) in scripts {
+            let lifetime = Lifetime::Continuous {
+                name: name.to_owned(),
+                emit: false,
+                track_emitted_streams: false,
+            };
+            self.full.projections().create(&lifetime, &script).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_projections(
+        &mut self,
+        total: u64,
+        stream: &str,
+        stream_events: u64,
+    ) -> anyhow::Result<()> {
+        self.await_count(TOTAL, "", total).await?;
+        self.await_count(PER_STREAM, stream, stream_events).await
     }
 }
 

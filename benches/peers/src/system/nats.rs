@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use async_nats::jetstream::consumer::{DeliverPolicy, push};
+use async_nats::jetstream::consumer::{AckPolicy, DeliverPolicy, pull, push};
 use async_nats::jetstream::context::{Context, ContextBuilder};
 use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::stream::{Config, StorageType, Stream};
@@ -17,13 +17,20 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use tempfile::TempDir;
+use tokio::time::timeout;
 
-use super::{CLIENTS_PER_CONNECTION, Client, Event, Head, Programs, System};
+use super::{
+    CLIENTS_PER_CONNECTION, Client, Event, GROUP_IN_FLIGHT, Head, Parts, Programs, Progress,
+    Subscribers, System,
+};
 use crate::place::Place;
 use crate::process::{Farewell, Process};
 use crate::wait::until;
 
 const STREAM: &str = "events";
+
+/// Time limit for one request while waiting for a leader. Without a leader, nobody responds.
+const ATTEMPT: Duration = Duration::from_millis(500);
 
 pub(crate) struct Nats {
     processes: Vec<Process>,
@@ -33,6 +40,12 @@ pub(crate) struct Nats {
 
 impl System for Nats {
     type Client = NatsClient;
+
+    const MIXED: Parts = Parts {
+        subscribers: Subscribers::PerStream,
+        group: true,
+        projections: false,
+    };
 
     async fn start(programs: &Programs, place: &Place, nodes: usize) -> anyhow::Result<Self> {
         let data = place.directory()?;
@@ -79,10 +92,8 @@ impl System for Nats {
         };
         let port = this.ports[0];
         until("JetStream has a stream", &mut this.processes, async || {
-            jetstream(port)
-                .await?
-                .get_or_create_stream(config(nodes))
-                .await?;
+            let context = jetstream(port).await?;
+            timeout(ATTEMPT, context.get_or_create_stream(config(nodes))).await??;
             Ok(())
         })
         .await?;
@@ -103,12 +114,9 @@ impl System for Nats {
             "the JetStream stream has a leader and all replicas",
             &mut self.processes,
             async || {
-                let info = jetstream(ports[0])
-                    .await?
-                    .get_stream_no_info(STREAM)
-                    .await?
-                    .get_info()
-                    .await?;
+                let context = jetstream(ports[0]).await?;
+                let stream = context.get_stream_no_info(STREAM).await?;
+                let info = timeout(ATTEMPT, stream.get_info()).await??;
                 let cluster = info.cluster.context("no cluster in the stream's info")?;
                 anyhow::ensure!(
                     cluster.replicas.len() + 1 == ports.len()
@@ -172,11 +180,17 @@ pub(crate) struct NatsClient {
 }
 
 impl NatsClient {
-    /// Returns the messages of a new ordered consumer, which needs no acknowledgements.
-    async fn consume(&self, deliver_policy: DeliverPolicy) -> anyhow::Result<push::Ordered> {
+    /// Returns the messages of a new ordered consumer, which needs no acknowledgements. An empty
+    /// filter selects all subjects.
+    async fn consume(
+        &self,
+        deliver_policy: DeliverPolicy,
+        filter_subject: String,
+    ) -> anyhow::Result<push::Ordered> {
         let config = push::OrderedConfig {
             deliver_subject: self.context.client().new_inbox(),
             deliver_policy,
+            filter_subject,
             ..push::OrderedConfig::default()
         };
         let consumer = self
@@ -185,6 +199,27 @@ impl NatsClient {
             .await
             .context("no consumer")?;
         Ok(consumer.messages().await?)
+    }
+
+    /// Reads the first `events` messages, and returns the number of messages after them.
+    async fn read_prefix(&self, events: u64, progress: &Progress) -> anyhow::Result<u64> {
+        let mut messages = self.consume(DeliverPolicy::All, String::new()).await?;
+        let mut last = 0;
+        let mut remaining = 0;
+        for _ in 0..events {
+            let message = messages.next().await.context("the consumer ended")??;
+            let info = message.info().map_err(anyhow::Error::from_boxed)?;
+            anyhow::ensure!(
+                info.stream_sequence > last,
+                "sequence {} came after {last}",
+                info.stream_sequence
+            );
+            anyhow::ensure!(!message.payload.is_empty(), "a message without a payload");
+            last = info.stream_sequence;
+            remaining = info.pending;
+            progress.add(1);
+        }
+        Ok(remaining)
     }
 }
 
@@ -243,31 +278,50 @@ impl Client for NatsClient {
     }
 
     async fn read_all(&mut self, events: u64) -> anyhow::Result<()> {
-        let mut messages = self.consume(DeliverPolicy::All).await?;
-        let mut pending = events;
-        let mut last = 0;
-        while pending > 0 {
-            let message = messages.next().await.context("the consumer ended")??;
-            let info = message.info().map_err(anyhow::Error::from_boxed)?;
-            anyhow::ensure!(
-                info.stream_sequence > last,
-                "sequence {} came after {last}",
-                info.stream_sequence
-            );
-            anyhow::ensure!(!message.payload.is_empty(), "a message without a payload");
-            last = info.stream_sequence;
-            pending -= 1;
-            anyhow::ensure!(
-                pending > 0 || info.pending == 0,
-                "more than {events} messages"
-            );
-        }
+        let remaining = self.read_prefix(events, &Progress::default()).await?;
+        anyhow::ensure!(remaining == 0, "more than {events} messages");
+        Ok(())
+    }
+
+    async fn replay(&mut self, events: u64, progress: &Progress) -> anyhow::Result<()> {
+        self.read_prefix(events, progress).await?;
         Ok(())
     }
 
     async fn subscribe(self) -> anyhow::Result<BoxStream<'static, anyhow::Result<Bytes>>> {
-        let messages = self.consume(DeliverPolicy::New).await?;
+        let messages = self.consume(DeliverPolicy::New, String::new()).await?;
         Ok(messages.map(|message| Ok(message?.payload.clone())).boxed())
+    }
+
+    async fn subscribe_to_stream(
+        self,
+        stream: &str,
+    ) -> anyhow::Result<BoxStream<'static, anyhow::Result<Bytes>>> {
+        let messages = self.consume(DeliverPolicy::New, subject(stream)).await?;
+        Ok(messages.map(|message| Ok(message?.payload.clone())).boxed())
+    }
+
+    async fn join_group(
+        self,
+        _category: &str,
+    ) -> anyhow::Result<BoxStream<'static, anyhow::Result<Bytes>>> {
+        let config = pull::Config {
+            durable_name: Some("compare".to_owned()),
+            deliver_policy: DeliverPolicy::New,
+            ack_policy: AckPolicy::Explicit,
+            max_ack_pending: GROUP_IN_FLIGHT.into(),
+            ..pull::Config::default()
+        };
+        let consumer = self.events.create_consumer(config).await?;
+        let batches = consumer
+            .stream()
+            .max_messages_per_batch(GROUP_IN_FLIGHT.into());
+        let events = batches.messages().await?.then(async |message| {
+            let message = message?;
+            message.ack().await.map_err(anyhow::Error::from_boxed)?;
+            Ok(message.payload.clone())
+        });
+        Ok(events.boxed())
     }
 }
 

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use tokio_postgres::{NoTls, Statement};
 use uuid::Uuid;
 
-use super::{Client, EVENT_TYPE, Event, Head, Programs, System};
+use super::{Client, EVENT_TYPE, Event, Head, Programs, Progress, System};
 use crate::place::Place;
 use crate::process::{Farewell, Process, output};
 use crate::wait::until;
@@ -262,6 +262,33 @@ impl PostgresClient {
         };
         Ok(Self { client, statements })
     }
+
+    /// Reads pages from the start of the log until it has `limit` events or reaches the end.
+    /// Returns the number of events.
+    async fn read_log(&self, limit: u64, progress: &Progress) -> anyhow::Result<u64> {
+        let mut count = 0;
+        let mut last = 0;
+        while count < limit {
+            let rows = self
+                .client
+                .query(&self.statements.read_all, &[&last, &PAGE])
+                .await?;
+            if rows.is_empty() {
+                break;
+            }
+            for row in &rows {
+                let (position, data): (i64, &[u8]) = (row.get(0), row.get(5));
+                anyhow::ensure!(
+                    position > last && !data.is_empty(),
+                    "position {position} came after {last}"
+                );
+                last = position;
+            }
+            count += rows.len() as u64;
+            progress.add(rows.len() as u64);
+        }
+        Ok(count)
+    }
 }
 
 /// Parameters of an append: the stream, its revision before (-1 for none) and after, the type, the
@@ -351,34 +378,24 @@ impl Client for PostgresClient {
     }
 
     async fn read_all(&mut self, events: u64) -> anyhow::Result<()> {
-        let mut count = 0;
-        let mut last = 0;
-        loop {
-            let rows = self
-                .client
-                .query(&self.statements.read_all, &[&last, &PAGE])
-                .await?;
-            if rows.is_empty() {
-                break;
-            }
-            for row in &rows {
-                let (position, data): (i64, &[u8]) = (row.get(0), row.get(5));
-                anyhow::ensure!(
-                    position > last && !data.is_empty(),
-                    "position {position} came after {last}"
-                );
-                last = position;
-                count += 1;
-            }
-        }
+        let count = self.read_log(u64::MAX, &Progress::default()).await?;
         anyhow::ensure!(count == events, "{count} events were read, not {events}");
         Ok(())
     }
 
+    async fn replay(&mut self, events: u64, progress: &Progress) -> anyhow::Result<()> {
+        let count = self.read_log(events, progress).await?;
+        anyhow::ensure!(count >= events, "{count} events were read, not {events}");
+        Ok(())
+    }
+
     async fn subscribe(self) -> anyhow::Result<BoxStream<'static, anyhow::Result<Bytes>>> {
+        // No append is in flight yet, so there is no gap before the last position.
+        let last = "select coalesce(max(position), 0) from events";
+        let complete = self.client.query_one(last, &[]).await?.get(0);
         let poll = Poll {
             client: self,
-            complete: 0,
+            complete,
             beyond: BTreeSet::new(),
         };
         let pages = futures::stream::try_unfold(poll, async |mut poll| {
