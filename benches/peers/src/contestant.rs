@@ -16,6 +16,10 @@ pub(crate) enum Contestant {
     AnnalsUnary,
     Etcd,
     Nats,
+    /// Without an fsync before the acknowledgement, which is its default.
+    Kafka,
+    /// With `flush.messages=1`.
+    KafkaFsync,
     /// With a synchronous standby.
     PostgresStandby,
     /// A single node.
@@ -43,6 +47,8 @@ impl Contestant {
             Self::Annals => "Annals",
             Self::AnnalsUnary => "Annals, unary",
             Self::Baseline => "Annals, baseline",
+            Self::Kafka => "Kafka",
+            Self::KafkaFsync => "Kafka + fsync",
             Self::Etcd => "etcd",
             Self::Nats => "NATS JetStream",
             Self::Postgres => "PostgreSQL",

@@ -25,6 +25,7 @@ mod usage;
 mod versions;
 mod wait;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
@@ -62,6 +63,9 @@ struct Arguments {
     baseline: Option<PathBuf>,
     #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
+    /// Directory with the JAR files of Kafka.
+    #[arg(long, default_value = "/opt/kafka/libs")]
+    kafka: PathBuf,
     #[arg(long, default_value = "nats-server")]
     nats: PathBuf,
     /// Directory with PostgreSQL's programs.
@@ -87,6 +91,9 @@ struct Arguments {
     /// Seconds of warm-up before each measurement.
     #[arg(long, default_value_t = 2)]
     warm_up: u64,
+    /// Seconds of load for the JVMs of Kafka, once before its first measurement.
+    #[arg(long, default_value_t = 180)]
+    kafka_warm_up: u64,
     /// Number of times that the row `failover` kills the leader.
     #[arg(long, default_value_t = 10, value_parser = positive())]
     kills: usize,
@@ -149,6 +156,7 @@ async fn compare(arguments: Arguments) -> anyhow::Result<()> {
         results.machine == versions::machine()?,
         "the results to keep are from another machine"
     );
+    let kafka = Cell::new(None);
     let setup = Setup {
         programs: &programs,
         place: &place,
@@ -156,6 +164,8 @@ async fn compare(arguments: Arguments) -> anyhow::Result<()> {
         measure: Duration::from_secs(arguments.seconds),
         kills: arguments.kills,
         shrink: arguments.shrink,
+        kafka: &kafka,
+        kafka_warm_up: Duration::from_secs(arguments.kafka_warm_up),
     };
 
     let mut versions = BTreeMap::new();
@@ -240,7 +250,7 @@ async fn measure_guarded(
     contestant: Contestant,
 ) -> anyhow::Result<Figures> {
     // The mixed load first measures the maximum throughput, which takes less than the load itself.
-    let planned = 2 * (setup.warm_up + setup.measure);
+    let planned = 2 * (setup.warm_up + setup.measure) + setup.kafka_warm_up;
     let measurement = AssertUnwindSafe(setup.measure(row, contestant)).catch_unwind();
     tokio::time::timeout(planned + OVERRUN_MAX, measurement)
         .await
@@ -258,6 +268,11 @@ fn conditions(row: &Row, arguments: &Arguments) -> String {
             arguments.seconds, arguments.warm_up
         ),
     };
+    let contestants = contestants(row, arguments);
+    if contestants.contains(&Contestant::Kafka) || contestants.contains(&Contestant::KafkaFsync) {
+        let seconds = arguments.kafka_warm_up;
+        text += &format!(" Kafka's JVMs were warmed up for {seconds} s.");
+    }
     if arguments.shrink > 1 {
         text += &format!(" **Data for reads was divided by {}.**", arguments.shrink);
     }
@@ -307,6 +322,7 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
             .map_or_else(|| beside("annals"), Ok)?,
         baseline: arguments.baseline.clone(),
         etcd: arguments.etcd.clone(),
+        kafka: arguments.kafka.clone(),
         nats: arguments.nats.clone(),
         postgres: arguments.postgres.clone(),
         umadb: arguments.umadb.clone(),

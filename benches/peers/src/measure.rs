@@ -7,10 +7,12 @@
 mod append;
 mod batch;
 mod failover;
+mod kafka;
 mod live;
 mod mixed;
 mod read;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,6 +25,7 @@ use crate::place::Place;
 use crate::rows::{Figure, Fill, Load, Row};
 use crate::system::annals::Annals;
 use crate::system::etcd::Etcd;
+use crate::system::kafka::{Flush, Kafka};
 use crate::system::nats::Nats;
 use crate::system::postgres::Postgres;
 use crate::system::umadb::UmaDb;
@@ -48,6 +51,10 @@ pub(crate) struct Setup<'a> {
     pub(crate) kills: usize,
     /// Divisor for the amount of data that is written before a read is measured.
     pub(crate) shrink: usize,
+    /// The suspended Kafka cluster, once a measurement has started it.
+    pub(crate) kafka: &'a Cell<Option<Kafka>>,
+    /// Duration of the load that warms up the JVMs of a new Kafka cluster.
+    pub(crate) kafka_warm_up: Duration,
 }
 
 impl Setup<'_> {
@@ -78,6 +85,8 @@ impl Setup<'_> {
                 };
                 baseline.on_annals(row).await
             }
+            Contestant::Kafka => self.on_kafka(row, Flush::Background).await,
+            Contestant::KafkaFsync => self.on_kafka(row, Flush::EveryMessage).await,
             Contestant::AnnalsUnary => {
                 self.on::<Annals>(
                     row.nodes,

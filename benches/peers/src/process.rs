@@ -61,6 +61,11 @@ impl Process {
         Ok(())
     }
 
+    /// Sends a signal to the server itself, not to its group.
+    pub(crate) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
+        Ok(kill_process(Pid::from_child(&self.child), signal)?)
+    }
+
     /// Starts it again with the same arguments, on the same data.
     pub(crate) fn restart(&mut self) -> anyhow::Result<()> {
         self.child = self

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::contestant::Contestant::{
-    self, Annals, AnnalsUnary, Etcd, Nats, Postgres, PostgresStandby, UmaDb,
+    self, Annals, AnnalsUnary, Etcd, Kafka, KafkaFsync, Nats, Postgres, PostgresStandby, UmaDb,
 };
 
 /// One load, for every system that supports it.
@@ -135,8 +135,8 @@ pub(crate) enum Claim {
 
 use Claim::{AtLeast, AtMost, TimesAtLeast, TimesAtMost};
 
-const REPLICATED: &[Contestant] = &[Annals, Etcd, Nats, PostgresStandby];
-const SUBSCRIBABLE: &[Contestant] = &[Annals, Nats, PostgresStandby];
+const REPLICATED: &[Contestant] = &[Annals, Etcd, Nats, Kafka, KafkaFsync, PostgresStandby];
+const SUBSCRIBABLE: &[Contestant] = &[Annals, Nats, Kafka, KafkaFsync, PostgresStandby];
 const ALONE: &[Contestant] = &[Annals, Postgres, UmaDb];
 
 const fn bar(figure: Figure, must: &'static [Claim], goal: &'static [Claim]) -> Bar {
@@ -219,7 +219,15 @@ pub(crate) const ROWS: &[Row] = &[
         name: "append-3-16x100",
         title: "Replicated, 16 clients, 100 events per append",
         nodes: 3,
-        contestants: &[Annals, Etcd, Nats, PostgresStandby, Postgres],
+        contestants: &[
+            Annals,
+            Etcd,
+            Nats,
+            Kafka,
+            KafkaFsync,
+            PostgresStandby,
+            Postgres,
+        ],
         load: Load::Append {
             clients: 16,
             events: 100,
@@ -267,7 +275,7 @@ pub(crate) const ROWS: &[Row] = &[
         name: "catch-up",
         title: "One consumer reads 1,000,000 events from the start",
         nodes: 3,
-        contestants: &[Annals, Etcd, Nats, PostgresStandby, UmaDb],
+        contestants: &[Annals, Etcd, Nats, Kafka, PostgresStandby, UmaDb],
         load: Load::CatchUp(Fill {
             clients: 16,
             streams: 1_000,

@@ -7,6 +7,7 @@
 pub(crate) mod annals;
 pub(crate) mod etcd;
 mod grpc;
+pub(crate) mod kafka;
 pub(crate) mod nats;
 pub(crate) mod postgres;
 pub(crate) mod umadb;
@@ -40,6 +41,8 @@ pub(crate) struct Programs {
     /// Another `annals` program to compare with.
     pub(crate) baseline: Option<PathBuf>,
     pub(crate) etcd: PathBuf,
+    /// The directory with the JAR files of Kafka.
+    pub(crate) kafka: PathBuf,
     pub(crate) nats: PathBuf,
     /// The directory with `initdb`, `postgres` and `pg_basebackup`.
     pub(crate) postgres: PathBuf,

@@ -6,13 +6,14 @@ use anyhow::Context;
 
 use crate::contestant::Contestant;
 use crate::process::output;
-use crate::system::Programs;
+use crate::system::{Programs, kafka};
 
 /// Returns the version that the system's server reports, in one line.
 pub(crate) fn of(contestant: Contestant, programs: &Programs) -> anyhow::Result<String> {
     let program = match contestant {
         Contestant::Annals | Contestant::AnnalsUnary => programs.annals.clone(),
         Contestant::Baseline => programs.with_baseline()?.annals,
+        Contestant::Kafka | Contestant::KafkaFsync => return kafka::version(programs),
         Contestant::Etcd => programs.etcd.clone(),
         Contestant::Nats => programs.nats.clone(),
         Contestant::Postgres | Contestant::PostgresStandby => programs.postgres.join("postgres"),
