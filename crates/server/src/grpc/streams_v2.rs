@@ -270,7 +270,7 @@ impl Service {
         mut permit: Permit,
         writing: &mut Writing,
     ) -> Result<Result<Appended, Rejection>, Failure> {
-        let EventBuffer { events, held, .. } = events;
+        let (events, held) = events.finish();
         writing.count(&events);
         let append = Append {
             targets: draft.targets,

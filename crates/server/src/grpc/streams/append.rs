@@ -126,7 +126,7 @@ async fn receive(
         }
     }
     writing.count(&events.events);
-    let EventBuffer { events, held, .. } = events;
+    let (events, held) = events.finish();
     Ok((
         Command::Append(Append::single(stream, expected, events)),
         held,
@@ -145,7 +145,7 @@ pub(crate) struct EventBuffer {
     /// The events received so far.
     pub(crate) events: Vec<Event>,
     /// The memory that they hold.
-    pub(crate) held: Held,
+    held: Held,
     bytes: usize,
     bytes_max: usize,
 }
@@ -187,6 +187,12 @@ impl EventBuffer {
         budget.take(&mut self.held, size + EVENT_OVERHEAD).await?;
         self.events.push(event);
         Ok(())
+    }
+
+    /// Returns the events of a complete append, and the memory to hold until its outcome.
+    pub(crate) fn finish(mut self) -> (Vec<Event>, Held) {
+        self.held.release_unused();
+        (self.events, self.held)
     }
 }
 

@@ -286,10 +286,11 @@ impl Call {
             stream,
             expected,
             deadline,
-            events: EventBuffer { events, held, .. },
+            events,
             ..
         } = batch;
         let patience = context.log.patience(deadline);
+        let (events, held) = events.finish();
         let ticket = self.pipeline.next_ticket();
         let command = Command::Append(Append::single(stream, expected, events));
         let mut permit = context.overload.admit(self.flow.clone());

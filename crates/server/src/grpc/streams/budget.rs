@@ -8,6 +8,10 @@
 //! Appends that each hold part of a share could deadlock. One append per account at a time
 //! therefore has the *overdraft*: it leaves the share and may grow to the maximum size. The first
 //! bytes of each append have a separate share, so that small appends do not wait for large ones.
+//!
+//! A small append waits for that share at most once, for all that it can still need. If each event
+//! waited separately, the share would fill up with half-received appends under overload, and only
+//! the one with the overdraft could finish.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,6 +57,21 @@ impl Held {
         }
     }
 
+    /// Releases what was reserved for events that did not come.
+    pub(crate) fn release_unused(&mut self) {
+        let used = self.used();
+        if let Some(reserved) = &mut self.as_small {
+            drop(reserved.split(reserved.num_permits().saturating_sub(used)));
+        }
+    }
+
+    /// Returns the bytes of the events so far.
+    fn used(&self) -> usize {
+        self.of_node
+            .as_ref()
+            .map_or(0, OwnedSemaphorePermit::num_permits)
+    }
+
     /// Takes bytes from the account's share, or else the overdraft.
     async fn take_from_share(&mut self, bytes: u32, timeout: Duration) -> Result<(), Failure> {
         let Some(share) = &self.share else {
@@ -61,15 +80,19 @@ impl Held {
         if self.overdraft.is_some() {
             return Ok(());
         }
-        let total = self
-            .of_node
+        let total = self.used() + bytes as usize;
+        let reserved = self
+            .as_small
             .as_ref()
-            .map_or(0, OwnedSemaphorePermit::num_permits)
-            + bytes as usize;
-        let (free, taken) = if total <= SMALL_BYTES {
-            (&share.small_appends, &mut self.as_small)
+            .map_or(0, OwnedSemaphorePermit::num_permits);
+        if total <= reserved {
+            return Ok(());
+        }
+        let (free, taken, bytes_if_waiting) = if total <= SMALL_BYTES {
+            let rest = u32::try_from(SMALL_BYTES - reserved).expect("at most 64 KiB");
+            (&share.small_appends, &mut self.as_small, rest)
         } else {
-            (&share.large_appends, &mut self.as_large)
+            (&share.large_appends, &mut self.as_large, bytes)
         };
         if let Ok(permit) = free.clone().try_acquire_many_owned(bytes) {
             merge(taken, permit);
@@ -78,7 +101,7 @@ impl Held {
         tokio::select! {
             biased; // the overdraft frees the share for others
             Ok(overdraft) = share.overdraft.clone().acquire_owned() => self.overdraft = Some(overdraft),
-            Ok(permit) = free.clone().acquire_many_owned(bytes) => merge(taken, permit),
+            Ok(permit) = free.clone().acquire_many_owned(bytes_if_waiting) => merge(taken, permit),
             () = tokio::time::sleep(timeout) => return Err(Failure::Overloaded),
         }
         if self.overdraft.is_some() {
@@ -146,6 +169,39 @@ pub(crate) fn append_bytes_max(config: &Config) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::shares::ShareSizes;
+
+    /// Receives an append of 32 KiB in 16 events, and holds its memory for a commit of 10 ms.
+    async fn append(budget: Budget, share: Arc<AccountShare>) {
+        let mut held = Held::within(Some(share));
+        for _ in 0..16 {
+            budget.take(&mut held, 2_048).await.expect("in time");
+            tokio::task::yield_now().await;
+        }
+        held.release_unused();
+        let kept = held.as_small.as_ref();
+        assert!(kept.is_none_or(|kept| kept.num_permits() == 16 * 2_048));
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn appends_that_exceed_their_share_together_still_commit_many_at_a_time() {
+        let sizes = ShareSizes {
+            small_append_bytes: 16 * SMALL_BYTES,
+            ..ShareSizes::of(&Config::default())
+        };
+        let share = Arc::new(AccountShare::new(sizes));
+        let budget = Budget::new(1 << 30, Duration::from_secs(60));
+        let started = tokio::time::Instant::now();
+        let appends = (0..2_000).map(|_| tokio::spawn(append(budget.clone(), share.clone())));
+        for appended in futures::future::join_all(appends).await {
+            appended.expect("no append failed");
+        }
+
+        // One at a time, they would take 20 s. Sixteen at a time would take 1.25 s.
+        assert!(started.elapsed() < Duration::from_secs(4));
+        assert_eq!(share.small_appends.available_permits(), 16 * SMALL_BYTES);
+    }
 
     #[tokio::test]
     async fn waiting_for_memory_times_out() {
