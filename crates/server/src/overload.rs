@@ -50,6 +50,9 @@ pub(crate) const BACKLOG_COST_MIN: u64 = 1024 * 1024;
 /// stalled uploads add to the backlog and to the latency, but put no load on the cluster.
 const SUBMITTED_COST_MIN: u64 = BACKLOG_COST_MIN / 2;
 
+/// A larger append can take several round trips to upload.
+const SMALL_APPEND_COST_MAX: u64 = 64 * 1024;
+
 /// The limit is lifted when it has not affected any append for this long. Clients whose
 /// rejections are delayed must have had time to return.
 const RECOVERY: Duration = REJECTION_DELAY_MAX.saturating_add(Duration::from_secs(1));
@@ -369,6 +372,18 @@ impl Permit {
         usage.latest_bytes = bytes as u64;
         self.cost = cost;
         self.stage = Stage::Submitted;
+    }
+
+    /// Removes the upload of a large append from its latency, because a slow network says nothing
+    /// about this node's load. Its wait for memory still counts. Call it after [`Permit::submit`].
+    ///
+    /// A small append arrives in one piece, so all of its time counts, including that in the queues
+    /// of its connection.
+    pub(crate) fn exclude_upload(&mut self, waited_for_memory: Duration) {
+        if self.cost > SMALL_APPEND_COST_MAX {
+            let now = Instant::now();
+            self.arrived = now.checked_sub(waited_for_memory).unwrap_or(now);
+        }
     }
 
     /// Releases the permit of an append for which the log has returned this result.

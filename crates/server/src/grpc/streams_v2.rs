@@ -278,6 +278,7 @@ impl Service {
         };
         let command = Command::Append(append);
         permit.submit(command.encoded_len());
+        permit.exclude_upload(held.waited());
         let outcome = self
             .context
             .log

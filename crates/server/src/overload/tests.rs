@@ -152,6 +152,27 @@ async fn slow_and_stalled_uploads_are_not_overload() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn large_appends_are_slow_if_they_wait_for_memory_but_not_if_their_upload_is() {
+    for (waited_for_memory, is_overload) in [(Duration::ZERO, false), (2 * TARGET, true)] {
+        let model = Model::new(TARGET);
+        let _stalled = stalled_calls(&model);
+        for _ in 0..10 {
+            let Ok(mut upload) = model.overload.try_admit(account("uploader")) else {
+                break;
+            };
+            tokio::time::advance(2 * TARGET).await;
+            upload.submit(600 * 1024);
+            upload.exclude_upload(waited_for_memory);
+            upload.finish(&Ok(()));
+            if model.overload.is_overloaded() {
+                break;
+            }
+        }
+        assert_eq!(model.overload.is_overloaded(), is_overload);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn stalled_uploads_do_not_prolong_an_overload() {
     let mut model = Model::new(TARGET);
     model.run(4, percent(300)).await;

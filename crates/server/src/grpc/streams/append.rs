@@ -58,6 +58,7 @@ pub(super) async fn append(
     let result = match received {
         Ok((command, held)) => {
             permit.submit(command.encoded_len());
+            permit.exclude_upload(held.waited());
             let outcome = context
                 .log
                 .append(&caller, command, route, context.log.patience(deadline))

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use annals_log::Failure;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use crate::config::Config;
 use crate::limits::shares::AccountShare;
@@ -46,6 +47,7 @@ pub(crate) struct Held {
     as_small: Option<OwnedSemaphorePermit>,
     as_large: Option<OwnedSemaphorePermit>,
     overdraft: Option<OwnedSemaphorePermit>,
+    waited: Duration,
 }
 
 impl Held {
@@ -55,6 +57,11 @@ impl Held {
             share,
             ..Held::default()
         }
+    }
+
+    /// Returns the time that the append has waited for memory.
+    pub(crate) fn waited(&self) -> Duration {
+        self.waited
     }
 
     /// Releases what was reserved for events that did not come.
@@ -98,12 +105,14 @@ impl Held {
             merge(taken, permit);
             return Ok(());
         }
+        let started = Instant::now();
         tokio::select! {
             biased; // the overdraft frees the share for others
             Ok(overdraft) = share.overdraft.clone().acquire_owned() => self.overdraft = Some(overdraft),
             Ok(permit) = free.clone().acquire_many_owned(bytes_if_waiting) => merge(taken, permit),
             () = tokio::time::sleep(timeout) => return Err(Failure::Overloaded),
         }
+        self.waited += started.elapsed();
         if self.overdraft.is_some() {
             self.as_small = None;
             self.as_large = None;
@@ -146,15 +155,15 @@ impl Budget {
         held.take_from_share(count, self.timeout).await?;
         let permit = match self.free.clone().try_acquire_many_owned(count) {
             Ok(permit) => permit,
-            Err(_) => match tokio::time::timeout(
-                self.timeout,
-                self.free.clone().acquire_many_owned(count),
-            )
-            .await
-            {
-                Ok(Ok(permit)) => permit,
-                Ok(Err(_)) | Err(_) => return Err(Failure::Overloaded),
-            },
+            Err(_) => {
+                let started = Instant::now();
+                let released = self.free.clone().acquire_many_owned(count);
+                let Ok(Ok(permit)) = tokio::time::timeout(self.timeout, released).await else {
+                    return Err(Failure::Overloaded);
+                };
+                held.waited += started.elapsed();
+                permit
+            }
         };
         merge(&mut held.of_node, permit);
         Ok(())
@@ -192,7 +201,7 @@ mod tests {
         };
         let share = Arc::new(AccountShare::new(sizes));
         let budget = Budget::new(1 << 30, Duration::from_secs(60));
-        let started = tokio::time::Instant::now();
+        let started = Instant::now();
         let appends = (0..2_000).map(|_| tokio::spawn(append(budget.clone(), share.clone())));
         for appended in futures::future::join_all(appends).await {
             appended.expect("no append failed");
