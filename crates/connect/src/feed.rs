@@ -5,7 +5,7 @@
 //! When the buffer is full, reading stops and flow control pushes back on the node.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use annals_client::connectors::{ConnectorMark, millis};
 use annals_client::{Client, Cursor, Item, Recorded, Source, Subscription};
@@ -23,9 +23,6 @@ use crate::state::Transition;
 /// Limits of the buffer.
 const BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
 const BUFFER_ITEMS_MAX: usize = 2_000;
-/// The time that the reader waits after the sink has taken events from a full buffer. The sink needs about that long
-/// to send a batch, so the node and the reader do their work while the target does, and not before it can start.
-const REFILL_DELAY: Duration = Duration::from_millis(3);
 
 /// An entry of the buffer.
 pub(crate) enum FeedItem {
@@ -139,11 +136,7 @@ impl FeedReader {
                 Item::CaughtUp => FeedItem::CaughtUp,
                 Item::Confirmed => continue,
             };
-            let was_full = self.sender.capacity() == 0;
             let _ = self.sender.send(item).await;
-            if was_full {
-                tokio::time::sleep(REFILL_DELAY).await;
-            }
         }
     }
 
