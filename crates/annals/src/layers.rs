@@ -170,7 +170,8 @@ fn reject_unknown(figment: &Figment) -> Result<(), Failure> {
             let nearest = Config::OPTIONS
                 .iter()
                 .map(|option| option.name)
-                .min_by_key(|known| distance(known, name));
+                // An abbreviated name is closer to its option than the number of edits suggests.
+                .min_by_key(|known| (!known.starts_with(name.as_str()), distance(known, name)));
             let hint = nearest
                 .map(|known| format!("; did you mean `{known}`?"))
                 .unwrap_or_default();
