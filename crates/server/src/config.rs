@@ -440,10 +440,11 @@ options! {
     /// this node. Background work is long reads, subscriptions and consumer groups that catch up,
     /// projection rebuilds, searches, backups, scavenges and the catch-up of other nodes. With a
     /// higher value, it finishes sooner on a busy node. On an idle node it is never limited.
+    /// From 1 to 100000.
     background_latency_increase_percent: u64 = 25,
 
     /// The milliseconds of each second that background work always gets on this node, whatever the
-    /// latency. 1000 keeps one thread busy, and more allows several.
+    /// latency. 1000 keeps one thread busy, and more allows several. From 1 to 1000000.
     background_min_ms_per_second: u64 = 5,
 
     /// An optional rate limit, in bytes per second, for a scavenge (compaction): for scanning the

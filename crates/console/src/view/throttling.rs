@@ -60,7 +60,10 @@ pub(crate) fn details(members: &[(u64, Scraped)]) -> Markup {
     html! {
         p.quiet {
             "A node limits background work while it has appends or short reads to protect. "
-            "At 1,000 ms/s, that work can keep one thread busy."
+            "At 1,000 ms/s, that work can keep one thread busy. "
+            "A limit has no effect while no task is waiting. To give background work more time, raise "
+            code { "background_latency_increase_percent" } " or "
+            code { "background_min_ms_per_second" } "."
         }
         (table("Limits of the members", &limit_columns, &limits))
         @if !work.0.is_empty() {

@@ -983,8 +983,8 @@ const REASONS: &str = "
 - **Appends wait before they are rejected.** When 64 MiB are queued, up to 4,096 more appends
   wait for at most the write timeout. This backpressure absorbs bursts and a slow disk.
   Only under sustained overload does `append_latency_target_ms` reject appends earlier.
-  The rejection is `UNAVAILABLE` rather than `RESOURCE_EXHAUSTED`, because clients treat it
-  as \"too busy\" and fail over to another node.
+  The rejection is `UNAVAILABLE` rather than `RESOURCE_EXHAUSTED`, because that is what
+  KurrentDB returns when it is too busy. The application must retry the append.
 - **No compression.** This rules out decompression bombs.
 - **Known gaps.** A client can fill its connection window (8 MiB) with data for requests
   that the node is not reading, and there is no limit across connections. Lower
