@@ -16,8 +16,8 @@ use rocksdb::statistics::{StatsLevel, Ticker};
 use rocksdb::{
     BlockBasedOptions, BoundColumnFamily, Cache, ColumnFamilyDescriptor, CompactOptions,
     DBCompactionStyle, DBCompressionType, DBPinnableSlice, DBRawIteratorWithThreadMode,
-    DBWithThreadMode, Env, FlushOptions, MultiThreaded, ReadOptions, ReadTier,
-    SnapshotWithThreadMode, WriteBatch, WriteOptions, checkpoint::Checkpoint,
+    DBWithThreadMode, FlushOptions, MultiThreaded, ReadOptions, ReadTier, SnapshotWithThreadMode,
+    WriteBatch, WriteOptions, checkpoint::Checkpoint,
 };
 
 use crate::error::{Error, OpenError};
@@ -82,9 +82,6 @@ const MEMTABLE_BYTES_NEVER: usize = 16 * 1024 * 1024 * 1024;
 impl Database {
     /// Opens the database in this directory, or makes it.
     pub(crate) fn open(directory: &Path, cache: &Cache) -> Result<Database, OpenError> {
-        if let Err(error) = lower_background_priority() {
-            tracing::warn!(%error, "cannot lower the CPU priority of flushes and compactions; they will compete with appends");
-        }
         let pace = Arc::new(Pace::default());
         let open = |direct_io| {
             let columns = to_open(
@@ -112,6 +109,11 @@ impl Database {
             }
             result => result,
         };
+
+        // Opening has started RocksDB's threads.
+        if let Err(error) = crate::priority::lower() {
+            tracing::warn!(%error, "cannot lower the CPU priority of flushes and compactions; they will compete with appends");
+        }
         match opened {
             Ok((rocks, options)) => Ok(Database {
                 rocks,
@@ -483,16 +485,6 @@ fn lacks_direct_io(error: &rocksdb::Error) -> bool {
     // RocksDB has no kind of its own for this.
     error.kind() == rocksdb::ErrorKind::InvalidArgument
         && error.as_ref().contains("Direct I/O is not supported")
-}
-
-/// Gives RocksDB's threads, for all databases of this process, the lowest priority (nice 19). One
-/// flush keeps a CPU busy for a tenth of a second, which would delay every append on a small
-/// machine. If flushes cannot keep up, writes stall and leave the CPU to them.
-fn lower_background_priority() -> Result<(), rocksdb::Error> {
-    let mut threads = Env::new()?;
-    threads.lower_thread_pool_cpu_priority();
-    threads.lower_high_priority_thread_pool_cpu_priority();
-    Ok(())
 }
 
 fn database_options() -> rocksdb::Options {

@@ -43,6 +43,7 @@ mod moments;
 mod open;
 pub mod options;
 mod pace;
+mod priority;
 pub mod read;
 mod recent;
 pub mod reclaim;
