@@ -11,7 +11,8 @@
 //!
 //! A small append waits for that share at most once, for all that it can still need. If each event
 //! waited separately, the share would fill up with half-received appends under overload, and only
-//! the one with the overdraft could finish.
+//! the one with the overdraft could finish. While it waits, its earlier events count only towards the
+//! node's budget. They add up to at most one more share, because no append can overtake the queue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,14 +97,17 @@ impl Held {
             return Ok(());
         }
         let (free, taken, bytes_if_waiting) = if total <= SMALL_BYTES {
-            let rest = u32::try_from(SMALL_BYTES - reserved).expect("at most 64 KiB");
-            (&share.small_appends, &mut self.as_small, rest)
+            (&share.small_appends, &mut self.as_small, SMALL_BYTES as u32)
         } else {
             (&share.large_appends, &mut self.as_large, bytes)
         };
         if let Ok(permit) = free.clone().try_acquire_many_owned(bytes) {
             merge(taken, permit);
             return Ok(());
+        }
+        if total <= SMALL_BYTES {
+            // Release the earlier events' part first. The appends ahead in the queue need it.
+            *taken = None;
         }
         let started = Instant::now();
         tokio::select! {
