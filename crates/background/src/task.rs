@@ -2,7 +2,7 @@
 //!
 //! A task that follows a growing source must read new entries whether it is live or behind, and it
 //! would never catch up if the budget allowed less than that. So it earns *credit* for each new
-//! entry, and reads that many entries without the budget. Only the ground that it gains is charged.
+//! entry, and reads that many entries without the budget. Only reducing its lag is charged.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::budget::{Admission, Budget, Kind, QueueKey};
 
 /// The bytes of a step at a share of 1, chosen so that steps are about 10 ms apart at any share.
-/// Small steps matter as much as few: a request that meets a step waits for all of it, and for
+/// Steps must be short as well as rare, because a request can wait for a whole step, and for
 /// whatever the step's consumer does on the same machine.
 const STEP_BYTES_PER_SHARE: f64 = 4.0 * 1024.0 * 1024.0;
 /// The smallest step. Below it, the fixed cost of a step dominates.
