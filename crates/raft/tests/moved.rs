@@ -96,9 +96,15 @@ impl Pods {
     /// Starts pods 0 to 2 at 127.0.0.10 to 127.0.0.12, with DNS records that never change.
     fn with_records(adjust: fn(&mut Config)) -> Pods {
         let mut pods = Pods::new(adjust);
-        for (pod, host) in [(0, 10), (1, 11), (2, 12)] {
+        let hosts = [(0, 10), (1, 11), (2, 12)];
+
+        // All records must exist before the first node starts, because a lookup without a record
+        // never returns.
+        for (pod, host) in hosts {
             let record = pods.at(host);
             pods.network.records.lock().insert(pods.name(pod), record);
+        }
+        for (pod, host) in hosts {
             pods.start(pod, host);
         }
         pods.wait_until_all_append();
