@@ -112,6 +112,11 @@ impl<S: EventStore, L: SnapshotStorage + RaftLogStorage<TypeConfig>> Running<S, 
             machine.clone(),
         )
         .await?;
+
+        // The metrics show no members until openraft has published them once. It does that before
+        // it answers its first request.
+        raft.with_raft_state(|_| ()).await?;
+
         let deps = deps(raft.clone());
         let stop = deps.stopping.clone();
         let (proposer, proposing) = Proposer::new(append_queue_bytes, deps);
