@@ -154,9 +154,28 @@ impl Node {
     /// that list is empty, as a new node of an existing one. Does nothing if the node already has
     /// this identity. Returns the data directory's incarnation.
     ///
+    /// The adoption completes even if the caller stops waiting. Otherwise a request that times out
+    /// could leave the node with an identity but without consensus, and its retry would succeed.
+    ///
     /// # Errors
     /// A message that explains why the node was not adopted.
     pub(crate) async fn adopt(
+        &self,
+        cluster: Uuid,
+        node: u64,
+        address: &str,
+        founders: &[String],
+    ) -> Result<Uuid, String> {
+        let own = self.clone();
+        let address = address.to_owned();
+        let founders = founders.to_vec();
+        let adoption = async move { own.run_adoption(cluster, node, &address, &founders).await };
+        let task = self.inner.tasks.spawn(adoption);
+        task.await.map_err(|error| error.to_string())?
+    }
+
+    /// The body of [`Node::adopt`]. It must not be cancelled.
+    async fn run_adoption(
         &self,
         cluster: Uuid,
         node: u64,
@@ -289,4 +308,34 @@ pub(crate) fn raft_config(
         ..openraft::Config::default()
     }
     .validate()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_adoption_completes_although_its_request_is_cancelled() {
+        const ADDRESS: &str = "127.0.0.1:1";
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut config = Config::new(directory.path(), ADDRESS);
+        config.disk_reserve_bytes = 0;
+        let node = Node::open(config).await.expect("the node opens");
+        let cluster = Uuid::new_v4();
+
+        // Cancel the request as soon as the node has its identity.
+        let mut request = Box::pin(node.adopt(cluster, 2, ADDRESS, &[]));
+        while node.identity().is_none() {
+            if let Some(result) = request.as_mut().now_or_never() {
+                result.expect("the node is adopted");
+            }
+            tokio::task::yield_now().await;
+        }
+        drop(request);
+
+        let retried = node.adopt(cluster, 2, ADDRESS, &[]).await;
+        retried.expect("the retry succeeds");
+        assert!(node.running().is_some(), "the node participates");
+        node.shutdown().await;
+    }
 }
