@@ -2,12 +2,13 @@
 //!
 //! Replicas reach the same state only if they use the same rules, and an old log must be replayed
 //! with the rules of its time. So the log itself records which rules apply. Its *cluster version*
-//! starts at 1 and increases by one with each [`RAISED`] event in the stream [`STREAM`]. Everything
+//! starts at 1 and increases with each [`RAISED`] event in the stream [`STREAM`]. Everything
 //! after that event is decided and indexed by the rules of the new version, whether a node applies
 //! the log, catches up, restores a backup or verifies one.
 //!
 //! - A new rule must check the version ([`crate::Registers::cluster_version`]) before it changes any
 //!   behaviour. A rule without such a check applies to every log.
+//! - The version increases by one at a time. Only the first event of a log may skip versions.
 //! - The version never decreases. A node accepts nothing that follows a version it does not
 //!   support.
 //! - Only [`crate::Housekeeping::RaiseClusterVersion`] writes that event. Its id is derived from
@@ -18,6 +19,7 @@
 //! |---|---|---|
 //! | 1 | 0.1 | |
 //! | 2 | 0.2 | [snapshots](crate::snapshot), [projections](crate::projection), deletions in `$ce-…` and `$et-$deleted`, records mark the end of each atomic write, [a held clock](crate::clock), imports that must keep their times, [stricter ACLs](crate::access::STRICT_ACL_VERSION) |
+//! | 3 | 0.3 | [columns and indexes](crate::projection::schema) of projections |
 
 use std::fmt;
 
@@ -46,8 +48,11 @@ impl ClusterVersion {
     /// The version that adds snapshots and projections.
     pub const SECOND: ClusterVersion = ClusterVersion(2);
 
+    /// The version that adds columns and indexes to projections.
+    pub const THIRD: ClusterVersion = ClusterVersion(3);
+
     /// The latest version that this release supports.
-    pub const NEWEST: ClusterVersion = ClusterVersion::SECOND;
+    pub const NEWEST: ClusterVersion = ClusterVersion::THIRD;
 
     /// Returns the version with this number, or `None` for 0.
     pub const fn new(number: u16) -> Option<ClusterVersion> {
@@ -128,11 +133,14 @@ pub fn raised_by(
     ClusterVersion::new(version)
 }
 
-/// Raises the cluster version by one. The outcome is the version after the command. It differs from
-/// `to` if the cluster is already past that version, or if a version would be skipped.
+/// Raises the cluster version. The outcome is the version after the command. It differs from `to` if
+/// the cluster is already past that version, or if a log with events would skip a version.
 pub(crate) fn decide_raise<H: Heads>(heads: &H, to: ClusterVersion) -> Result<Decision, H::Error> {
     let version = heads.registers().cluster_version();
-    if to != version.next() {
+    // A new log starts with one event, however many versions there are. Elsewhere nothing is skipped,
+    // because release 0.2 would ignore such a command instead of stopping at it.
+    let starts_log = heads.tail() == Position::START && to > version;
+    if to != version.next() && !starts_log {
         return Ok(Decision::of(Outcome::ClusterVersion(version)));
     }
     let stream = StreamName::new(STREAM).expect("the name of a stream");

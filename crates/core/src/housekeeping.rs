@@ -45,7 +45,8 @@ pub enum Housekeeping {
         /// Identifies the process of that node that took it.
         boot: Uuid,
     },
-    /// Raise the cluster version by one. Every member must support the new version.
+    /// Raise the cluster version by one, or that of an empty log by any number. Every member must
+    /// support the new version.
     RaiseClusterVersion {
         /// The new version.
         to: ClusterVersion,

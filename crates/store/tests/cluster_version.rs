@@ -102,6 +102,18 @@ fn the_cluster_version_rises_one_at_a_time_and_persists() {
 }
 
 #[test]
+fn only_the_first_event_of_a_log_skips_versions() {
+    let (_data, new) = store(3);
+    let outcomes = new.apply(mark(1), Some(raise(3))).expect("applied");
+    assert_eq!(outcomes, [Outcome::ClusterVersion(version(3))]);
+    assert_eq!(new.tail(), Position::new(1));
+
+    let (_data, old) = store(3);
+    apply_rest(&old, &[filler("a-1", 1, 1), raise(3)]);
+    assert_eq!(old.registers().cluster_version(), ClusterVersion::FIRST);
+}
+
+#[test]
 fn an_unsupported_cluster_version_is_neither_applied_nor_opened() {
     let (data, store) = store(1);
     store

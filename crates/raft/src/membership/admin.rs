@@ -228,23 +228,42 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
             log: mut version,
             newest,
         } = (self.rules)();
+
+        // An empty log takes the newest version with one event. Any other log ignores this command.
+        let may_skip = version == ClusterVersion::FIRST && newest > version.next();
+        if may_skip {
+            match self.check_all_support(newest).await {
+                Ok(()) => version = self.propose_cluster_version(newest, deadline).await?,
+                // A member has an older release. The loop goes as far as that supports.
+                Err(AdminError::Rejected(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
         while version < newest {
             let to = version.next();
             self.check_all_support(to).await?;
-            let command = Command::Housekeeping(Housekeeping::RaiseClusterVersion { to }).encode();
-            version = match self
-                .proposer
-                .append(command, CommandKind::Housekeeping, deadline)
-                .await
-            {
-                Ok(outcome) => outcome
-                    .into_cluster_version()
-                    .map_err(|error| AdminError::Unknown(error.to_string()))?,
-                Err(AppendError::NotLeader { .. }) => return Err(AdminError::NoLeader),
-                Err(error) => return Err(AdminError::Unknown(error.to_string())),
-            };
+            version = self.propose_cluster_version(to, deadline).await?;
         }
         Ok(u64::from(version.get()))
+    }
+
+    /// Proposes to raise the cluster version. Returns the version after the command.
+    async fn propose_cluster_version(
+        &self,
+        to: ClusterVersion,
+        deadline: Instant,
+    ) -> Result<ClusterVersion, AdminError> {
+        let command = Command::Housekeeping(Housekeeping::RaiseClusterVersion { to }).encode();
+        let appended = self
+            .proposer
+            .append(command, CommandKind::Housekeeping, deadline);
+        match appended.await {
+            Ok(outcome) => outcome
+                .into_cluster_version()
+                .map_err(|error| AdminError::Unknown(error.to_string())),
+            Err(AppendError::NotLeader { .. }) => Err(AdminError::NoLeader),
+            Err(error) => Err(AdminError::Unknown(error.to_string())),
+        }
     }
 
     /// Fails if a member does not support this version, because it would have to stop at the entry
