@@ -35,6 +35,7 @@ pub mod inline;
 mod name;
 mod registry;
 mod replay;
+pub mod schema;
 mod step;
 
 use std::sync::Arc;

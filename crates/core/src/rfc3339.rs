@@ -42,6 +42,14 @@ fn seconds(time: Timestamp) -> String {
 /// Reads a time such as `2024-02-29T12:34:56.5Z` or `2024-02-29T12:34:56+01:00`. Digits finer than
 /// 100 ns are cut off.
 pub fn parse(text: &str) -> Option<Timestamp> {
+    let ticks = u64::try_from(parse_ticks(text)?).ok()?;
+    Some(Timestamp::from_ticks(ticks))
+}
+
+/// As [`parse`], for any year from 1 on. Returns ticks of 100 ns since 1970, which are negative before.
+///
+/// Index keys depend on this function, so a change of what it accepts needs a new cluster version.
+pub(crate) fn parse_ticks(text: &str) -> Option<i64> {
     let text = text.trim();
     let (date, rest) = text.split_once(['T', 't', ' '])?;
     let zone_at = rest.find(['Z', 'z', '+', '-'])?;
@@ -73,7 +81,7 @@ pub fn parse(text: &str) -> Option<Timestamp> {
     let minute = number(clock.next()?, 2)?;
     let second = number(clock.next()?, 2)?;
     let is_date =
-        (1970..=9999).contains(&year) && (1..=12).contains(&month) && (1..=31).contains(&day);
+        (1..=9999).contains(&year) && (1..=12).contains(&month) && (1..=31).contains(&day);
     if !is_date
         || hour > 23
         || minute > 59
@@ -84,7 +92,8 @@ pub fn parse(text: &str) -> Option<Timestamp> {
     }
     let day_number = days(year, month, day);
     let is_real = |(_, _, found): (u64, u64, u64)| i64::try_from(found) == Ok(day);
-    if !u64::try_from(day_number).is_ok_and(|number| is_real(civil(number))) {
+    // The calendar repeats every 400 years, so a date before 1970 is checked 2,000 years later.
+    if !u64::try_from(day_number + 5 * 146_097).is_ok_and(|number| is_real(civil(number))) {
         // Such as the 30th of February.
         return None;
     }
@@ -94,10 +103,8 @@ pub fn parse(text: &str) -> Option<Timestamp> {
         .take(7)
         .collect();
     let seconds = day_number * DAY + hour * 3_600 + minute * 60 + second - offset;
-    let ticks = u64::try_from(seconds)
-        .ok()?
-        .checked_mul(Timestamp::TICKS_PER_SECOND)?;
-    Some(Timestamp::from_ticks(ticks + digits.parse::<u64>().ok()?))
+    let ticks = seconds * Timestamp::TICKS_PER_SECOND.cast_signed();
+    Some(ticks + digits.parse::<i64>().ok()?)
 }
 
 /// As [`parse`], but rounds a whole microsecond up to its last tick. Responses show timestamps

@@ -30,6 +30,7 @@ pub use self::document::{DOCUMENT_BYTES_MAX, Document, FIELDS_MAX};
 use self::document::{Operator, Scalar};
 use self::pointer::Pointer;
 pub use self::pointer::{InlineEvent, ScannedEvent};
+pub(super) use self::scan::values_at;
 use super::Partition;
 use crate::command::put_bytes;
 use crate::wire::{DecodeError, Input};

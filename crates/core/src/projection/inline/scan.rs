@@ -15,7 +15,7 @@ use serde::de::IgnoredAny;
 
 /// Returns the JSON text at each of the `paths`, which must be sorted and distinct. A document that
 /// is not valid JSON has no values.
-pub(super) fn values_at<'j>(json: &'j [u8], paths: &[&[String]]) -> Vec<Option<&'j str>> {
+pub(crate) fn values_at<'j>(json: &'j [u8], paths: &[&[String]]) -> Vec<Option<&'j str>> {
     debug_assert!(
         paths.is_sorted_by(|one, next| one < next),
         "paths are sorted and distinct"
