@@ -5,7 +5,11 @@ mod support;
 use std::path::Path;
 use std::process::Command;
 
-use support::{Running, eventually, run};
+use support::{Running, eventually, run, run_with_input};
+
+/// A script that needs cluster version 3.
+const INDEXED: &str = "options({ columns: { n: 'bigint' }, indexes: [['n']] });
+    fromCategory('order').foreachStream().when({ $any: () => ({ n: 1 }) });";
 
 #[test]
 fn the_data_of_every_release_is_read_raised_and_written() {
@@ -58,8 +62,25 @@ fn the_data_of_every_release_is_read_raised_and_written() {
                 log().contains("annals cluster raise").then_some(())
             });
         }
+        let create = || {
+            let arguments = [
+                "projection",
+                "create",
+                "indexed",
+                "--file",
+                "-",
+                "--server",
+                &node.url(),
+            ];
+            run_with_input(&arguments, INDEXED)
+        };
+        if version() < Some(3) {
+            let rejected = create();
+            assert!(rejected.err.contains("ANN-2011"), "{rejected:?}");
+        }
         node.run(&["cluster", "raise"]).exits(0);
-        assert!(version() > Some(1));
+        assert!(version() >= Some(3));
+        create().exits(0);
         node.run(&[
             "stream",
             "append",

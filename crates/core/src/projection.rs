@@ -24,9 +24,11 @@
 //!   on.
 //! - Every change is also an event, from which a restore makes the registry again
 //!   ([`RegistryReplay`]).
+//! - A generation may have a [`Schema`]. Its columns can be changed, but not its indexes. A step
+//!   carries the index keys of its views.
 //! - No decision depends on a view.
 //! - All of this starts with the cluster version
-//!   [`crate::cluster_version::ClusterVersion::SECOND`].
+//!   [`crate::cluster_version::ClusterVersion::SECOND`], and schemas with the third.
 
 mod change;
 mod emitted;
@@ -55,6 +57,7 @@ pub use self::registry::{
     Reason, Rebuild, Registry, RunStatus,
 };
 pub use self::replay::RegistryReplay;
+pub use self::schema::{IndexKeys, KeyChange, Schema};
 pub(crate) use self::step::decide_step;
 pub use self::step::{OwnStream, ResultEvent, Step, View};
 
@@ -96,6 +99,8 @@ pub enum Answer {
     ClusterVersionTooLow,
     /// Projections were assigned to nodes.
     Assigned,
+    /// The new definition has other indexes than the generation, whose views an update would keep.
+    IndexesChanged,
 }
 
 /// The effects of a command on projections, besides its events.
@@ -120,6 +125,8 @@ pub struct Folded {
     pub position: Position,
     /// The whole view of each partition that has changed; `None` if it is gone.
     pub views: Vec<(Partition, Option<View>)>,
+    /// The index keys of each of the `views`. Empty if the generation has no indexes.
+    pub keys: Vec<KeyChange>,
     /// Failed partitions; `None` for one that has caught up.
     pub failures: Vec<(Partition, Option<FailedPartition>)>,
     /// True if `apply` folds from here on, starting with the events after the checkpoint.
@@ -148,6 +155,7 @@ impl Answer {
             Answer::Runs => out.put_u8(8),
             Answer::ClusterVersionTooLow => out.put_u8(9),
             Answer::Assigned => out.put_u8(10),
+            Answer::IndexesChanged => out.put_u8(11),
         }
     }
 
@@ -163,6 +171,7 @@ impl Answer {
             8 => Answer::Runs,
             9 => Answer::ClusterVersionTooLow,
             10 => Answer::Assigned,
+            11 => Answer::IndexesChanged,
             other => return Err(DecodeError::tag("projection outcome", other)),
         })
     }

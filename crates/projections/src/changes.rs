@@ -7,7 +7,7 @@ use std::time::{Instant, SystemTime};
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::projection::{
     Answer, Change, Ending, FailedPartition, Inline, Mode, PROJECTIONS_MAX, Partition, Projection,
-    Reason, Step, inline,
+    Reason, Step, inline, schema,
 };
 use annals_core::{Command, Expected, Housekeeping, Position, Revision, Timestamp};
 use annals_log::audit::Decision;
@@ -57,7 +57,11 @@ pub async fn check(
     let folder = match Folder::new(define, turn.engine(), Arc::default()).await {
         Ok(folder) => folder,
         Err(FoldError::EmptyScript(_)) => {
-            return Ok(definition.with_source(&Source::default()).encode());
+            let empty = Definition {
+                schema: None,
+                ..definition.with_source(&Source::default())
+            };
+            return Ok(empty.encode());
         }
         Err(error) => return Err(error.into()),
     };
@@ -68,10 +72,18 @@ pub async fn check(
         ));
     }
 
+    // Release 0.2 cannot load a script that has these options, even if they declare nothing.
+    let schema = folder.schema()?;
+    let source = folder.source();
+    if schema.is_some() || source.columns.is_some() || source.indexes.is_some() {
+        check_version_for_columns(projections).await?;
+    }
+
     // Store the source with the definition, and check that the owner may read it.
     let saved_at = Some(Timestamp::from(SystemTime::now()).ticks());
     let definition = Definition {
         saved_at,
+        schema: schema.map(|schema| schema.as_json().to_owned()),
         ..definition.with_source(folder.source())
     };
     let store = projections.log.store().clone();
@@ -79,6 +91,24 @@ pub async fn check(
     let owner = owner(projections, definition.run_as.as_deref())?;
     blocking(move || filter.check(&store, owner.as_ref())).await?;
     Ok(definition.encode())
+}
+
+/// Checks that the cluster version allows columns and indexes. It never decreases, so the log will agree.
+async fn check_version_for_columns(projections: &Projections) -> Result<(), Failure> {
+    let log = &projections.log;
+    let is_too_low = || log.store().registers().cluster_version() < schema::MIN_CLUSTER_VERSION;
+    // The version may have been raised through another node just now.
+    if is_too_low() {
+        log.read_barrier(Instant::now() + log.request_timeout())
+            .await?;
+    }
+    if is_too_low() {
+        return Err(Failure::ClusterVersionTooLow {
+            what: "columns and indexes of projections",
+            needed: schema::MIN_CLUSTER_VERSION,
+        });
+    }
+    Ok(())
 }
 
 /// Returns the number of attached inline projections, apart from the one with this name.
@@ -179,6 +209,10 @@ pub async fn apply(
         ))),
         Answer::NotFound => Err(Failure::ProjectionNotFound(name)),
         Answer::NameTaken => Err(Failure::ProjectionExists(name)),
+        Answer::IndexesChanged => Err(Failure::ProjectionRejected(format!(
+            "The new script of projection '{name}' changes its indexes, or the type or the pointer of a \
+             column in one. An edit keeps the existing states, so use a rebuild instead."
+        ))),
         Answer::Runs => Err(still_running()),
         Answer::TooMany => Err(Failure::ProjectionLimit(format!(
             "The limit of {PROJECTIONS_MAX} projections is reached."

@@ -33,6 +33,12 @@ pub struct Definition {
     /// [`Source`](annals_projector::messages::Source) in base64.
     #[serde(default)]
     pub source: String,
+    /// The columns and indexes that the script declares, as [`Schema::as_json`] writes them. The log
+    /// copies them from here into the registry.
+    ///
+    /// [`Schema::as_json`]: annals_core::projection::Schema::as_json
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema: Option<String>,
     /// The login name of the owner, with whose permissions it reads and writes. None without authentication.
     #[serde(default)]
     pub run_as: Option<String>,

@@ -41,6 +41,7 @@ pub(crate) fn projection() -> Projection {
         inline: None,
         node: None,
         last_generation: 1,
+        schema: None,
     }
 }
 

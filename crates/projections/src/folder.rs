@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use annals_core::projection::Inline;
+use annals_core::projection::{Inline, Schema};
 use annals_log::Failure;
 use annals_projector::messages::{
     Call, Define, DropProjection, Event, Fold, Folded, Forget, Handling, OnError, Only,
@@ -145,6 +145,21 @@ impl Folder {
     /// Returns the description of what the script reads and produces.
     pub(crate) fn source(&self) -> &Source {
         &self.source
+    }
+
+    /// Returns the columns and indexes that the script declares.
+    ///
+    /// # Errors
+    /// [`FoldError::InvalidScript`]: the declaration is not valid.
+    pub(crate) fn schema(&self) -> Result<Option<Schema>, FoldError> {
+        if let Some(inline) = &self.inline {
+            return Ok(inline.schema().cloned());
+        }
+        Schema::declared(
+            self.source.columns.as_deref(),
+            self.source.indexes.as_deref(),
+        )
+        .map_err(|error| FoldError::InvalidScript(format!("Invalid value of option {error}")))
     }
 
     /// Returns the operations, if this is an inline projection.

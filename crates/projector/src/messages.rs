@@ -158,6 +158,12 @@ pub struct Source {
     /// The number of engines that fold its partitions in parallel. 0 counts as 1.
     #[prost(uint32, tag = "17")]
     pub engines: u32,
+    /// The JSON of the option `columns`, if it is given. The server validates it.
+    #[prost(string, optional, tag = "18")]
+    pub columns: Option<String>,
+    /// The JSON of the option `indexes`, if it is given.
+    #[prost(string, optional, tag = "19")]
+    pub indexes: Option<String>,
 }
 
 /// The policies for an event that fails.

@@ -307,6 +307,18 @@
         source.engines = value;
       },
     ],
+    columns: [
+      "object",
+      (value) => {
+        source.columns = toJson(value);
+      },
+    ],
+    indexes: [
+      "object",
+      (value) => {
+        source.indexes = toJson(value);
+      },
+    ],
     reorderevents: ["boolean", () => {}],
     processinglag: ["number", () => {}],
   };

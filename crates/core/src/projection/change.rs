@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::{
     ALL, Answer, Effects, FailedPartition, Folded, Generation, Id, Mode, Name, PROJECTIONS_MAX,
-    Partition, Projection, REGISTRY, Reason, Rebuild, RunStatus,
+    Partition, Projection, REGISTRY, Reason, Rebuild, RunStatus, Schema, schema,
 };
 use crate::cluster_version::ClusterVersion;
 use crate::decide::{Decision, Heads, Placing, own_event, rejection, violation};
@@ -34,12 +34,12 @@ pub enum Change {
         mode: Mode,
         /// True if its script may emit events.
         emits: bool,
-        /// Its definition, as JSON. The rules do not look into it.
+        /// Its definition, as JSON. The rules look only at its [`Schema`].
         definition: Bytes,
     },
     /// Replace its definition. The views and the checkpoint are kept, so the new script folds only
     /// later events. A faulted projection resumes, and a completed one restarts. A rebuild is
-    /// cancelled.
+    /// cancelled. The indexes must stay the same, unless the projection restarts.
     Update {
         /// Its name.
         name: Name,
@@ -234,6 +234,13 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
         defined = place.event(&stream, event)?;
     }
 
+    // Earlier cluster versions know no schemas, whatever the definition says.
+    let has_schemas = heads.registers().cluster_version() >= schema::MIN_CLUSTER_VERSION;
+    let schema = match change.definition() {
+        Some(definition) if has_schemas => Schema::in_definition(definition),
+        Some(_) | None => None,
+    };
+
     // Compute the new registry entry.
     let before = if let Change::End { projection, .. } = change {
         registry.get(*projection)
@@ -241,7 +248,7 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
         change.name().and_then(|name| registry.named(name.as_str()))
     };
     let next = match (before, change) {
-        (Some(before), _) => match changed(before, change, defined, heads.tail()) {
+        (Some(before), _) => match changed(before, change, defined, schema, heads.tail()) {
             Ok(next) => next,
             Err(answer) => return unchanged(answer),
         },
@@ -261,7 +268,10 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
                     .checked_add(1)
                     .expect("2^32 projections are out of reach"),
             );
-            created(id, name.clone(), defined, *mode, *emits)
+            Projection {
+                schema,
+                ..created(id, name.clone(), defined, *mode, *emits)
+            }
         }
         (None, _) => return unchanged(Answer::NotFound),
     };
@@ -319,15 +329,17 @@ fn created(id: Id, name: Name, definition: Revision, mode: Mode, emits: bool) ->
         inline: None,
         node: None,
         last_generation: 1,
+        schema: None,
     }
 }
 
-/// Returns a projection after a change. `defined` is the revision of the change's definition, if it
-/// has one. The error is the outcome if nothing is to be done.
+/// Returns a projection after a change. `defined` and `schema` are the revision and the schema of the
+/// change's definition, if it has one. The error is the outcome if nothing is to be done.
 fn changed(
     before: &Arc<Projection>,
     change: &Change,
     defined: Revision,
+    schema: Option<Arc<Schema>>,
     tail: Position,
 ) -> Result<Projection, Answer> {
     let same = || Err(Answer::Changed(Arc::clone(before)));
@@ -345,6 +357,14 @@ fn changed(
         Change::Create { .. } => return Err(Answer::NameTaken),
         Change::Assign(_) | Change::IfDefined { .. } => return same(),
         Change::Update { emits, .. } => {
+            // The views are kept, and with them their index entries.
+            let no_schema = Schema::default();
+            let old_schema = before.schema.as_deref().unwrap_or(&no_schema);
+            let new_schema = schema.as_deref().unwrap_or(&no_schema);
+            if before.status != RunStatus::Completed && !old_schema.has_same_indexes(new_schema) {
+                return Err(Answer::IndexesChanged);
+            }
+            next.schema = schema;
             next.definition = defined;
             next.emits = emits.unwrap_or(before.emits);
             next.rebuild = None;
@@ -373,6 +393,7 @@ fn changed(
                 definition: defined,
                 fault: None,
                 is_confirmed: false,
+                schema,
             });
         }
         Change::CancelRebuild { .. } if before.rebuild.is_none() => return same(),
@@ -410,6 +431,7 @@ fn changed(
                 ..new.generation
             };
             next.definition = new.definition;
+            next.schema = new.schema.clone();
             next.rebuild = None;
             next.status = RunStatus::Running;
         }
@@ -480,6 +502,7 @@ fn retried(projection: &Projection, change: &Change) -> Option<Folded> {
         generation: projection.live.number,
         position: projection.live.checkpoint.position,
         views: Vec::new(),
+        keys: Vec::new(),
         failures: failures
             .iter()
             .map(|(partition, failure)| (partition.clone(), Some(failure.clone())))

@@ -23,7 +23,7 @@ mod scan;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::BytesMut;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 pub use self::document::{DOCUMENT_BYTES_MAX, Document, FIELDS_MAX};
@@ -31,7 +31,7 @@ use self::document::{Operator, Scalar};
 use self::pointer::Pointer;
 pub use self::pointer::{InlineEvent, ScannedEvent};
 pub(super) use self::scan::values_at;
-use super::Partition;
+use super::{Partition, Schema};
 use crate::command::put_bytes;
 use crate::wire::{DecodeError, Input};
 
@@ -52,6 +52,7 @@ pub struct Inline {
     category: Option<String>,
     key: Option<Pointer>,
     handlers: BTreeMap<String, Handler>,
+    schema: Option<Schema>,
 }
 
 /// The effect of one type of event on a document.
@@ -84,6 +85,15 @@ struct InlineJson {
     category: Option<String>,
     key: Option<String>,
     on: BTreeMap<String, Box<RawValue>>,
+    #[serde(default, deserialize_with = "present")]
+    columns: Option<Box<RawValue>>,
+    #[serde(default, deserialize_with = "present")]
+    indexes: Option<Box<RawValue>>,
+}
+
+/// Reads a member as present even if it is `null`.
+fn present<'de, D: Deserializer<'de>>(member: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Box::<RawValue>::deserialize(member).map(Some)
 }
 
 impl Inline {
@@ -110,7 +120,13 @@ impl Inline {
             ));
         }
         let json: DefinitionJson = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        let InlineJson { category, key, on } = json.inline;
+        let InlineJson {
+            category,
+            key,
+            on,
+            columns,
+            indexes,
+        } = json.inline;
         if category
             .as_ref()
             .is_some_and(|name| name.is_empty() || name.contains('-') || name.starts_with('$'))
@@ -144,12 +160,27 @@ impl Inline {
                 "a document must not have more than {FIELDS_MAX} fields"
             ));
         }
+        let columns = columns.as_deref().map(RawValue::get);
+        let indexes = indexes.as_deref().map(RawValue::get);
+        let schema = Schema::declared(columns, indexes).map_err(|error| error.to_string())?;
+        // Release 0.2 cannot decode a definition with these keys, and only a schema is kept from it.
+        if schema.is_none() && (columns.is_some() || indexes.is_some()) {
+            return Err(
+                "columns: declare at least one, or leave out columns and indexes".to_owned(),
+            );
+        }
         Ok(Inline {
             text: text.to_owned(),
             category,
             key: key.as_deref().map(Pointer::parse).transpose()?,
             handlers,
+            schema,
         })
+    }
+
+    /// The columns and indexes that it declares.
+    pub fn schema(&self) -> Option<&Schema> {
+        self.schema.as_ref()
     }
 
     /// The category that it reads. None: all streams whose names do not start with `$`.
@@ -419,6 +450,11 @@ mod tests {
                 "add takes a number",
             ),
             (r#"{"on":{"A":{"n":{"set":[]}}}}"#, "a value must be"),
+            (r#"{"on":{"A":"remove"},"columns":{}}"#, "at least one"),
+            (
+                r#"{"on":{"A":"remove"},"indexes":null}"#,
+                "indexes: expected",
+            ),
             (r#"{"key":"/customer","on":{"A":"remove"}}"#, "/customer"),
             (
                 r#"{"stream":"a","on":{"A":"remove"}}"#,

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
 
-use super::{Inline, Name, Partition};
+use super::{Inline, Name, Partition, Schema};
 use crate::command::{put_bytes, put_len};
 use crate::wire::{DecodeError, Input};
 use crate::{Position, Revision, StreamName};
 
-/// The maximum number of projections in a cluster. Each adds up to about a KiB to every snapshot.
+/// The maximum number of projections in a cluster. Each adds up to about a KiB to every snapshot,
+/// and its schemas.
 pub const PROJECTIONS_MAX: usize = 1_000;
 
 /// The maximum length of a fault reason, in bytes.
@@ -203,6 +204,8 @@ pub struct Rebuild {
     /// True if an operator has confirmed that it replaces the live generation even if events are
     /// missing.
     pub is_confirmed: bool,
+    /// The columns and indexes of its definition.
+    pub schema: Option<Arc<Schema>>,
 }
 
 impl Rebuild {
@@ -227,6 +230,8 @@ impl Rebuild {
             definition,
             fault,
             is_confirmed: input.flag()?,
+            // It follows at the end of the projection.
+            schema: None,
         })
     }
 }
@@ -357,9 +362,14 @@ pub struct Projection {
     pub node: Option<u64>,
     /// The highest number of a generation that it ever had.
     pub last_generation: u32,
+    /// The columns and indexes of the live generation.
+    pub schema: Option<Arc<Schema>>,
 }
 
+/// The format of an entry without a schema, which is that of cluster version 2.
 const VERSION: u8 = 1;
+/// The format in which the schemas of both generations follow.
+const SCHEMA_VERSION: u8 = 2;
 
 impl Projection {
     /// True if its steps are applied.
@@ -396,6 +406,16 @@ impl Projection {
         .flatten()
     }
 
+    /// Returns the schema of the generation with this number, if that has indexes.
+    pub fn indexed_schema(&self, generation: u32) -> Option<&Arc<Schema>> {
+        let schema = match &self.rebuild {
+            _ if generation == self.live.number => self.schema.as_ref(),
+            Some(rebuild) if generation == rebuild.generation.number => rebuild.schema.as_ref(),
+            Some(_) | None => None,
+        };
+        schema.filter(|schema| !schema.indexes().is_empty())
+    }
+
     /// Returns the rebuild if it is running. It also runs while the live generation is faulted,
     /// because it may fix the fault.
     pub fn running_rebuild(&self) -> Option<&Rebuild> {
@@ -427,8 +447,10 @@ impl Projection {
 
     /// Its bytes, for the disk and for snapshots.
     pub fn encode(&self) -> Bytes {
+        let rebuilt_schema = self.rebuild.as_ref().and_then(|new| new.schema.as_deref());
+        let has_schema = self.schema.is_some() || rebuilt_schema.is_some();
         let mut out = BytesMut::new();
-        out.put_u8(VERSION);
+        out.put_u8(if has_schema { SCHEMA_VERSION } else { VERSION });
         out.put_u32_le(self.id.0);
         put_bytes(&mut out, self.name.as_bytes());
         out.put_u64_le(self.definition.get());
@@ -444,6 +466,10 @@ impl Projection {
         put_optional(&mut out, self.node.as_ref(), |node, out| {
             out.put_u64_le(*node)
         });
+        if has_schema {
+            put_optional(&mut out, self.schema.as_deref(), Schema::put);
+            put_optional(&mut out, rebuilt_schema, Schema::put);
+        }
         out.freeze()
     }
 
@@ -452,8 +478,9 @@ impl Projection {
     /// # Errors
     /// [`DecodeError`]: the bytes are invalid or from a newer release.
     pub fn decode(bytes: Bytes) -> Result<Projection, DecodeError> {
+        let has_schema = bytes.first() == Some(&SCHEMA_VERSION);
         let mut input = Input::new(bytes);
-        input.version(VERSION)?;
+        input.version(if has_schema { SCHEMA_VERSION } else { VERSION })?;
         let id = Id(input.u32()?);
         let name = read_name(&mut input)?;
         let definition = read_revision(&mut input)?;
@@ -464,9 +491,17 @@ impl Projection {
         let version = input.u32()?;
         let last_generation = input.u32()?;
         let live = Generation::read(&mut input)?;
-        let rebuild = read_optional(&mut input, Rebuild::read)?;
+        let mut rebuild = read_optional(&mut input, Rebuild::read)?;
         let inline = read_optional(&mut input, Inline::read)?.map(Arc::new);
         let node = read_optional(&mut input, Input::u64)?;
+        let mut schema = None;
+        if has_schema {
+            schema = read_optional(&mut input, Schema::read)?.map(Arc::new);
+            let rebuilt_schema = read_optional(&mut input, Schema::read)?.map(Arc::new);
+            if let Some(rebuild) = &mut rebuild {
+                rebuild.schema = rebuilt_schema;
+            }
+        }
         input.end()?;
         Ok(Projection {
             id,
@@ -482,6 +517,7 @@ impl Projection {
             inline,
             node,
             last_generation,
+            schema,
         })
     }
 }
@@ -564,6 +600,14 @@ impl Registry {
     /// The projections that `apply` folds.
     pub fn inline(&self) -> &[Arc<Projection>] {
         self.inline.as_deref().unwrap_or_default()
+    }
+
+    /// True if a generation of any projection has an index.
+    pub fn has_indexes(&self) -> bool {
+        self.iter().any(|projection| {
+            let mut generations = projection.generations();
+            generations.any(|generation| projection.indexed_schema(generation.number).is_some())
+        })
     }
 
     /// True if there never was a projection.
@@ -695,6 +739,8 @@ mod tests {
             first_missing: (id > 1).then_some(Position::new(15)),
             recomputed_through: id.is_multiple_of(2).then_some(Position::new(16)),
         };
+        let schema = Schema::from_json(r#"{"columns":{"a":"text"},"indexes":[["a"]]}"#);
+        let schema = Arc::new(schema.expect("valid"));
         Projection {
             id: Id(id),
             name: Name::new(format!("p{id}")).expect("a name"),
@@ -710,6 +756,7 @@ mod tests {
                 definition: Revision::saturating(13),
                 fault: (id == 2).then(|| Reason::new("no")),
                 is_confirmed: id == 4,
+                schema: (id == 4).then(|| schema.clone()),
             }),
             inline: (id == 3).then(|| {
                 Inline::parse(r#"{"inline":{"on":{"A":"remove"}}}"#)
@@ -718,6 +765,7 @@ mod tests {
             }),
             node: (id > 2).then_some(14),
             last_generation: 7,
+            schema: (id == 5).then_some(schema),
         }
     }
 

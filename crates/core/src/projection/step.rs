@@ -10,8 +10,8 @@ use super::registry::{
     put_optional, read_optional, read_partition, read_position_if, read_revision,
 };
 use super::{
-    Answer, Checkpoint, Digest, Effects, FailedPartition, Folded, Generation, Id, Inline, Name,
-    Partition, failed, inline,
+    Answer, Checkpoint, Digest, Effects, FailedPartition, Folded, Generation, Id, Inline,
+    KeyChange, Name, Partition, failed, inline,
 };
 use crate::cluster_version::ClusterVersion;
 use crate::command::{put_bytes, put_event, put_len, read_event, read_stream};
@@ -27,6 +27,7 @@ const PARTITION: &str = "$partition";
 /// The flags of an encoded step.
 const COMPLETES_RESULTS: u8 = 1;
 const HAS_MISSING: u8 = 2;
+const HAS_KEYS: u8 = 4;
 
 /// The state of a partition, and its result.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +55,8 @@ pub struct Step {
     pub through: Position,
     /// The whole view of each partition that has changed; none removes it.
     pub views: Vec<(Partition, Option<View>)>,
+    /// The index keys of each of the `views`. Empty if the generation has no indexes.
+    pub keys: Vec<KeyChange>,
     /// The events that the script has emitted, in the order in which they get their positions.
     pub emitted: Vec<(StreamName, Event)>,
     /// New partitions, for [`Name::partitions`], each with the metadata of the event that names it.
@@ -158,6 +161,7 @@ impl Step {
             after,
             through,
             views: Vec::new(),
+            keys: Vec::new(),
             emitted: Vec::new(),
             partitions: Vec::new(),
             results: Vec::new(),
@@ -280,7 +284,8 @@ impl Step {
         } else {
             0
         };
-        out.put_u8(missing_flag | u8::from(self.completes_results));
+        let keys_flag = if self.keys.is_empty() { 0 } else { HAS_KEYS };
+        out.put_u8(missing_flag | keys_flag | u8::from(self.completes_results));
         if let Some(position) = self.first_missing {
             out.put_u64_le(position.get());
         }
@@ -299,6 +304,12 @@ impl Step {
             out.put_u64_le(before.get());
         }
         put_optional(out, self.attach.as_deref(), Inline::put);
+        if !self.keys.is_empty() {
+            put_len(out, self.keys.len());
+            for change in &self.keys {
+                change.put(out);
+            }
+        }
     }
 
     /// Returns an upper bound for the encoded length, in bytes.
@@ -334,12 +345,13 @@ impl Step {
             .chain(results)
             .chain(notes)
             .chain(truncated)
+            .chain(self.keys.iter().map(KeyChange::encoded_len))
             .sum();
         let attach = self
             .attach
             .as_ref()
             .map_or(0, |_| 4 + inline::DEFINITION_BYTES_MAX);
-        75 + lists + self.failures.len() * failed::ENCODED_BYTES_MAX + attach
+        79 + lists + self.failures.len() * failed::ENCODED_BYTES_MAX + attach
     }
 
     pub(crate) fn read(input: &mut Input) -> Result<Step, DecodeError> {
@@ -392,7 +404,7 @@ impl Step {
         step.events = input.u32()?;
         step.failed = input.u32()?;
         let flags = input.u8()?;
-        if flags & !(COMPLETES_RESULTS | HAS_MISSING) != 0 {
+        if flags & !(COMPLETES_RESULTS | HAS_MISSING | HAS_KEYS) != 0 {
             return Err(DecodeError::tag("step flags value", flags));
         }
         step.completes_results = flags & COMPLETES_RESULTS != 0;
@@ -411,6 +423,11 @@ impl Step {
                 .push((read_stream(input)?, read_revision(input)?));
         }
         step.attach = read_optional(input, Inline::read)?.map(Arc::new);
+        if flags & HAS_KEYS != 0 {
+            for _ in 0..input.count(KeyChange::ENCODED_LEN_MIN)? {
+                step.keys.push(KeyChange::read(input)?);
+            }
+        }
         Ok(step)
     }
 }
@@ -440,6 +457,13 @@ pub(crate) fn decide_step<H: Heads>(heads: &H, step: &Step) -> Result<Decision, 
     let follows = before.position == step.after && projection.version == step.version;
     let is_in_range = step.after <= step.through && step.through <= heads.tail();
     if !follows || !is_in_range || !projection.takes_steps(step.generation) {
+        return superseded(Some(before));
+    }
+
+    // A view without its keys would be missing from the indexes.
+    let is_indexed = projection.indexed_schema(step.generation).is_some();
+    let expected_keys = if is_indexed { step.views.len() } else { 0 };
+    if step.keys.len() != expected_keys {
         return superseded(Some(before));
     }
 
@@ -480,6 +504,7 @@ pub(crate) fn decide_step<H: Heads>(heads: &H, step: &Step) -> Result<Decision, 
         generation: step.generation,
         position: step.through,
         views: step.views.clone(),
+        keys: step.keys.clone(),
         failures: step.failures.clone(),
         attaches: next.inline.is_some(),
     };
