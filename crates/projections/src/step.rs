@@ -8,10 +8,13 @@
 //! - Every event in a step is charged to the [`Ledger`] before it is added.
 
 use annals_core::limits::{MESSAGE_BYTES_MAX, STREAM_NAME_BYTES_MAX};
-use annals_core::projection::{Generation, Partition, Projection, ResultEvent, Step, emitted_id};
+use annals_core::projection::{
+    Generation, KeyChange, Partition, Projection, ResultEvent, Schema, Step, emitted_id,
+};
 use annals_core::{Content, Event, EventId, EventType, Position, Properties, StreamName};
 use annals_projector::causation_metadata;
 use annals_projector::messages::{self, Change, Emitted, Folded, Handling, Source};
+use annals_store::{Store, ViewError};
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
@@ -90,6 +93,27 @@ pub(crate) fn build(
             .map_err(|failure| failure.at(index))?;
     }
     Ok((builder.step, builder.charges))
+}
+
+/// Returns the index keys of each view in a step, before and after it. Blocking.
+///
+/// The store has the views at which the step starts. If it has later ones, the log rejects the step.
+pub(crate) fn key_changes(
+    store: &Store,
+    schema: &Schema,
+    step: &Step,
+) -> Result<Vec<KeyChange>, ViewError> {
+    let partitions: Vec<&Partition> = step.views.iter().map(|(partition, _)| partition).collect();
+    let stored = store.index_keys(step.projection, step.generation, &partitions)?;
+    let mut changes = Vec::with_capacity(stored.len());
+    for (before, (_, view)) in stored.into_iter().zip(&step.views) {
+        let after = view.as_ref().map(|view| schema.index_keys(&view.state));
+        changes.push(KeyChange {
+            before,
+            after: after.unwrap_or_default(),
+        });
+    }
+    Ok(changes)
 }
 
 /// A step under construction, with the charges for the events that it writes.

@@ -11,7 +11,8 @@
 //! node keeps applying entries meanwhile, so each view reflects some log index at or after the
 //! target mark. Applying the log from the mark overwrites what has changed since. Once this node
 //! reaches the highest of those indexes, its views equal those of every other node
-//! ([`crate::views`]).
+//! ([`crate::views`]). Index entries are not fetched, because they would reflect yet another log
+//! index. They are derived from each view.
 
 use std::fmt;
 use std::io;
@@ -334,6 +335,9 @@ impl CatchUp {
         }
 
         // Copy the values that cannot be derived from records, then make the new state durable.
+        if expected.projections.has_indexes() {
+            self.state.database.make(Column::ViewIndexes)?;
+        }
         let mut effects = Effects::new(&self.state);
         effects.take_node(expected.last_node);
         effects.set_registers(expected.registers);
@@ -433,7 +437,7 @@ impl CatchUp {
         }
         // An inline projection writes to the column of the views, even if no view was saved.
         if !totals.projections.inline().is_empty() {
-            self.state.database.make_views()?;
+            self.state.database.make(Column::Views)?;
         }
         totals.registers.scavenge = self.last_stub.map(Scavenge::inherited);
         self.finish(mark, &totals.residue())

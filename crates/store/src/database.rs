@@ -5,9 +5,9 @@
 //! the state is that after some entry, and the entries after it are applied again.
 //! `ReadTier::Persisted` shows which entry that would be.
 //!
-//! The `views` column family is created with the first projection, because releases that do not
-//! know it cannot open a database that has it. That is why column families are looked up under a
-//! lock.
+//! The `views` column family is created with the first projection, and `view_indexes` with the first
+//! index, because releases that do not know one cannot open a database that has it. That is why column
+//! families are looked up under a lock.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::record::Corruption;
 use crate::runs::Run;
 
 type Rocks = DBWithThreadMode<MultiThreaded>;
-type Handle<'d> = Arc<BoundColumnFamily<'d>>;
+pub(crate) type Handle<'d> = Arc<BoundColumnFamily<'d>>;
 pub(crate) type RawIterator<'d> = DBRawIteratorWithThreadMode<'d, Rocks>;
 pub(crate) type Snapshot<'d> = SnapshotWithThreadMode<'d, Rocks>;
 
@@ -61,7 +61,7 @@ impl Reach {
     }
 }
 
-/// The column families of a database, looked up once, without that of the views.
+/// The column families of a database, looked up once, without the optional ones.
 pub(crate) struct Columns<'d> {
     pub(crate) meta: Handle<'d>,
     pub(crate) records: Handle<'d>,
@@ -84,13 +84,7 @@ impl Database {
     pub(crate) fn open(directory: &Path, cache: &Cache) -> Result<Database, OpenError> {
         let pace = Arc::new(Pace::default());
         let open = |direct_io| {
-            let columns = to_open(
-                directory,
-                Column::ALL
-                    .into_iter()
-                    .filter(|column| *column != Column::Views),
-            )
-            .map(|column| {
+            let columns = to_open(directory).map(|column| {
                 ColumnFamilyDescriptor::new(column.name(), column_options(column, cache, &pace))
             });
             let mut options = database_options();
@@ -143,13 +137,7 @@ impl Database {
         let mut options = database_options();
         options.create_if_missing(false);
         options.create_missing_column_families(false);
-        let columns = to_open(
-            directory,
-            Column::ALL
-                .into_iter()
-                .filter(|column| *column != Column::Views),
-        )
-        .map(|column| {
+        let columns = to_open(directory).map(|column| {
             ColumnFamilyDescriptor::new(column.name(), column_options(column, &cache, &pace))
         });
         let rocks = Rocks::open_cf_descriptors_read_only(&options, directory, columns, false)?;
@@ -172,7 +160,7 @@ impl Database {
         }
     }
 
-    /// A column other than that of the views, which may not be there.
+    /// A column that is known to exist.
     fn column(&self, column: Column) -> Handle<'_> {
         self.rocks
             .cf_handle(column.name())
@@ -184,19 +172,24 @@ impl Database {
         self.rocks.cf_handle(Column::Views.name())
     }
 
-    /// The column of the views. The first call makes it, which takes a few milliseconds. One caller
-    /// at a time.
-    pub(crate) fn make_views(&self) -> Result<Handle<'_>, Error> {
-        if let Some(existing) = self.views() {
-            return Ok(existing);
-        }
-        let options = column_options(Column::Views, &self.cache, &self.pace);
-        let made = self.rocks.create_cf(Column::Views.name(), &options);
-        made.map_err(|source| Error::database("create the views column family", source))?;
-        Ok(self.column(Column::Views))
+    /// The column of the index entries of projections, if there ever was an index.
+    pub(crate) fn view_indexes(&self) -> Option<Handle<'_>> {
+        self.rocks.cf_handle(Column::ViewIndexes.name())
     }
 
-    /// True if the database has this column. Only that of the views may be missing.
+    /// Returns an optional column. The first call creates it, which takes a few milliseconds. One
+    /// caller at a time.
+    pub(crate) fn make(&self, column: Column) -> Result<Handle<'_>, Error> {
+        if let Some(existing) = self.rocks.cf_handle(column.name()) {
+            return Ok(existing);
+        }
+        let options = column_options(column, &self.cache, &self.pace);
+        let made = self.rocks.create_cf(column.name(), &options);
+        made.map_err(|source| Error::database("create a column family", source))?;
+        Ok(self.column(column))
+    }
+
+    /// True if the database has this column. Only the optional ones may be missing.
     pub(crate) fn has(&self, column: Column) -> bool {
         self.rocks.cf_handle(column.name()).is_some()
     }
@@ -472,12 +465,13 @@ impl RunIterator<'_> {
     }
 }
 
-/// These columns, and that of the views if the database in this directory has it.
-fn to_open(directory: &Path, always: impl Iterator<Item = Column>) -> impl Iterator<Item = Column> {
+/// The columns that every database has, and the optional ones that the one in this directory has.
+fn to_open(directory: &Path) -> impl Iterator<Item = Column> + use<> {
     // There is no list if there is no database yet.
     let existing = Rocks::list_cf(&rocksdb::Options::default(), directory).unwrap_or_default();
-    let has_views = existing.iter().any(|name| name == Column::Views.name());
-    always.chain(has_views.then_some(Column::Views))
+    Column::ALL.into_iter().filter(move |column| {
+        !column.is_optional() || existing.iter().any(|name| name == column.name())
+    })
 }
 
 /// True if a database cannot be opened only because its file system has no `O_DIRECT`.
@@ -524,7 +518,12 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
             blocks.set_optimize_filters_for_memory(true);
         }
         // These are read by existing keys or through iterators.
-        Column::Meta | Column::Records | Column::Runs | Column::Chain | Column::Times => {}
+        Column::Meta
+        | Column::Records
+        | Column::Runs
+        | Column::Chain
+        | Column::Times
+        | Column::ViewIndexes => {}
     }
     let mut out = rocksdb::Options::default();
     out.set_block_based_table_factory(&blocks);
@@ -542,6 +541,9 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
             out.set_compaction_style(DBCompactionStyle::Universal);
             out.set_level_zero_file_num_compaction_trigger(6);
         }
+        // A changed value deletes an entry, and a select has to step over each deletion until it is
+        // compacted. So a file is compacted early if half of it, or of any 10,000 keys, are deletions.
+        Column::ViewIndexes => out.add_compact_on_deletion_collector_factory(10_000, 5_000, 0.5),
         Column::Meta | Column::Heads | Column::Chain | Column::Times | Column::Views => {}
     }
     out

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use annals_core::cluster_version::{self, ClusterVersion};
 use annals_core::limits::STREAM_NAME_BYTES_MAX;
-use annals_core::projection::{self, Registry};
+use annals_core::projection::{self, IndexKeys, Registry};
 use annals_core::{
     EventType, Head, Metadata, Position, Properties, Registers, Revision, StreamName, Timestamp,
     metadata, snapshot,
@@ -30,12 +30,13 @@ use crate::delta::Delta;
 use crate::error::Error;
 use crate::heads::{IndexHead, StreamHead};
 use crate::index::DELETIONS;
-use crate::keys::{self, ListId, ListKind};
+use crate::keys::{self, Column, ListId, ListKind};
 use crate::list_watch::ListWatches;
 use crate::record::{Record, WriteMark};
 use crate::runs::Run;
 use crate::state::State;
 use crate::view_writes::ViewWrites;
+use crate::{view_index, views};
 
 /// The maximum bytes of records in one write batch, unless it has only one record. A write batch is
 /// a copy of its records, so those of a larger entry *overflow* and are written in several batches.
@@ -187,14 +188,21 @@ impl<'s> Effects<'s> {
             removed,
             folded,
         } = effects;
+        let database = &self.state.database;
         if let Some(registry) = registry {
+            if registry.has_indexes() {
+                database.make(Column::ViewIndexes)?;
+            }
             self.totals.projections = registry;
         }
-        let column = self.state.database.make_views()?;
+        let column = database.make(Column::Views)?;
         for (projection, generation) in removed {
             let (from, to) = keys::generation(projection, generation);
             self.views.forget(&from, &to);
-            self.batch.delete_range_cf(&column, from, to);
+            self.batch.delete_range_cf(&column, &from, &to);
+            if let Some(indexes) = database.view_indexes() {
+                self.batch.delete_range_cf(&indexes, &from, &to);
+            }
             self.folds = true;
         }
         let Some(folded) = folded else { return Ok(()) };
@@ -229,21 +237,32 @@ impl<'s> Effects<'s> {
         self.views.event(projections, record)
     }
 
-    /// Removes all views.
+    /// Removes all views, and their index entries.
     pub(crate) fn clear_views(&mut self) {
-        if let Some(column) = self.state.database.views() {
+        let database = &self.state.database;
+        for column in [database.views(), database.view_indexes()]
+            .into_iter()
+            .flatten()
+        {
             self.folds = true;
             self.batch
                 .delete_range_cf(&column, &[][..], &keys::VIEWS_END[..]);
         }
     }
 
-    /// Stores views that were fetched from another node.
-    pub(crate) fn put_stored_views(&mut self, views: &[(Bytes, Bytes)]) -> Result<(), Error> {
+    /// Stores new views from another node or from a backup, and derives their index entries.
+    pub(crate) fn put_stored_views(&mut self, stored: &[(Bytes, Bytes)]) -> Result<(), Error> {
         self.folds = true;
-        let column = self.state.database.make_views()?;
-        for (key, value) in views {
+        let database = &self.state.database;
+        let column = database.make(Column::Views)?;
+        let no_keys = IndexKeys::default();
+        for (key, value) in stored {
             self.batch.put_cf(&column, key, value);
+            let keys = views::checked(key, value)?.index_keys();
+            if !keys.is_empty() {
+                let indexes = database.make(Column::ViewIndexes)?;
+                view_index::update(&indexes, &mut self.batch, key, &no_keys, &keys);
+            }
         }
         Ok(())
     }

@@ -17,6 +17,7 @@
 //! | `times` | second since 1970 | position of the first event created in it |
 //! | `views` | projection ‖ generation ‖ 1 ‖ partition | the view, see [`crate::views`] |
 //! | `views` | projection ‖ generation ‖ 2 ‖ partition | where a failed partition stands, stored like a view |
+//! | `view_indexes` | projection ‖ generation ‖ index ‖ values ‖ partition | empty, see [`crate::view_index`] |
 //!
 //! Numbers are big-endian, so that the order of keys is the order of what
 //! they name. A name is always the last part of its key and needs no length.
@@ -37,10 +38,11 @@ pub(crate) enum Column {
     Chain,
     Times,
     Views,
+    ViewIndexes,
 }
 
 impl Column {
-    pub(crate) const ALL: [Column; 7] = [
+    pub(crate) const ALL: [Column; 8] = [
         Column::Meta,
         Column::Records,
         Column::Heads,
@@ -48,7 +50,13 @@ impl Column {
         Column::Chain,
         Column::Times,
         Column::Views,
+        Column::ViewIndexes,
     ];
+
+    /// True if the column is created only when it is needed, because older releases do not know it.
+    pub(crate) fn is_optional(self) -> bool {
+        matches!(self, Column::Views | Column::ViewIndexes)
+    }
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -59,6 +67,7 @@ impl Column {
             Column::Chain => "chain",
             Column::Times => "times",
             Column::Views => "views",
+            Column::ViewIndexes => "view_indexes",
         }
     }
 }
@@ -159,6 +168,9 @@ pub enum Key {
     View(Id, u32, Bytes),
     /// The place at which a partition has failed, in a generation of a projection.
     FailedPartition(Id, u32, Bytes),
+    /// An entry of the index with this number, in a generation of a projection. The bytes are the
+    /// values and the partition.
+    IndexEntry(Id, u32, u8, Bytes),
 }
 
 /// The kinds of values that belong to a generation.
@@ -187,6 +199,7 @@ impl Key {
             Key::Chain(_) => Column::Chain,
             Key::Time(_) => Column::Times,
             Key::View(..) | Key::FailedPartition(..) => Column::Views,
+            Key::IndexEntry(..) => Column::ViewIndexes,
         }
     }
 
@@ -215,6 +228,9 @@ impl Key {
             }
             Key::FailedPartition(projection, generation, partition) => {
                 failed(*projection, *generation, partition)
+            }
+            Key::IndexEntry(projection, generation, index, rest) => {
+                index_entry(*projection, *generation, *index, rest)
             }
         }
     }
@@ -252,16 +268,19 @@ impl Key {
             }
             Column::Chain => Key::Chain(Position::new(single()?)),
             Column::Times => Key::Time(single()?),
-            Column::Views => {
-                let (numbers, rest) = bytes.split_at_checked(8)?;
+            Column::Views | Column::ViewIndexes => {
+                let (numbers, rest) = bytes.split_at_checked(GENERATION_PREFIX_LEN)?;
                 let number = |bytes: &[u8]| Some(u32::from_be_bytes(bytes.try_into().ok()?));
                 let projection = number(&numbers[..4])?;
                 let generation = number(&numbers[4..])?;
                 let projection = Id::new(projection);
-                let partition = Bytes::copy_from_slice(rest.get(1..)?);
-                match rest[0] {
-                    VIEW => Key::View(projection, generation, partition),
-                    FAILED => Key::FailedPartition(projection, generation, partition),
+                let name = Bytes::copy_from_slice(rest.get(1..)?);
+                match (column, rest[0]) {
+                    (Column::ViewIndexes, index) => {
+                        Key::IndexEntry(projection, generation, index, name)
+                    }
+                    (_, VIEW) => Key::View(projection, generation, name),
+                    (_, FAILED) => Key::FailedPartition(projection, generation, name),
                     _ => return None,
                 }
             }
@@ -306,6 +325,10 @@ impl fmt::Display for Key {
                     "the failure of partition {partition:?} of projection {projection}, generation {generation}"
                 )
             }
+            Key::IndexEntry(projection, generation, index, _) => write!(
+                f,
+                "an entry in index {index} of projection {projection}, generation {generation}"
+            ),
             Key::View(projection, generation, partition) => {
                 let partition = String::from_utf8_lossy(partition);
                 write!(
@@ -342,6 +365,14 @@ pub(crate) fn failed(projection: Id, generation: u32, partition: &[u8]) -> Vec<u
     of_partition(projection, generation, FAILED, partition)
 }
 
+/// The bytes of [`Key::IndexEntry`].
+pub(crate) fn index_entry(projection: Id, generation: u32, index: u8, rest: &[u8]) -> Vec<u8> {
+    of_partition(projection, generation, index, rest)
+}
+
+/// The length of the projection and the generation, with which views and index entries start.
+pub(crate) const GENERATION_PREFIX_LEN: usize = 8;
+
 fn of_partition(projection: Id, generation: u32, kind: u8, partition: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(9 + partition.len());
     out.extend_from_slice(&projection.get().to_be_bytes());
@@ -351,7 +382,7 @@ fn of_partition(projection: Id, generation: u32, kind: u8, partition: &[u8]) -> 
     out
 }
 
-/// A key after every key of the column `views`. Projection ids never get this high.
+/// A key after every view and every index entry. Projection ids never get this high.
 pub(crate) const VIEWS_END: [u8; 4] = [0xff; 4];
 
 /// The bounds of all that belongs to a generation of a projection, the second exclusive.
@@ -399,6 +430,12 @@ mod tests {
             (0..3u64, any::<u64>()).prop_map(|(list, last)| Key::Run(ListId::new(list), last)),
             any::<u64>().prop_map(|p| Key::Chain(Position::new(p))),
             any::<u64>().prop_map(Key::Time),
+            (0..3u32, 0..3u8, "[ab]{0,3}").prop_map(|(id, index, rest)| Key::IndexEntry(
+                Id::new(id),
+                1,
+                index,
+                rest.into()
+            )),
             Just(Key::Projections),
             Just(Key::ViewsFrom),
             any::<u32>().prop_map(|id| Key::Projection(Id::new(id))),

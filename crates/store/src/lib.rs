@@ -4,10 +4,10 @@
 //! outcome of each command. All calls may block, except watches and those named `try_…`.
 //!
 //! Reading order: the handle ([`store`]); the stored data (`keys`, [`record`], [`chain`], `runs`,
-//! `heads`, [`views`], `applied_state`) and its storage (`delta`, `database`, `directory`, `state`,
+//! `heads`, [`views`], `view_index`, `applied_state`) and its storage (`delta`, `database`, `directory`, `state`,
 //! `open`); writing (`effects`, `idempotency_window`, `saved_ids`, `apply`, [`catch_up`]) and
 //! reclaiming space ([`reclaim`]); reading (`recent`, [`read`], `stream_snapshot`, `moments`,
-//! [`index`], `streams`, `list_watch`); and checking a directory offline ([`verify`]).
+//! [`index`], `streams`, `list_watch`, [`select`]); and checking a directory offline ([`verify`]).
 //!
 //! # Invariants
 //! - Positions are dense from 1, revisions of a stream and numbers of an index
@@ -56,6 +56,7 @@ pub mod store;
 mod stream_snapshot;
 mod streams;
 pub mod verify;
+mod view_index;
 mod view_writes;
 pub mod views;
 

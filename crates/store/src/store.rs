@@ -317,6 +317,19 @@ impl Store {
             .projection_views(projection, generation, prefix, after, limit)
     }
 
+    /// Returns the index keys of each of these partitions. One without a view has none.
+    ///
+    /// # Errors
+    /// [`ViewError`].
+    pub fn index_keys(
+        &self,
+        projection: projection::Id,
+        generation: u32,
+        partitions: &[&Partition],
+    ) -> Result<Vec<projection::IndexKeys>, ViewError> {
+        self.state().index_keys(projection, generation, partitions)
+    }
+
     /// Returns the failed partitions of a generation.
     ///
     /// # Errors

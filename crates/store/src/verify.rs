@@ -4,7 +4,7 @@
 //! Memory is bounded by caches, whatever the store's size: streams and indexes
 //! are followed through their lists on disk, never collected.
 //!
-//! Three passes, which together leave nothing out:
+//! Four passes, which together leave nothing out:
 //!
 //! - [`lists`]: every head can be read and its runs number its entries densely
 //!   and at ascending positions; no run belongs to no list.
@@ -12,6 +12,7 @@
 //!   its stream and in each index that it belongs to; the chain hash is computed again.
 //! - [`views`]: every view of a projection is intact, and belongs to a generation whose checkpoint
 //!   is not before it.
+//! - [`view_indexes`]: the index entries of projections are exactly those that the states call for.
 //!
 //! A list that is dense, has as many entries as records point into it, and each
 //! of these at its own number, holds exactly those records. So the passes need
@@ -19,6 +20,7 @@
 
 mod events;
 mod lists;
+mod view_indexes;
 mod views;
 
 use std::fmt::Display;
@@ -173,6 +175,7 @@ pub fn verify(
     let lists = lists::verify(&database, &applied.totals, problems, audience);
     events::verify(&database, &applied.totals, &lists, problems, audience)?;
     views::verify(&database, &applied, problems, audience);
+    view_indexes::verify(&database, problems, audience);
     Ok(VerifyReport::of(&applied, lists.streams))
 }
 

@@ -6,6 +6,9 @@
 //! After a catch-up, a view may be ahead of the entry that is being applied ([`crate::views`]). Its
 //! position shows that, and it is then left unchanged. A view that was removed later has no
 //! position. It is created and removed again before any reader can see it.
+//!
+//! Index entries follow from the difference between the keys that the database has for a view and
+//! those with which it is written. So a view that is left unchanged keeps its entries.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -13,29 +16,50 @@ use std::sync::Arc;
 
 use annals_core::Position;
 use annals_core::projection::inline::{Document, InlineEvent, ScannedEvent};
-use annals_core::projection::{Folded, Id, Inline, Projection, View};
+use annals_core::projection::{Folded, Id, IndexKeys, Inline, Projection, Schema, View};
 use rocksdb::WriteBatch;
 
 use crate::database::{Database, Reach};
 use crate::error::Error;
 use crate::keys::{self, Column};
 use crate::record::Record;
-use crate::views;
+use crate::{view_index, views};
 
 /// Views that are not written yet. The database must have their column.
 pub(crate) struct ViewWrites<'d> {
     database: &'d Database,
     reach: Reach,
-    /// By key, each with the position of what changed it last.
-    pending: BTreeMap<Vec<u8>, (Position, PendingView)>,
+    /// By key.
+    pending: BTreeMap<Vec<u8>, Pending>,
     /// Operations of inline projections that did nothing.
     missed: BTreeMap<Id, u64>,
 }
 
+/// A view that the entry changes.
+struct Pending {
+    /// The position of what changed it last.
+    position: Position,
+    view: PendingView,
+    /// The index keys for which the database has entries.
+    stored_keys: IndexKeys,
+}
+
 enum PendingView {
     /// None removes it.
-    Whole(Option<View>),
-    Inline(Document),
+    Whole(Option<View>, IndexKeys),
+    /// It has the schema of its projection, if that has indexes.
+    Inline(Document, Option<Arc<Schema>>),
+}
+
+/// Returns the view of a document, and its index keys.
+fn view_of(document: &Document, schema: Option<&Schema>) -> (Option<View>, IndexKeys) {
+    let state = document.encode();
+    let keys = schema.map(|schema| schema.index_keys(&state));
+    let view = View {
+        state,
+        result: None,
+    };
+    (Some(view), keys.unwrap_or_default())
 }
 
 impl<'d> ViewWrites<'d> {
@@ -65,6 +89,7 @@ impl<'d> ViewWrites<'d> {
             generation,
             position,
             views,
+            keys: key_changes,
             failures,
             attaches: _,
         } = folded;
@@ -78,11 +103,31 @@ impl<'d> ViewWrites<'d> {
             });
             (keys::failed(projection, generation, of.as_bytes()), view)
         });
+
+        // Failed partitions have no index keys, and neither have views without an index.
+        let mut key_changes = key_changes.into_iter();
         for (key, view) in views.chain(failures) {
-            if !may_be_later || stored(self.database, &key, self.reach)?.0 <= position {
-                self.pending
-                    .insert(key, (position, PendingView::Whole(view)));
+            let change = key_changes.next().unwrap_or_default();
+            let mut stored_keys = change.before;
+            if may_be_later {
+                let stored = stored(self.database, &key, self.reach)?;
+                if stored.position > position {
+                    continue;
+                }
+                // The view need not be the one from which the step started.
+                stored_keys = stored.stored_keys;
             }
+
+            // The database does not have what earlier commands of this entry have changed.
+            if let Some(earlier) = self.pending.remove(&key) {
+                stored_keys = earlier.stored_keys;
+            }
+            let pending = Pending {
+                position,
+                view: PendingView::Whole(view, change.after),
+                stored_keys,
+            };
+            self.pending.insert(key, pending);
         }
         Ok(())
     }
@@ -134,26 +179,27 @@ impl<'d> ViewWrites<'d> {
             return Ok(());
         };
         let key = keys::view(projection.id, projection.live.number, partition.as_bytes());
-        let (position, view) = match self.pending.entry(key) {
+        let Pending { position, view, .. } = match self.pending.entry(key) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let (position, view) = stored(self.database, new.key(), self.reach)?;
-                new.insert((position, PendingView::Whole(view)))
+                let stored = stored(self.database, new.key(), self.reach)?;
+                new.insert(stored)
             }
         };
         if *position >= event.position {
             return Ok(());
         }
         let mut document = match view {
-            PendingView::Whole(view) => view
+            PendingView::Whole(view, _) => view
                 .as_ref()
                 .map(|view| Document::decode(&view.state))
                 .unwrap_or_default(),
-            PendingView::Inline(document) => std::mem::take(document),
+            PendingView::Inline(document, _) => std::mem::take(document),
         };
         let missed = handler.fold(&mut document, scanned);
         *position = event.position;
-        *view = PendingView::Inline(document);
+        let schema = projection.indexed_schema(projection.live.number);
+        *view = PendingView::Inline(document, schema.cloned());
         if missed > 0 {
             *self.missed.entry(projection.id).or_default() += missed;
         }
@@ -166,17 +212,16 @@ impl<'d> ViewWrites<'d> {
     /// that catches up may have only their stubs, and could not remove the document again.
     pub(crate) fn keep_empty(&mut self, projection: &Projection) {
         let (from, to) = keys::generation(projection.id, projection.live.number);
-        for (_, (_, view)) in self.pending.range_mut(from..to) {
-            if let PendingView::Inline(document) = view {
-                *view = PendingView::Whole(Some(View {
-                    state: document.encode(),
-                    result: None,
-                }));
+        for (_, pending) in self.pending.range_mut(from..to) {
+            if let PendingView::Inline(document, schema) = &pending.view {
+                let (view, keys) = view_of(document, schema.as_deref());
+                pending.view = PendingView::Whole(view, keys);
             }
         }
     }
 
-    /// Puts the views into a batch. Returns the operations that did nothing, by projection.
+    /// Puts the views and their index entries into a batch. Returns the operations that did nothing,
+    /// by projection.
     pub(crate) fn put(self, batch: &mut WriteBatch) -> BTreeMap<Id, u64> {
         if self.pending.is_empty() {
             return self.missed;
@@ -185,17 +230,27 @@ impl<'d> ViewWrites<'d> {
             .database
             .views()
             .expect("it is made before a view is taken in");
-        for (key, (position, view)) in self.pending {
-            let view = match view {
-                PendingView::Whole(view) => view,
-                PendingView::Inline(document) if document.is_empty() => None,
-                PendingView::Inline(document) => Some(View {
-                    state: document.encode(),
-                    result: None,
-                }),
+        let mut indexes = None;
+        for (key, pending) in self.pending {
+            let (view, keys) = match pending.view {
+                PendingView::Whole(view, keys) => (view, keys),
+                PendingView::Inline(document, _) if document.is_empty() => {
+                    (None, IndexKeys::default())
+                }
+                PendingView::Inline(document, schema) => view_of(&document, schema.as_deref()),
             };
+            if keys != pending.stored_keys {
+                let indexes = indexes.get_or_insert_with(|| {
+                    let column = self.database.view_indexes();
+                    column.expect("it is made together with the first index")
+                });
+                view_index::update(indexes, batch, &key, &pending.stored_keys, &keys);
+            }
             match view {
-                Some(view) => batch.put_cf(&column, &key, views::encode(&key, position, &view)),
+                Some(view) => {
+                    let value = views::encode(&key, pending.position, &view, &keys);
+                    batch.put_cf(&column, key, value);
+                }
                 None => batch.delete_cf(&column, key),
             }
         }
@@ -203,15 +258,20 @@ impl<'d> ViewWrites<'d> {
     }
 }
 
-/// Returns a view as the database has it, with its position.
-fn stored(
-    database: &Database,
-    key: &[u8],
-    reach: Reach,
-) -> Result<(Position, Option<View>), Error> {
+/// Returns a view as the database has it.
+fn stored(database: &Database, key: &[u8], reach: Reach) -> Result<Pending, Error> {
     let Some(value) = database.get_within(Column::Views, key, reach)? else {
-        return Ok((Position::START, None));
+        return Ok(Pending {
+            position: Position::START,
+            view: PendingView::Whole(None, IndexKeys::default()),
+            stored_keys: IndexKeys::default(),
+        });
     };
-    let (position, view) = views::checked(key, &value)?;
-    Ok((position, Some(view)))
+    let stored = views::checked(key, &value)?;
+    let keys = stored.index_keys();
+    Ok(Pending {
+        position: stored.position,
+        view: PendingView::Whole(Some(stored.to_view()), keys.clone()),
+        stored_keys: keys,
+    })
 }

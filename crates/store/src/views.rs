@@ -5,12 +5,14 @@
 //! in `apply`: a step brings them whole.
 //!
 //! ```text
-//! 0  version    u8    1
+//! 0  version    u8    1; 2 if it has index keys
 //! 1  position   u64   of the checkpoint to which the step led that wrote the view; or of the last
 //!                     event that `apply` has folded into it
 //! 9  kind       u8    1: the result is the state, 2: it follows it
 //! 10 length     u32   of the state
-//! 14 state
+//! 14 length     u16   of the index keys; only in version 2
+//!    index keys       which name its entries ([`crate::view_index`]); only in version 2
+//!    state
 //!    result           if it differs
 //!    checksum   u32   CRC32C of the key and of all before
 //! ```
@@ -26,11 +28,12 @@
 //!   log is applied as far as they reach ([`ViewError::Behind`]).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use annals_core::Position;
 use annals_core::projection::{
-    Checkpoint, FailedPartition, Generation, Id, Partition, Projection, Registry, View,
+    Checkpoint, FailedPartition, Generation, Id, IndexKeys, Partition, Projection, Registry, View,
 };
 use bytes::{Buf, BufMut, Bytes};
 use rocksdb::{DBPinnableSlice, ReadOptions, WriteBatch};
@@ -116,69 +119,117 @@ pub enum ViewError {
     },
 }
 
+/// The format of a view without index keys, which is that of cluster version 2.
 const VERSION: u8 = 1;
-/// Bytes before the state.
+const INDEXED_VERSION: u8 = 2;
+/// Bytes before the index keys and the state.
 const HEADER: usize = 14;
 const SAME: u8 = 1;
 const DIFFERS: u8 = 2;
 
+/// The parts of a stored value.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct StoredView<'v> {
+    /// The position of the checkpoint with which it was written.
+    pub(crate) position: Position,
+    pub(crate) state: &'v [u8],
+    result: Option<&'v [u8]>,
+    /// Validated when it is decoded.
+    keys: &'v [u8],
+}
+
+impl StoredView<'_> {
+    pub(crate) fn to_view(&self) -> View {
+        View {
+            state: Bytes::copy_from_slice(self.state),
+            result: self.result.map(Bytes::copy_from_slice),
+        }
+    }
+
+    pub(crate) fn index_keys(&self) -> IndexKeys {
+        IndexKeys::new(Bytes::copy_from_slice(self.keys)).expect("they were validated")
+    }
+}
+
 /// The stored value of a view.
-pub(crate) fn encode(key: &[u8], position: Position, view: &View) -> Vec<u8> {
+pub(crate) fn encode(key: &[u8], position: Position, view: &View, keys: &IndexKeys) -> Vec<u8> {
     let View { state, result } = view;
-    let mut out =
-        Vec::with_capacity(HEADER + 4 + state.len() + result.as_ref().map_or(0, Bytes::len));
-    out.put_u8(VERSION);
+    let keys = keys.as_bytes();
+    let result_len = result.as_ref().map_or(0, Bytes::len);
+    let mut out = Vec::with_capacity(HEADER + 6 + keys.len() + state.len() + result_len);
+    out.put_u8(if keys.is_empty() {
+        VERSION
+    } else {
+        INDEXED_VERSION
+    });
     out.put_u64_le(position.get());
     out.put_u8(if result.is_some() { DIFFERS } else { SAME });
     out.put_u32_le(u32::try_from(state.len()).expect("an entry of the log is far below 4 GiB"));
+    if !keys.is_empty() {
+        out.put_u16_le(u16::try_from(keys.len()).expect("index keys have a few KiB at most"));
+        out.put_slice(keys);
+    }
     out.put_slice(state);
     out.put_slice(result.as_deref().unwrap_or_default());
     out.put_u32_le(checksum(key, &out));
     out
 }
 
-/// The view in a stored value, and the position of the checkpoint with which it was written.
-pub(crate) fn decode(key: &[u8], bytes: &[u8]) -> Result<(Position, View), Corruption> {
+/// Verifies a stored value, and splits it into its parts.
+pub(crate) fn decode<'v>(key: &[u8], bytes: &'v [u8]) -> Result<StoredView<'v>, Corruption> {
     let Some(len) = bytes.len().checked_sub(4).filter(|len| *len >= HEADER) else {
         return Err(Corruption::Length {
             expected: HEADER + 4,
             found: bytes.len(),
         });
     };
-    let (value, mut crc) = bytes.split_at(len);
+    let (mut value, mut crc) = bytes.split_at(len);
     if crc.get_u32_le() != checksum(key, value) {
         return Err(Corruption::Content);
     }
-    let mut header = value;
-    if header.get_u8() != VERSION {
-        return Err(Corruption::Invalid("its format version is not supported"));
-    }
-    let position = Position::new(header.get_u64_le());
-    let kind = header.get_u8();
-    let state_len = header.get_u32_le() as usize;
-    let (state, result) = header
+    let version = value.get_u8();
+    let position = Position::new(value.get_u64_le());
+    let kind = value.get_u8();
+    let state_len = value.get_u32_le() as usize;
+    let (keys, value) = match version {
+        VERSION => value.split_at(0),
+        INDEXED_VERSION => {
+            split_keys(value).ok_or(Corruption::Invalid("its index keys are malformed"))?
+        }
+        _ => return Err(Corruption::Invalid("its format version is not supported")),
+    };
+    let (state, result) = value
         .split_at_checked(state_len)
         .ok_or(Corruption::Invalid("its state is truncated"))?;
     let result = match kind {
         SAME if result.is_empty() => None,
-        DIFFERS => Some(Bytes::copy_from_slice(result)),
+        DIFFERS => Some(result),
         _ => return Err(Corruption::Invalid("its result kind is unknown")),
     };
-    Ok((
+    Ok(StoredView {
         position,
-        View {
-            state: Bytes::copy_from_slice(state),
-            result,
-        },
-    ))
+        state,
+        result,
+        keys,
+    })
 }
 
-fn checksum(key: &[u8], value: &[u8]) -> u32 {
+/// Splits off the index keys that follow their length, if they are valid.
+fn split_keys(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (len, rest) = bytes.split_first_chunk()?;
+    let (keys, rest) = rest.split_at_checked(u16::from_le_bytes(*len).into())?;
+    if keys.is_empty() || !IndexKeys::are_valid(keys) {
+        return None;
+    }
+    Some((keys, rest))
+}
+
+pub(crate) fn checksum(key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(key), value)
 }
 
 /// As [`decode`], with an error that names the key.
-pub(crate) fn checked(key: &[u8], value: &[u8]) -> Result<(Position, View), Error> {
+pub(crate) fn checked<'v>(key: &[u8], value: &'v [u8]) -> Result<StoredView<'v>, Error> {
     decode(key, value).map_err(|source| corrupt(key, source))
 }
 
@@ -189,7 +240,7 @@ fn corrupt(key: &[u8], source: Corruption) -> Error {
     )
 }
 
-fn partition_of(key: &[u8]) -> Result<Partition, Error> {
+pub(crate) fn partition_of(key: &[u8]) -> Result<Partition, Error> {
     let malformed = || corrupt(key, Corruption::Invalid("its key is malformed"));
     let Some(Key::View(.., name) | Key::FailedPartition(.., name)) =
         Key::decode(Column::Views, key)
@@ -203,7 +254,7 @@ fn partition_of(key: &[u8]) -> Result<Partition, Error> {
 }
 
 fn read_failure(key: &[u8], value: &[u8]) -> Result<FailedPartition, Error> {
-    FailedPartition::decode(checked(key, value)?.1.state)
+    FailedPartition::decode(checked(key, value)?.to_view().state)
         .map_err(|_| corrupt(key, Corruption::Invalid("it cannot be read")))
 }
 
@@ -219,13 +270,13 @@ impl State {
         }
     }
 
-    /// Returns a generation and a consistent snapshot of its views. Its checkpoint is the tail if
-    /// `apply` folds it.
-    fn generation(
+    /// Returns a projection, one of its generations and a snapshot of the views, all as of one entry.
+    /// The checkpoint of the generation is the tail if `apply` folds it.
+    pub(crate) fn snapshot_views(
         &self,
         projection: Id,
         generation: u32,
-    ) -> Result<(Generation, Snapshot<'_>), ViewError> {
+    ) -> Result<(Arc<Projection>, Generation, Snapshot<'_>), ViewError> {
         let _unchanged = self.folding.read();
         self.check_views_are_whole()?;
         let totals = self.totals();
@@ -238,7 +289,30 @@ impl State {
         if known.inline.is_some() {
             found.checkpoint.position = totals.tail;
         }
-        Ok((found, self.database.snapshot()))
+        Ok((known.clone(), found, self.database.snapshot()))
+    }
+
+    /// See [`crate::Store::index_keys`].
+    pub(crate) fn index_keys(
+        &self,
+        projection: Id,
+        generation: u32,
+        partitions: &[&Partition],
+    ) -> Result<Vec<IndexKeys>, ViewError> {
+        let (_, _, snapshot) = self.snapshot_views(projection, generation)?;
+        let Some(column) = self.database.views() else {
+            return Ok(vec![IndexKeys::default(); partitions.len()]);
+        };
+        let mut found = Vec::with_capacity(partitions.len());
+        for partition in partitions {
+            let key = keys::view(projection, generation, partition.as_bytes());
+            let value = snapshot.get_pinned_cf(&column, &key).map_err(reading)?;
+            found.push(match value {
+                Some(value) => checked(&key, &value)?.index_keys(),
+                None => IndexKeys::default(),
+            });
+        }
+        Ok(found)
     }
 
     /// See [`crate::Store::failed_partitions`].
@@ -247,11 +321,11 @@ impl State {
         projection: Id,
         generation: u32,
     ) -> Result<BTreeMap<Partition, FailedPartition>, ViewError> {
-        let (found, snapshot) = self.generation(projection, generation)?;
+        let (_, found, snapshot) = self.snapshot_views(projection, generation)?;
         Ok(self.failures(projection, &found, &snapshot)?)
     }
 
-    fn failures(
+    pub(crate) fn failures(
         &self,
         projection: Id,
         generation: &Generation,
@@ -277,7 +351,7 @@ impl State {
         projection: Id,
         generation: u32,
     ) -> Result<(Checkpoint, u128), ViewError> {
-        let (found, snapshot) = self.generation(projection, generation)?;
+        let (_, found, snapshot) = self.snapshot_views(projection, generation)?;
         let key = |name| keys::view(projection, generation, name);
         let mut hash = Xxh3::new();
         if let Some(mut items) = self.scan_views(&snapshot, &key(&[]), &key(&[0xff])) {
@@ -298,7 +372,7 @@ impl State {
         generation: u32,
         partition: &Partition,
     ) -> Result<ViewAt, ViewError> {
-        let (found, snapshot) = self.generation(projection, generation)?;
+        let (_, found, snapshot) = self.snapshot_views(projection, generation)?;
         let mut at = ViewAt {
             as_of: found.checkpoint.position,
             view: None,
@@ -309,7 +383,7 @@ impl State {
         };
         let key = keys::view(projection, generation, partition.as_bytes());
         if let Some(value) = snapshot.get_pinned_cf(&column, &key).map_err(reading)? {
-            at.view = Some(checked(&key, &value)?.1);
+            at.view = Some(checked(&key, &value)?.to_view());
         }
         if found.failed > 0 {
             let key = keys::failed(projection, generation, partition.as_bytes());
@@ -328,7 +402,7 @@ impl State {
         after: Option<&Partition>,
         limit: PageLimit,
     ) -> Result<ViewPage, ViewError> {
-        let (found, snapshot) = self.generation(projection, generation)?;
+        let (_, found, snapshot) = self.snapshot_views(projection, generation)?;
         let mut from = keys::view(projection, generation, prefix.as_bytes());
         let mut to = from.clone();
         // Names hold no byte above 0xF4, so that this follows all of them.
@@ -346,7 +420,7 @@ impl State {
                 if !views.is_empty() && (views.len() >= limit.records || bytes > limit.bytes) {
                     break;
                 }
-                views.push((partition_of(key)?, checked(key, value)?.1));
+                views.push((partition_of(key)?, checked(key, value)?.to_view()));
                 items.next();
             }
             items.status().map_err(reading)?;
@@ -477,10 +551,13 @@ impl State {
 /// # Errors
 /// [`Corruption`]: it is not what a store has written.
 pub fn verify_stored(key: &[u8], value: &[u8]) -> Result<(), Corruption> {
-    if Key::decode(Column::Views, key).is_none() {
-        return Err(Corruption::Invalid("its key is malformed"));
+    let name =
+        Key::decode(Column::Views, key).ok_or(Corruption::Invalid("its key is malformed"))?;
+    let view = decode(key, value)?;
+    if !view.keys.is_empty() && !matches!(name, Key::View(..)) {
+        return Err(Corruption::Invalid("a failed partition has index keys"));
     }
-    decode(key, value).map(|_| ())
+    Ok(())
 }
 
 /// Puts what differs between two registries into a batch.
@@ -511,7 +588,7 @@ pub(crate) fn put_registry(
     }
     for projection in now.iter() {
         let known = before.get(projection.id);
-        if known.is_none_or(|known| !std::sync::Arc::ptr_eq(known, projection)) {
+        if known.is_none_or(|known| !Arc::ptr_eq(known, projection)) {
             batch.put_cf(
                 &columns.meta,
                 Key::Projection(projection.id).encode(),
@@ -575,13 +652,21 @@ mod tests {
     fn a_view_is_read_as_it_was_written_and_a_changed_bit_is_noticed() {
         let key = keys::view(Id::new(1), 2, b"x");
         let position = Position::new(3);
-        for result in [None, Some(Bytes::new()), Some(Bytes::from_static(b"null"))] {
+        let null_key = IndexKeys::new(Bytes::from_static(&[5, 0])).expect("valid");
+        for (result, keys) in [
+            (None, IndexKeys::default()),
+            (Some(Bytes::new()), IndexKeys::default()),
+            (Some(Bytes::from_static(b"null")), null_key),
+        ] {
             let view = View {
                 state: Bytes::from_static(b"{}"),
                 result,
             };
-            let bytes = encode(&key, position, &view);
-            assert_eq!(decode(&key, &bytes), Ok((position, view)));
+            let bytes = encode(&key, position, &view, &keys);
+            let stored = decode(&key, &bytes).expect("intact");
+            assert_eq!(stored.position, position);
+            assert_eq!(stored.to_view(), view);
+            assert_eq!(stored.index_keys(), keys);
             assert!(
                 decode(&keys::view(Id::new(1), 2, b"y"), &bytes).is_err(),
                 "it belongs to its key"

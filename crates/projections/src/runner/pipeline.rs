@@ -394,6 +394,19 @@ impl Pipeline {
             .await?;
         }
 
+        // Add the index keys, so that `apply` neither parses nor reads a state.
+        let projection = proposer.projection();
+        if let Some(schema) = projection.indexed_schema(self.generation).cloned()
+            && !step.views.is_empty()
+        {
+            let store = proposer.store().clone();
+            step = blocking(move || {
+                step.keys = step::key_changes(&store, &schema, &step)?;
+                Ok::<_, Failure>(step)
+            })
+            .await?;
+        }
+
         step.failed = failed_count_after(&step, &self.failed_partitions);
         let partition_changes = step.failures.clone();
         let moves_checkpoint = step.through > step.after;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use annals_core::projection::Projection;
 
-use super::{Audience, Problems};
+use super::{Audience, Problems, view_indexes};
 use crate::applied_state::AppliedState;
 use crate::database::Database;
 use crate::keys::{self, Column, Key};
@@ -46,9 +46,15 @@ pub(super) fn verify(
         match (&found, views::decode(key, value)) {
             (
                 Some(name @ (Key::View(id, number, _) | Key::FailedPartition(id, number, _))),
-                Ok((position, _)),
+                Ok(view),
             ) => {
+                let position = view.position;
                 let projection: Option<&Arc<Projection>> = registry.get(*id);
+                view_indexes::verify_entries_of(database, name, &view, problems);
+                if is_whole && matches!(name, Key::View(..)) {
+                    let schema = projection.and_then(|known| known.indexed_schema(*number));
+                    view_indexes::verify_keys(name, &view, schema.map(Arc::as_ref), problems);
+                }
                 let is_inline = projection.is_some_and(|projection| projection.inline.is_some());
                 match projection.and_then(|projection| projection.generation(*number)) {
                     _ if !is_whole => {}
