@@ -38,6 +38,7 @@ mod name;
 mod registry;
 mod replay;
 pub mod schema;
+pub mod select;
 mod step;
 
 use std::sync::Arc;
