@@ -37,6 +37,7 @@ use crate::options::Options;
 use crate::read::{Direction, PageLimit, StreamPage, StreamView};
 use crate::reclaim::{Compacted, Gone, ScanLimit};
 use crate::record::Record;
+use crate::select::{SelectError, Selection};
 use crate::state::State;
 use crate::statistics::Statistics;
 use crate::stream_snapshot::StreamSnapshot;
@@ -315,6 +316,21 @@ impl Store {
     ) -> Result<ViewPage, ViewError> {
         self.state()
             .projection_views(projection, generation, prefix, after, limit)
+    }
+
+    /// Plans a select on the live generation of a projection, and calls `run` to execute it. Holds a
+    /// snapshot of the database until `run` returns.
+    ///
+    /// # Errors
+    /// [`SelectError`]. `run` was not called.
+    pub fn select<T>(
+        &self,
+        projection: projection::Id,
+        generation: u32,
+        request: &projection::select::Request,
+        run: impl FnOnce(Selection<'_>) -> T,
+    ) -> Result<T, SelectError> {
+        self.state().select(projection, generation, request, run)
     }
 
     /// Returns the index keys of each of these partitions. One without a view has none.
