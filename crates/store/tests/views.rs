@@ -1,6 +1,12 @@
 //! Views of projections, while steps change them.
 
 mod common;
+#[path = "views/history.rs"]
+mod history;
+#[path = "views/indexes.rs"]
+mod indexes;
+#[path = "views/select.rs"]
+mod select;
 
 use annals_core::projection::{Answer, Change, Id, Name, Partition, Step, View};
 use annals_core::{
