@@ -5,19 +5,19 @@
 
 use std::collections::HashMap;
 use std::num::NonZero;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use annals_core::Revision;
 use annals_core::projection::Id;
 use annals_log::Failure;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::host::{EngineHost, HostPool};
 use crate::settings::Settings;
 use crate::source::SourceFilter;
 use crate::stats::Stats;
 use crate::supervisor::Supervisor;
+use crate::turns::{Turn, Turns};
 
 /// Engine processes that projections share. The quarantine, for projections that have crashed one, has as
 /// many again.
@@ -80,20 +80,7 @@ impl Engines {
     /// Waits for a turn to check a script. An account has one place in the queue, however many scripts it
     /// has sent.
     pub(crate) async fn check_turn(&self, account: Option<&str>) -> EngineTurn {
-        let of_account = self
-            .checks
-            .of_account(account)
-            .acquire_owned()
-            .await
-            .expect("it is never closed");
-        let of_node = self
-            .checks
-            .of_node
-            .clone()
-            .acquire_owned()
-            .await
-            .expect("it is never closed");
-        self.turn([of_account, of_node])
+        self.turn(self.checks.take(account).await)
     }
 
     /// Returns a turn to run a query.
@@ -101,20 +88,10 @@ impl Engines {
     /// # Errors
     /// [`Failure::ProjectionLimit`]: the account or the node runs too many queries.
     pub(crate) fn query_turn(&self, account: Option<&str>) -> Result<EngineTurn, Failure> {
-        let exhausted = |who: &str, limit: usize| {
-            Failure::ProjectionLimit(format!(
-                "{who} is already running {limit} queries. Try again, or use another node."
-            ))
-        };
-        let of_account = self.queries.of_account(account).try_acquire_owned();
-        let of_account =
-            of_account.map_err(|_| exhausted("This account", QUERIES_PER_ACCOUNT_MAX))?;
-        let of_node = self.queries.of_node.clone().try_acquire_owned();
-        let of_node = of_node.map_err(|_| exhausted("This node", QUERIES_MAX))?;
-        Ok(self.turn([of_account, of_node]))
+        Ok(self.turn(self.queries.try_take(account, "queries")?))
     }
 
-    fn turn(&self, permits: [OwnedSemaphorePermit; 2]) -> EngineTurn {
+    fn turn(&self, permits: Turn) -> EngineTurn {
         EngineTurn {
             supervisor: self.supervisor.clone(),
             _permits: permits,
@@ -130,42 +107,13 @@ impl Engines {
 /// The permission to run one dedicated engine process.
 pub(crate) struct EngineTurn {
     supervisor: Arc<Supervisor>,
-    _permits: [OwnedSemaphorePermit; 2],
+    _permits: Turn,
 }
 
 impl EngineTurn {
     /// Returns the engine for this turn. It must not outlive the turn.
     pub(crate) fn engine(&self) -> Vec<Arc<EngineHost>> {
         vec![Arc::new(EngineHost::new(self.supervisor.clone(), None))]
-    }
-}
-
-/// A limit for the node, and a lower one for each account.
-struct Turns {
-    of_node: Arc<Semaphore>,
-    per_account: usize,
-    /// The accounts that have a turn or wait for one, by login name.
-    accounts: Mutex<HashMap<Option<String>, Weak<Semaphore>>>,
-}
-
-impl Turns {
-    fn new(per_node: usize, per_account: usize) -> Turns {
-        Turns {
-            of_node: Arc::new(Semaphore::new(per_node)),
-            per_account,
-            accounts: Mutex::default(),
-        }
-    }
-
-    fn of_account(&self, account: Option<&str>) -> Arc<Semaphore> {
-        let mut accounts = self.accounts.lock();
-        accounts.retain(|_, semaphore| semaphore.strong_count() > 0);
-        let entry = accounts.entry(account.map(str::to_owned)).or_default();
-        let semaphore = entry
-            .upgrade()
-            .unwrap_or_else(|| Arc::new(Semaphore::new(self.per_account)));
-        *entry = Arc::downgrade(&semaphore);
-        semaphore
     }
 }
 

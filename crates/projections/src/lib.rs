@@ -3,7 +3,6 @@
 //! The log records what a projection has done ([`annals_core::projection`]). This crate does the work.
 //! The leader assigns each projection to a node (`placement`). On that node, one task (`runner`) reads
 //! its events (`feed`), folds them (`folder`) and proposes the result (`step`). Every node stores the
-//! views and serves reads of them ([`waiting`]). To learn the crate, start with `runner`.
 //!
 //! # Invariants
 //! - A runner keeps no state that outlives it. A step has an effect only if the projection is exactly where the
@@ -43,6 +42,7 @@ mod states;
 mod stats;
 mod step;
 mod supervisor;
+mod turns;
 pub mod waiting;
 
 pub use definition::Definition;
@@ -52,7 +52,6 @@ pub use settings::{Placement, ProjectionsOnError, SandboxPolicy, Settings};
 pub use stats::{Stats, Tally};
 pub use supervisor::EngineUsage;
 
-/// The limits of scripts, of engine processes, and of the events that one event may cause.
 pub mod limits {
     pub use crate::definition::SCRIPT_BYTES_MAX;
     pub use crate::engines::{PROCESSES_MAX, QUERIES_MAX, QUERIES_PER_ACCOUNT_MAX};
