@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::definition::Definition;
 use crate::handle::Projections;
 use crate::owner::owner;
-use crate::source::{SourcePage, SourceReader};
+use crate::source::{SourceFilter, SourcePage, SourceReader};
 
 const PAGE: PageLimit = PageLimit {
     records: 4_000,
@@ -61,8 +61,19 @@ impl Feed {
         after: Position,
         kind: Kind,
     ) -> Result<Feed, Failure> {
+        Feed::open_filtered(projections, definition, definition.filter()?, after, kind).await
+    }
+
+    /// As [`Feed::open`], for a part of the definition's source.
+    pub(crate) async fn open_filtered(
+        projections: &Arc<Projections>,
+        definition: &Definition,
+        filter: SourceFilter,
+        after: Position,
+        kind: Kind,
+    ) -> Result<Feed, Failure> {
         let store = projections.log.store().clone();
-        let filter = Arc::new(definition.filter()?);
+        let filter = Arc::new(filter);
         let source = blocking(move || SourceReader::open(&store, filter, after)).await?;
         let owner = definition.run_as.as_deref().unwrap_or_default();
         let pacer = projections.log.read_pacer(kind, owner);

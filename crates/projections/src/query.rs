@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use annals_background::Kind;
 use annals_core::Position;
-use annals_core::projection::View;
-use annals_log::Failure;
+use annals_core::projection::{Schema, View};
+use annals_log::{Failure, blocking};
 use annals_projector::messages::{Change, Define, Fold, OnError, Only};
 use bytes::Bytes;
 
@@ -20,6 +20,7 @@ use crate::engines::EngineTurn;
 use crate::feed::Feed;
 use crate::folder::Folder;
 use crate::handle::Projections;
+use crate::owner::owner;
 use crate::states::{StateSource, bytes_of, view_of};
 
 /// The longest time that a query may fold, without its waits for the background budget.
@@ -36,6 +37,7 @@ const STATE_OVERHEAD: usize = 160;
 /// A running query. Dropping it terminates its engine.
 pub struct LiveQuery {
     folder: Folder,
+    schema: Option<Schema>,
     feed: Feed,
     options: Fold,
     partition: Option<String>,
@@ -72,14 +74,26 @@ impl LiveQuery {
         };
         let folder = Folder::new(define, turn.engine(), Arc::default()).await?;
 
-        // Open the source that the script has described.
+        let schema = folder.schema()?;
+
+        // Open the source that the script has described. One partition may need only its own stream.
         let definition = definition.with_source(folder.source());
         let after = if last == 0 {
             Position::START
         } else {
             before_last(projections, &definition, as_of, last).await?
         };
-        let feed = Feed::open(projections, &definition, after, Kind::Scan).await?;
+        let mut filter = definition.filter()?;
+        if let Some(partition) = partition.clone() {
+            let store = projections.log.store().clone();
+            let owner = owner(projections, definition.run_as.as_deref())?;
+            filter = blocking(move || {
+                filter.restrict_to_partition(&store, owner.as_ref(), &partition)?;
+                Ok::<_, Failure>(filter)
+            })
+            .await?;
+        }
+        let feed = Feed::open_filtered(projections, &definition, filter, after, Kind::Scan).await?;
 
         // Fold only the requested partition, unless a shared state needs the events of all.
         let mut options = Fold::default();
@@ -92,6 +106,7 @@ impl LiveQuery {
         }
         Ok(LiveQuery {
             folder,
+            schema,
             feed,
             options,
             partition,
@@ -101,6 +116,11 @@ impl LiveQuery {
             started: Instant::now(),
             _turn: turn,
         })
+    }
+
+    /// Returns the columns and indexes that the script declares.
+    pub fn schema(&self) -> Option<&Schema> {
+        self.schema.as_ref()
     }
 
     /// Returns the position up to which everything is folded.

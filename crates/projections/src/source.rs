@@ -15,7 +15,7 @@ use std::time::SystemTime;
 use annals_core::system_streams::names;
 use annals_core::{EventType, Permission, Position, Principal, Revision, StreamName, Timestamp};
 use annals_log::Failure;
-use annals_projector::messages::{Event, EventKind, Source};
+use annals_projector::messages::{Event, EventKind, Partitions, Source};
 use annals_projector::selection::Selection;
 use annals_reading::metadata::custom_metadata;
 use annals_reading::{
@@ -115,6 +115,45 @@ impl SourceFilter {
             is_inline,
             lists,
         })
+    }
+
+    /// Restricts the source to the stream of one partition, if the partition receives the same events
+    /// from there. Otherwise the source is left as it is. Blocking.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub(crate) fn restrict_to_partition(
+        &mut self,
+        store: &Store,
+        owner: Option<&Arc<Principal>>,
+        partition: &str,
+    ) -> Result<(), Failure> {
+        let source = &self.source;
+        let Ok(stream) = StreamName::new(partition.to_owned()) else {
+            return Ok(());
+        };
+        if source.partitions() != Partitions::ByStream || source.bi_state || stream.is_system() {
+            return Ok(());
+        }
+
+        // `fromAll()` also delivers the metadata of a stream, its tombstone and its hidden events.
+        let is_equivalent = if source.all {
+            let has_metadata = store.head(&stream.metastream())?.last.is_some();
+            !has_metadata && !store.head(&stream)?.tombstoned
+        } else {
+            source.selected_category(partition).is_some()
+        };
+        // An owner who may read the log receives the events of a stream whatever its ACL says.
+        let may_read = match owner {
+            Some(owner) => permits(store, owner, Permission::Read, &stream)?,
+            None => true,
+        };
+        if is_equivalent && may_read {
+            let mut lists = stream_names(source.deletion_lists())?;
+            lists.push(stream);
+            self.lists = Some(lists);
+        }
+        Ok(())
     }
 
     /// Checks that the owner may read the source. Returns the streams whose events the script receives from indexes
