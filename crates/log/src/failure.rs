@@ -8,6 +8,7 @@ use std::fmt::{self, Write as _};
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::filter::{self, TooCostly};
 use annals_core::group::GroupName;
+use annals_core::projection::select;
 use annals_core::system_streams::names;
 use annals_core::{
     Actual, EventId, Expected, Position, Rejection, StreamName, UnexpectedOutcome, Violation,
@@ -181,6 +182,8 @@ pub enum Failure {
     ProjectionRejected(String),
     /// A limit for projections or queries is reached.
     ProjectionLimit(String),
+    /// No index has the order of a select, and its limit is too high to sort without one.
+    OrderNeedsIndex,
     /// A projection did not reach the position that the client requires in time.
     ProjectionBehind {
         /// The required position.
@@ -319,6 +322,7 @@ impl Failure {
             Failure::GroupFailed { .. }
             | Failure::GroupExists(_)
             | Failure::ProjectionExists(_)
+            | Failure::OrderNeedsIndex
             | Failure::ProjectionRejected(_) => "invalid",
             Failure::MaximumSubscribers(_) | Failure::ProjectionLimit(_) => "overloaded",
             Failure::GroupDropped(_) => "dropped",
@@ -461,6 +465,7 @@ impl Failure {
             Failure::ProjectionNotFound(name) => format!("Projection '{name}' not found"),
             Failure::ProjectionExists(name) => format!("Projection '{name}' already exists"),
             Failure::ProjectionRejected(why) | Failure::ProjectionLimit(why) => why.clone(),
+            Failure::OrderNeedsIndex => select::Rejection::OrderNeedsIndex.to_string(),
             // The Python client compares this text.
             Failure::Broken => "Exception was thrown by handler.".to_owned(),
             Failure::Decided { failure, .. } => failure.message(),
@@ -481,6 +486,29 @@ impl From<annals_store::ViewError> for Failure {
             ViewError::Store(error) => error.into(),
             // Both are transient.
             ViewError::Gone { .. } | ViewError::Behind { .. } => Failure::NotReady,
+        }
+    }
+}
+
+impl From<annals_store::SelectError> for Failure {
+    fn from(error: annals_store::SelectError) -> Self {
+        match error {
+            annals_store::SelectError::View(error) => error.into(),
+            annals_store::SelectError::Rejected(rejection) => rejection.into(),
+        }
+    }
+}
+
+impl From<select::Rejection> for Failure {
+    fn from(rejection: select::Rejection) -> Self {
+        use select::Rejection;
+        match rejection {
+            Rejection::Invalid { field, message } => Failure::invalid(field, message),
+            Rejection::OrderNeedsIndex => Failure::OrderNeedsIndex,
+            Rejection::StaleToken => Failure::ProjectionRejected(rejection.to_string()),
+            Rejection::SortKeyTooLong | Rejection::RowTooLarge(_) => {
+                Failure::ProjectionLimit(rejection.to_string())
+            }
         }
     }
 }

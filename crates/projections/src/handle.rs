@@ -7,9 +7,11 @@ use annals_core::projection::Id;
 use annals_log::Log;
 
 use crate::engines::Engines;
+use crate::select::{LONG_SELECTS_MAX, LONG_SELECTS_PER_ACCOUNT_MAX};
 use crate::settings::Settings;
 use crate::stats::Stats;
 use crate::supervisor::EngineUsage;
+use crate::turns::Turns;
 
 /// The projections of one node: everything that their runners and the functions of this crate share.
 pub struct Projections {
@@ -17,6 +19,7 @@ pub struct Projections {
     pub(crate) access: Arc<Access>,
     pub(crate) settings: Settings,
     pub(crate) engines: Engines,
+    pub(crate) long_selects: Turns,
 }
 
 impl Projections {
@@ -27,6 +30,7 @@ impl Projections {
             log,
             access,
             engines: Engines::new(&settings),
+            long_selects: Turns::new(LONG_SELECTS_MAX, LONG_SELECTS_PER_ACCOUNT_MAX),
             settings,
         }
     }
@@ -34,6 +38,11 @@ impl Projections {
     /// Returns the counters of a projection, if this node runs it.
     pub fn stats(&self, id: Id) -> Option<Arc<Stats>> {
         self.engines.stats(id)
+    }
+
+    /// Returns the number of [long selects](crate::select) that are running on this node.
+    pub fn long_selects(&self) -> usize {
+        self.long_selects.taken()
     }
 
     /// Returns the number, the memory and the sandbox of this node's engine processes.

@@ -3,6 +3,7 @@
 //! The log records what a projection has done ([`annals_core::projection`]). This crate does the work.
 //! The leader assigns each projection to a node (`placement`). On that node, one task (`runner`) reads
 //! its events (`feed`), folds them (`folder`) and proposes the result (`step`). Every node stores the
+//! views and serves reads of them ([`waiting`], [`select`]). To learn the crate, start with `runner`.
 //!
 //! # Invariants
 //! - A runner keeps no state that outlives it. A step has an effect only if the projection is exactly where the
@@ -36,6 +37,7 @@ pub mod progress;
 pub mod query;
 mod results;
 mod runner;
+pub mod select;
 mod settings;
 mod source;
 mod states;
@@ -52,9 +54,11 @@ pub use settings::{Placement, ProjectionsOnError, SandboxPolicy, Settings};
 pub use stats::{Stats, Tally};
 pub use supervisor::EngineUsage;
 
+/// The limits of scripts, of engine processes, of selects, and of the events that one event may cause.
 pub mod limits {
     pub use crate::definition::SCRIPT_BYTES_MAX;
     pub use crate::engines::{PROCESSES_MAX, QUERIES_MAX, QUERIES_PER_ACCOUNT_MAX};
     pub use crate::lineage::{CHAIN_MAX, INDIRECT_MAX, LOOP_MAX, Volume, WIDE_LOOPS_MAX};
+    pub use crate::select::{LONG_SELECTS_MAX, LONG_SELECTS_PER_ACCOUNT_MAX};
     pub use crate::supervisor::PROCESS_BYTES_MAX;
 }

@@ -120,6 +120,57 @@ pub async fn all(
     }
 }
 
+/// A projection that is not going to get closer to a position.
+pub(crate) struct Settled {
+    pub(crate) projection: Arc<Projection>,
+    /// Its live generation lacks no event up to here, whatever its checkpoint is, except in failed partitions.
+    pub(crate) through: Position,
+    /// The reason why it, or one of its partitions, has not reached the position.
+    pub(crate) stalled: Option<String>,
+}
+
+/// Waits as [`all`] does. With `allow_stalled`, it also returns if the position will not be reached.
+pub(crate) async fn settle(
+    projections: &Arc<Projections>,
+    name: &str,
+    wanted: AtLeast,
+    allow_stalled: bool,
+) -> Result<Settled, Failure> {
+    let projection = match reach(projections, name, wanted).await {
+        Err(Failure::ProjectionRejected(why)) if allow_stalled => {
+            return Ok(Settled {
+                projection: named(projections, name)?,
+                through: Position::START,
+                stalled: Some(why),
+            });
+        }
+        reached => reached?,
+    };
+
+    let mut stalled = None;
+    if projection.live.failed > 0 {
+        match all(projections, name, wanted).await {
+            Err(Failure::ProjectionRejected(why)) if allow_stalled => stalled = Some(why),
+            waited => waited?,
+        }
+    }
+    Ok(Settled {
+        through: reached_through(&projection, wanted),
+        projection,
+        stalled,
+    })
+}
+
+/// Returns the position up to which a projection that [`reach`] has returned lacks no event.
+fn reached_through(projection: &Projection, wanted: AtLeast) -> Position {
+    // Inline views report their own position: they may have been stopped since.
+    if projection.inline.is_some() {
+        Position::START
+    } else {
+        wanted.position
+    }
+}
+
 /// Reads from the live generation once that has reached the position. Also returns a position up to which
 /// it lacks no event, whatever its checkpoint is.
 async fn read<T: Send + 'static>(
@@ -130,12 +181,7 @@ async fn read<T: Send + 'static>(
 ) -> Result<(Arc<Projection>, Position, T), Failure> {
     loop {
         let projection = reach(projections, name, wanted).await?;
-        // Inline views report their own position: they may have been stopped since.
-        let through = if projection.inline.is_some() {
-            Position::START
-        } else {
-            wanted.position
-        };
+        let through = reached_through(&projection, wanted);
         let store = projections.log.store().clone();
         let known = projection.clone();
         let read = read.clone();
@@ -228,7 +274,8 @@ fn position_of(
     )))
 }
 
-async fn pause(wanted: AtLeast, through: Position) -> Result<(), Failure> {
+/// Waits before the views are polled again, unless the deadline has passed.
+pub(crate) async fn pause(wanted: AtLeast, through: Position) -> Result<(), Failure> {
     if Instant::now() >= wanted.deadline {
         return Err(Failure::ProjectionBehind {
             wanted: wanted.position,

@@ -89,6 +89,8 @@ error_codes! {
     InvalidScript = "ANN-2013",
     /// A connector definition refers to a file, variable or bucket that is not allowed.
     ConnectorAccess = "ANN-2014",
+    /// No index has the order of a select, and it has no limit that allows sorting.
+    OrderNeedsIndex = "ANN-2015",
     /// `annals doctor` cannot get the server's status.
     DoctorServer = "ANN-3001",
     /// The cluster has no known leader.

@@ -23,6 +23,7 @@ mod recent;
 mod redaction;
 mod scavenge;
 mod scrape;
+mod selects;
 mod tls;
 mod users_file;
 
@@ -50,6 +51,7 @@ pub(crate) use self::otlp::OtlpCounts;
 use self::projections::ProjectionMetrics;
 use self::raft::RaftMetrics;
 use self::scavenge::Scavenges;
+use self::selects::SelectMetrics;
 use self::tls::Tls;
 pub(crate) use self::tls::TlsFile;
 use self::users_file::UsersFileGauges;
@@ -89,6 +91,7 @@ struct Inner {
 
     groups: GroupMetrics,
     projections: ProjectionMetrics,
+    selects: SelectMetrics,
     raft: RaftMetrics,
     disk: DiskMetrics,
     scavenge: Scavenges,
@@ -122,6 +125,11 @@ impl Metrics {
     /// Returns the background budget that these metrics describe.
     pub(crate) fn background(&self) -> &Arc<Budget> {
         &self.0.background.budget
+    }
+
+    /// Returns the counters of selects.
+    pub(crate) fn selects(&self) -> &SelectMetrics {
+        &self.0.selects
     }
 
     /// As [`Metrics::new`]. The latencies of writes are also reported to this budget.
@@ -236,6 +244,7 @@ impl Metrics {
 
         let groups = GroupMetrics::declare(&mut d);
         let projections = ProjectionMetrics::declare(&mut d);
+        let selects = SelectMetrics::declare(&mut d);
         let raft = RaftMetrics::declare(&mut d);
         let disk = DiskMetrics::declare(&mut d);
         let scavenge = Scavenges::declare(&mut d);
@@ -297,6 +306,7 @@ impl Metrics {
             readers_parked,
             groups,
             projections,
+            selects,
             raft,
             disk,
             scavenge,

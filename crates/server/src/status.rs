@@ -99,6 +99,7 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         | Failure::AnswerTooLarge { .. }
         | Failure::SessionTwice(_)
         | Failure::SessionEmpty => ErrorCode::InvalidRequest,
+        Failure::OrderNeedsIndex => ErrorCode::OrderNeedsIndex,
         Failure::InvalidScript(_) => ErrorCode::InvalidScript,
         Failure::MessageTooLarge(_) | Failure::ProjectionLimit(_) => ErrorCode::LimitExceeded,
         Failure::AccessDenied { .. } => ErrorCode::AccessDenied,

@@ -130,6 +130,7 @@ impl Projections {
             partition: partition.map(str::to_owned),
             as_of: as_of.map(Into::into),
             last,
+            with_columns: false,
         };
         let request = || self.client.request(message.clone(), Deadline::None);
         let reply = self

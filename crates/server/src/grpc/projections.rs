@@ -6,8 +6,11 @@
 //! unchanged.
 
 pub(crate) mod awaited;
+mod columns;
 mod encoded;
 pub(super) mod own;
+mod query;
+pub(crate) mod select;
 pub(crate) mod states;
 mod statistics;
 pub(crate) mod values;

@@ -97,6 +97,10 @@ pub fn groups() -> Vec<LimitGroup> {
             limits: projections(&config),
         },
         LimitGroup {
+            title: "Columns, indexes and selects",
+            limits: selects(),
+        },
+        LimitGroup {
             title: "Backups and imports",
             limits: backups(&config),
         },
@@ -851,6 +855,69 @@ fn projections(config: &Config) -> Vec<Limit> {
             "`groups/runner`",
             "the oldest are parked (dead-lettered) if no consumer of the group may read them; \
              otherwise later events wait",
+        ),
+    ]
+}
+
+fn selects() -> Vec<Limit> {
+    use annals_core::projection::{schema, select};
+    use annals_projections::limits::{LONG_SELECTS_MAX, LONG_SELECTS_PER_ACCOUNT_MAX};
+    let number = |number: usize| count(number as u64);
+    let size = |size: usize| bytes(size as u64);
+    let invalid = |what, value: String| limit(what, value, None, "the request", "INVALID_ARGUMENT");
+    let exhausted = |what, value: String, at| limit(what, value, None, at, "RESOURCE_EXHAUSTED");
+    vec![
+        invalid("columns of a projection", number(schema::COLUMNS_MAX)),
+        invalid("indexes of a projection", number(schema::INDEXES_MAX)),
+        invalid("columns in an index", number(schema::INDEX_COLUMNS_MAX)),
+        invalid(
+            "size of the columns and indexes as JSON",
+            size(schema::SCHEMA_BYTES_MAX),
+        ),
+        invalid("conditions of a select", number(select::CONDITIONS_MAX)),
+        invalid(
+            "values in the conditions of a select",
+            format!(
+                "{}, with {}",
+                number(select::VALUES_MAX),
+                size(select::VALUES_BYTES_MAX)
+            ),
+        ),
+        invalid(
+            "columns in the order of a select",
+            number(select::ORDER_COLUMNS_MAX),
+        ),
+        limit(
+            "limit of a select whose order no index has",
+            count(select::SORTED_ROWS_MAX),
+            None,
+            "the request",
+            "FAILED_PRECONDITION",
+        ),
+        exhausted(
+            "size of the values by which a state is sorted in memory",
+            size(select::SORT_KEY_BYTES_MAX),
+            "while it is sorted",
+        ),
+        exhausted(
+            "size of a row",
+            size(schema::ROW_BYTES_MAX),
+            "while it is read",
+        ),
+        exhausted(
+            "long selects on a node",
+            number(LONG_SELECTS_MAX),
+            "after the first step",
+        ),
+        exhausted(
+            "long selects of one account on a node",
+            number(LONG_SELECTS_PER_ACCOUNT_MAX),
+            "after the first step",
+        ),
+        exhausted(
+            "duration of a select",
+            seconds(crate::grpc::projections::select::TIME_MAX),
+            "a timer",
         ),
     ]
 }

@@ -113,6 +113,7 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
         | Failure::ProjectionRejected(_)
         | Failure::ProjectionBehind { .. }
         | Failure::ProjectionLimit(_)
+        | Failure::OrderNeedsIndex
         | Failure::Broken => (Code::Internal, failure.message(), empty()),
         Failure::Decided { failure, .. } => return entry(failure),
     };

@@ -131,7 +131,7 @@ pub(super) fn status(failure: &Failure) -> Status {
         // Clients identify these by their status code alone.
         Failure::ProjectionNotFound(_) => Code::NotFound,
         Failure::ProjectionExists(_) => Code::AlreadyExists,
-        Failure::ProjectionRejected(_) => Code::FailedPrecondition,
+        Failure::ProjectionRejected(_) | Failure::OrderNeedsIndex => Code::FailedPrecondition,
         Failure::ProjectionLimit(_) => Code::ResourceExhausted,
         Failure::Broken => Code::Unknown,
         Failure::Decided { failure, .. } => return status(failure),

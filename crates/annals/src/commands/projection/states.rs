@@ -150,6 +150,7 @@ fn print(
         state,
         result,
         as_of,
+        ..
     } in states
     {
         let state = json(&state)?;

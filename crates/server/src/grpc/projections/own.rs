@@ -1,38 +1,34 @@
 //! `annals.v1.Projections`: operations that the KurrentDB protocol cannot express.
 
 use std::num::NonZero;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::SystemTime;
 
+use annals_core::Position;
 use annals_core::projection::{Change, Mode, Partition, Reason, View};
-use annals_core::{PointInTime, Position};
-use annals_log::audit::Decision;
 use annals_log::{Caller, Failure, blocking};
-use annals_projections::changes::{self, run_as};
+use annals_projections::changes;
 use annals_projections::permissions::{self, ChangeKind, Visibility};
 use annals_projections::progress::progress;
-use annals_projections::query::{LiveQuery, TIME_MAX};
 use annals_projections::waiting::{self, AtLeast, named};
 use annals_projections::{Definition, node_of};
 use annals_proto::annals::v1::projections_server::{Projections, ProjectionsServer};
 use annals_proto::annals::v1::{
     ConfirmRebuildRequest, DescribeReply, FailedReply, PartitionState, PartitionsReply,
-    PartitionsRequest, ProjectionRequest, QueryReply, QueryRequest, RebuildReply, RebuildRequest,
-    RetryReply, RetryRequest, VersionsReply, WaitReply, WaitRequest, describe_reply, failed_reply,
-    query_request, versions_reply,
+    PartitionsRequest, ProjectionRequest, QueryRequest, RebuildReply, RebuildRequest, RetryReply,
+    RetryRequest, SelectRequest, TablesRequest, VersionsReply, WaitReply, WaitRequest,
+    describe_reply, failed_reply, versions_reply,
 };
 use annals_store::{Direction, PageLimit};
-use prost::Message as _;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use super::columns;
+use super::query::{QueryReplies, query};
+use super::select::{SelectReplies, Tables, select, tables};
 use super::statistics::REASON_WITHHELD;
 use crate::consistency::{Freshness, reject_v1};
 use crate::context::Shared;
 use crate::deadline;
-use crate::grpc::events::moment;
 use crate::grpc::projections::awaited::{NAMES_MAX, at_least};
-use crate::grpc::streams::span;
 
 /// The default and maximum number of partitions in a page.
 const PAGE_DEFAULT: u32 = 1_000;
@@ -40,10 +36,6 @@ const PAGE_MAX: u32 = 10_000;
 /// The maximum size of a response in bytes, unless one state is larger.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 const VERSIONS_MAX: usize = 100;
-/// The size in bytes at which a query reply is ended. Clients accept it even if its last state has
-/// the maximum size.
-const QUERY_REPLY_BYTES: usize = 256 * 1024;
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The service.
 pub(crate) fn service(context: Shared) -> ProjectionsServer<Service> {
@@ -52,8 +44,6 @@ pub(crate) fn service(context: Shared) -> ProjectionsServer<Service> {
 }
 
 pub(crate) struct Service(Shared);
-
-type QueryReplies = ReceiverStream<Result<QueryReply, Status>>;
 
 impl Service {
     fn answer<T>(&self, result: Result<T, Failure>) -> Result<Response<T>, Status> {
@@ -66,6 +56,8 @@ impl Service {
 #[tonic::async_trait]
 impl Projections for Service {
     type QueryStream = QueryReplies;
+    type SelectStream = SelectReplies;
+    type TablesStream = Tables;
 
     async fn describe(
         &self,
@@ -79,6 +71,17 @@ impl Projections for Service {
         request: Request<PartitionsRequest>,
     ) -> Result<Response<PartitionsReply>, Status> {
         self.answer(partitions(&self.0, request).await)
+    }
+
+    async fn select(
+        &self,
+        request: Request<SelectRequest>,
+    ) -> Result<Response<SelectReplies>, Status> {
+        self.answer(select(&self.0, request).await)
+    }
+
+    async fn tables(&self, request: Request<TablesRequest>) -> Result<Response<Tables>, Status> {
+        self.answer(tables(&self.0, request).await)
     }
 
     async fn wait(&self, request: Request<WaitRequest>) -> Result<Response<WaitReply>, Status> {
@@ -139,7 +142,7 @@ impl Projections for Service {
 /// Authenticates a read and waits for the consistency that it requires of the log. Returns the
 /// caller, whose permission on the projection is not yet checked, and the position that views must
 /// have reached.
-async fn reading<T>(
+pub(super) async fn reading<T>(
     context: &Shared,
     request: &Request<T>,
     position: Option<Position>,
@@ -186,7 +189,15 @@ async fn describe(
         .generations()
         .any(|generation| projection.takes_steps(generation.number));
     let node = node_of(&projection, &context.node.status()).unwrap_or(0);
+    // The schema is a part of the script.
+    let schema = if visibility == Visibility::Contents {
+        projection.schema.as_deref()
+    } else {
+        None
+    };
     Ok(DescribeReply {
+        columns: columns::columns(schema),
+        indexes: columns::indexes(schema),
         node: if runs { node } else { 0 },
         inline: projection.inline.is_some(),
         generation: projection.live.number,
@@ -257,12 +268,17 @@ async fn partitions(
     })
 }
 
-fn state(partition: String, View { state, result }: View, as_of: Position) -> PartitionState {
+pub(super) fn state(
+    partition: String,
+    View { state, result }: View,
+    as_of: Position,
+) -> PartitionState {
     PartitionState {
         partition,
         state: annals_projector::plain_json(&state),
         result,
         as_of: as_of.get(),
+        values: Vec::new(),
     }
 }
 
@@ -319,137 +335,6 @@ async fn read_failed(context: &Shared, name: &str) -> Result<FailedReply, Failur
     Ok(FailedReply {
         failures: failures.collect(),
     })
-}
-
-async fn query(context: &Shared, request: Request<QueryRequest>) -> Result<QueryReplies, Failure> {
-    let caller = context.deployer(&request, "projections:query").await?;
-    let wanted = Freshness::from_headers(request.metadata())?;
-    let QueryRequest {
-        of,
-        partition,
-        as_of,
-        last,
-    } = request.into_inner();
-    // Find the script: either in the request, or that of an existing projection.
-    let audited_name = match &of {
-        Some(query_request::Of::Name(name)) => name.clone(),
-        Some(query_request::Of::Script(_)) | None => String::new(),
-    };
-    let query = match of {
-        Some(query_request::Of::Script(script)) => script,
-        Some(query_request::Of::Name(name)) => {
-            let (_, definition) = changes::current(&context.projections, &name).await?;
-            permissions::permit_read(&context.projections, &caller, &name, Visibility::Contents)
-                .await?;
-            definition.query
-        }
-        None => {
-            return Err(Failure::invalid(
-                "script",
-                "a query needs a script, or the name of a projection",
-            ));
-        }
-    };
-    // Resolve the position that the query reflects, and wait until this node has it.
-    let as_of = match as_of.map(|place| moment(place, "as_of")).transpose()? {
-        Some(PointInTime::Position(position)) => {
-            wanted.with_at_least(Some(position)).reach(context).await?;
-            let store = context.log.store().clone();
-            // A reply has no place for a caveat, so a position that only may be inside an append is
-            // rejected too.
-            if let Some(possible) = blocking(move || span::check_as_of(&store, position)).await? {
-                return Err(Failure::invalid("as_of", possible.to_string()));
-            }
-            position
-        }
-        Some(time @ PointInTime::Time(_)) => {
-            wanted.linearizable().reach(context).await?;
-            let store = context.log.store().clone();
-            blocking(move || span::locate(&store, time)).await?.position
-        }
-        None => wanted.linearizable().reach(context).await?.as_of,
-    };
-    let definition = Definition {
-        query,
-        run_as: run_as(&caller),
-        ..Definition::default()
-    };
-    let query = LiveQuery::begin(
-        &context.projections,
-        definition,
-        partition,
-        as_of,
-        last as usize,
-    )
-    .await?;
-    // A query writes nothing, so the admission gate does not see it. It can read the whole log.
-    context.log.audit().administered(
-        &caller,
-        "projections:query",
-        &audited_name,
-        Decision::Allowed,
-    );
-    // Run the query in a task of its own, which streams the replies.
-    let (replies, receiver) = mpsc::channel(1);
-    let context = context.clone();
-    tokio::spawn(async move {
-        let failure = tokio::select! {
-            sent = send(query, as_of, &replies) => match sent {
-                Ok(()) => return,
-                Err(failure) => failure,
-            },
-            () = replies.closed() => return,
-            () = context.stopping.cancelled() => Failure::ShuttingDown,
-            // A stalled caller must not keep its query slot.
-            () = tokio::time::sleep(2 * TIME_MAX) => {
-                Failure::ProjectionLimit("The client did not read the response in time.".to_owned())
-            }
-        };
-        let _ = replies.send(Err(reject_v1(&context, &failure))).await;
-    });
-    Ok(ReceiverStream::new(receiver))
-}
-
-/// Folds a query and sends its progress, then its states.
-async fn send(
-    mut query: LiveQuery,
-    as_of: Position,
-    replies: &mpsc::Sender<Result<QueryReply, Status>>,
-) -> Result<(), Failure> {
-    let reply = |query: &LiveQuery, partitions| {
-        let position = query.position().min(as_of).get();
-        let first_missing = query.first_missing().map_or(0, Position::get);
-        Ok(QueryReply {
-            as_of: as_of.get(),
-            position,
-            partitions,
-            first_missing,
-        })
-    };
-    let mut reported_at = Instant::now();
-    while query.position() < as_of {
-        if reported_at.elapsed() >= PROGRESS_INTERVAL
-            && replies.try_send(reply(&query, Vec::new())).is_ok()
-        {
-            reported_at = Instant::now();
-        }
-        query.advance().await?;
-    }
-    loop {
-        let mut partitions = Vec::new();
-        let mut bytes = 0;
-        while bytes < QUERY_REPLY_BYTES
-            && let Some((partition, view)) = query.next_view()
-        {
-            let state = state(partition, view, as_of);
-            bytes += state.encoded_len();
-            partitions.push(state);
-        }
-        let states = reply(&query, partitions);
-        if replies.send(states).await.is_err() || bytes < QUERY_REPLY_BYTES {
-            return Ok(());
-        }
-    }
 }
 
 async fn rebuild(
