@@ -1,11 +1,14 @@
 //! Real encodings that seed the corpora.
 
-use annals_core::projection::{self, Answer, Change, Checkpoint, Partition, Step, View};
+use annals_core::projection::{
+    self, Answer, Change, Checkpoint, KeyChange, Partition, Schema, Step, View,
+};
 use annals_core::{
     Actual, Append, Appended, Batch, Command, Content, Denied, Event, EventId, EventType, Expected,
     Housekeeping, Outcome, Permission, Position, Principal, Properties, Rejection, Revision,
     StreamName, Timestamp, Violation,
 };
+use annals_proto::annals::v1 as own;
 use annals_proto::event_store::client as v1;
 use annals_proto::event_store::client::persistent_subscriptions as groups;
 use annals_proto::event_store::client::streams::{
@@ -21,6 +24,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     seeds.extend(annals_raft::fuzzing::samples());
     seeds.extend(of_the_log());
     seeds.extend(of_clients());
+    seeds.extend(of_indexes());
     seeds.extend(of_people());
     seeds
 }
@@ -153,6 +157,47 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
         ("stream-name", b"orders-1".to_vec()),
         ("stream-name", b"$$orders-1".to_vec()),
         ("stream-name", "Größe/注文@7".as_bytes().to_vec()),
+    ]
+}
+
+fn of_indexes() -> Vec<(&'static str, Vec<u8>)> {
+    let declaration = r#"{"columns":{"a":"text","b":["bigint","/b/0"],"d":"timestamptz"},"indexes":[["a","b"],["d"]]}"#;
+    let state = r#"{"a":"x","b":[1.2e3],"d":"2026-01-31T10:15:00Z"}"#;
+    let schema = Schema::from_json(declaration).expect("valid");
+    let mut step = Step::new(projection::Id::new(1), 1, Position::START, Position::new(7));
+    step.views.push((Partition::root(), None));
+    step.keys.push(KeyChange {
+        before: schema.index_keys(state.as_bytes()),
+        ..KeyChange::default()
+    });
+
+    let condition =
+        |column: &str, operator: own::condition::Operator, literal: &str| own::Condition {
+            column: column.to_owned(),
+            operator: operator.into(),
+            values: vec![own::Value {
+                kind: Some(own::value::Kind::Literal(literal.to_owned())),
+            }],
+        };
+    let select = own::SelectRequest {
+        conditions: vec![
+            condition("a", own::condition::Operator::In, "x"),
+            condition("b", own::condition::Operator::Less, "7"),
+        ],
+        order: vec![own::Order {
+            column: "b".to_owned(),
+            descending: true,
+        }],
+        limit: Some(50),
+        ..own::SelectRequest::default()
+    };
+    vec![
+        ("schema", format!("{declaration}\n{state}").into_bytes()),
+        (
+            "command",
+            Command::Project(Box::new(step)).encode().to_vec(),
+        ),
+        ("select", select.encode_to_vec()),
     ]
 }
 

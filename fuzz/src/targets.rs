@@ -2,6 +2,7 @@
 
 use annals_client::Settings;
 use annals_core::filter::{Filter, Subject};
+use annals_core::projection::Schema;
 use annals_core::{Batch, Command, Metadata, Outcome, StreamName, metadata};
 use annals_server::Config;
 use bytes::Bytes;
@@ -53,6 +54,14 @@ pub const TARGETS: &[Target] = &[
         run: annals_store::fuzzing::value,
     },
     Target {
+        name: "view",
+        run: annals_store::fuzzing::view,
+    },
+    Target {
+        name: "schema",
+        run: schema,
+    },
+    Target {
         name: "entry",
         run: annals_raft::fuzzing::entry,
     },
@@ -97,6 +106,10 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "definitions",
         run: annals_server::fuzzing::definitions,
+    },
+    Target {
+        name: "select",
+        run: annals_server::fuzzing::select,
     },
     Target {
         name: "weight",
@@ -176,6 +189,23 @@ fn metadata_json(bytes: &[u8]) -> String {
         max_age_seconds.is_some(),
         truncate_before.is_some(),
         acl.is_some()
+    )
+}
+
+/// The columns and indexes of a projection, then a line break and a state.
+fn schema(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes);
+    let (declaration, state) = text.split_once('\n').unwrap_or((&text, "{}"));
+    let Some(schema) = Schema::from_json(declaration) else {
+        return "invalid".to_owned();
+    };
+    assert_eq!(Schema::from_json(schema.as_json()).as_ref(), Some(&schema));
+    let keys = schema.index_keys(state.as_bytes());
+    assert_eq!(keys.iter().count(), schema.indexes().len());
+    format!(
+        "{} {}",
+        schema.columns().len(),
+        keys.as_bytes().len().min(50)
     )
 }
 

@@ -2,6 +2,8 @@
 //! types. Not a public interface. Each accepts any bytes and returns a short description of the
 //! result.
 
+use annals_core::projection::select::Plan;
+use annals_core::projection::{Id, Partition, Schema};
 use annals_log::Failure;
 use bytes::Bytes;
 
@@ -61,6 +63,26 @@ pub fn weight(bytes: &[u8]) -> String {
         );
     }
     format!("{whole:?} {}", weight.checked_ilog2().unwrap_or_default())
+}
+
+/// A select, which is also planned, and applied to a state.
+pub fn select(bytes: &[u8]) -> String {
+    const SCHEMA: &str = r#"{"columns":{"a":"text","b":"bigint","c":"double","d":"timestamptz"},
+        "indexes":[["a","b"],["c","a","d"]]}"#;
+    let Some(request) = message(bytes) else {
+        return "no message".to_owned();
+    };
+    let schema = Schema::from_json(SCHEMA).expect("valid");
+    let planned = crate::grpc::projections::select::parse(request)
+        .and_then(|request| Ok(Plan::new(Id::new(1), 1, &schema, &request)?));
+    match planned {
+        Ok(plan) => {
+            let state = plan.read(br#"{"a":"x","b":1,"c":1.5,"d":"2026-01-31T10:15:00Z"}"#);
+            let matches = plan.matches(&Partition::root(), &state);
+            format!("{:?} {} {matches}", plan.index(), plan.sorts())
+        }
+        rejected => describe(rejected),
+    }
 }
 
 /// A `grpc-timeout` header.

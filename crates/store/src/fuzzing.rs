@@ -3,6 +3,7 @@
 //! the result.
 
 use annals_core::decide::Placed;
+use annals_core::projection::{Id, Schema, View};
 use annals_core::{
     Content, Event, EventId, EventType, Position, Properties, Revision, StreamName, Timestamp,
 };
@@ -11,9 +12,10 @@ use uuid::Uuid;
 
 use crate::applied_state::{AppliedState, Totals};
 use crate::heads::{IndexHead, StreamHead};
-use crate::keys::{Column, Key};
-use crate::record::{self, Header, Record};
+use crate::keys::{self, Column, Key};
+use crate::record::{self, Corruption, Header, Record};
 use crate::runs::Run;
+use crate::{view_index, views};
 
 /// A key of any column: what decodes, encodes to the same bytes.
 pub fn key(bytes: &[u8]) -> String {
@@ -104,6 +106,28 @@ pub fn value(bytes: &[u8]) -> String {
     }
 }
 
+/// The view of a projection, with its checksum corrected.
+pub fn view(bytes: &[u8]) -> String {
+    let key = keys::view(Id::new(1), 1, b"a");
+    let value = [bytes, &views::checksum(&key, bytes).to_le_bytes()].concat();
+    match views::decode(&key, &value) {
+        Ok(stored) => {
+            let keys = stored.index_keys();
+            assert_eq!(
+                views::encode(&key, stored.position, &stored.to_view(), &keys),
+                value
+            );
+            for (index, index_key) in keys.iter() {
+                let entry = view_index::entry(&key, index, index_key);
+                assert_eq!(view_index::split(&entry), Some((index_key, &b"a"[..])));
+            }
+            format!("a view with {} keys", keys.iter().count())
+        }
+        Err(Corruption::Length { .. }) => "too short".to_owned(),
+        Err(corruption) => corruption.to_string(),
+    }
+}
+
 /// Bytes that decode, for a corpus.
 pub fn samples() -> Vec<(&'static str, Vec<u8>)> {
     let mut samples = Vec::new();
@@ -140,5 +164,19 @@ pub fn samples() -> Vec<(&'static str, Vec<u8>)> {
     };
     let record = Record::encode(&placed, Timestamp::from_ticks(99), &mut BytesMut::new());
     samples.push(("record", record.encoded().to_vec()));
+
+    let schema = r#"{"columns":{"a":"text","b":"double"},"indexes":[["a","b"],["b"]]}"#;
+    let schema = Schema::from_json(schema).expect("valid");
+    let view = View {
+        state: Bytes::from_static(br#"{"a":"x","b":1}"#),
+        result: None,
+    };
+    let value = views::encode(
+        &[],
+        Position::new(7),
+        &view,
+        &schema.index_keys(&view.state),
+    );
+    samples.push(("view", value[..value.len() - 4].to_vec()));
     samples
 }
