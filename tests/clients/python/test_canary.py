@@ -180,6 +180,7 @@ class Scene:
         self.project(
             self.projection,
             f"""// {marker["script"]}
+            options({{ columns: {{ note: "text", other: ["text", "/{marker["script"]}"] }}, indexes: [["note"], ["other"]] }});
             fromCategory("{self.word}mixed").foreachStream().when({{
                 Fails(state, event) {{ throw new Error(event.data.note); }},
                 $any(state, event) {{ return {{ note: "{marker["state"][:9]}" + "{marker["state"][9:]}" }}; }},
@@ -392,8 +393,16 @@ def own_rpc_probes(scene: Scene) -> dict:
         requests += [
             (f"Projections/{method}", {1: name}) for method in ("Describe", "Partitions", "Failed", "Versions")
         ]
+        requests += [
+            ("Projections/Select", {1: name, 7: True, 8: True, 11: True}),
+            ("Projections/Select", {1: name, 3: {1: "note"}, 4: 1, 11: True}),
+            ("Projections/Select", {1: name, 8: True, 10: True, 11: True}),
+            ("Projections/Select", {1: name, 6: "unknown"}),
+            ("Projections/Query", {2: name, 6: True}),
+        ]
         requests += [("Projections/Query", {2: name}), ("Projections/Wait", {1: name, 2: scene.tail()})]
     requests += [("Projections/Query", {1: f"fromStream('{scene.secret}').when({{$any: (s, e) => e}})"})]
+    requests.append(("Projections/Tables", {}))
     requests += [(method, {}) for method in ("Cluster/Status", "Cluster/ScavengeStatus", "Maintenance/Info")]
     return calls("rpc", *requests)
 

@@ -76,7 +76,7 @@ const OPERATORS: [&str; 35] = [
 ];
 
 /// Methods that others may call too.
-const OTHERS: [&str; 14] = [
+const OTHERS: [&str; 16] = [
     "annals.v1.Cluster/Status",
     "annals.v1.Cluster/Hash",
     "annals.v1.Cluster/ScavengeStatus",
@@ -84,6 +84,8 @@ const OTHERS: [&str; 14] = [
     "annals.v1.Maintenance/Info",
     "annals.v1.Projections/Describe",
     "annals.v1.Projections/Partitions",
+    "annals.v1.Projections/Select",
+    "annals.v1.Projections/Tables",
     "annals.v1.Projections/Wait",
     "annals.v1.Projections/Failed",
     "annals.v1.Events/Read",
