@@ -67,6 +67,8 @@ enum List {
         view: Option<Box<StreamView>>,
         /// True once a subscription was at the end: nothing is hidden from then on.
         was_live: bool,
+        /// In a counted read, a revision below which all events are truncated or have expired.
+        first_shown: Revision,
     },
     /// The entries of an index, by number.
     Index {
@@ -436,6 +438,7 @@ impl Cursor {
                 name,
                 view,
                 was_live,
+                ..
             } => {
                 *view = None;
                 let next = self.next.map_or(Revision::FIRST, Revision::saturating);

@@ -1308,6 +1308,41 @@ fn the_backlog_of_a_counted_read_is_what_it_may_still_examine() {
 }
 
 #[test]
+fn expired_events_are_not_part_of_the_backlog() {
+    // These five were created in 1970.
+    let (store, _directory) = store(&["a-1"; 5]);
+    write(&store, "$$a-1", "", r#"{"$maxAge":3600}"#);
+    let recent = (1..=2).map(|id| event_with(900 + id, String::new(), String::new()));
+    let append = Append::single(name("a-1"), Expected::Any, recent.collect());
+    let batch = Batch {
+        stamped: Timestamp::from(std::time::SystemTime::now()),
+        commands: vec![Command::Append(append)],
+    };
+    let mark = Mark {
+        index: 7,
+        opaque: Bytes::new(),
+    };
+    store.apply(mark, Some(batch)).expect("applied");
+
+    for (start, direction) in [
+        (Start::Beginning, Direction::Forward),
+        (Start::End, Direction::Backward),
+    ] {
+        let source = Source::Stream {
+            name: name("a-1"),
+            start,
+        };
+        let mut cursor = Cursor::counted(&store, source, direction, u64::MAX).expect("a cursor");
+        let expected = Backlog::Counted {
+            remaining: 2,
+            is_of_stream: true,
+        };
+        assert_eq!(cursor.backlog(), expected, "{direction:?}");
+        assert_eq!(read_all(&mut cursor, &store).len(), 2);
+    }
+}
+
+#[test]
 fn a_subscription_knows_its_backlog_after_its_first_page() {
     let (store, _directory) = store(&["a-1", "a-1", "a-1"]);
     let behind = |cursor: &Cursor| match cursor.backlog() {

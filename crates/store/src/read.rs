@@ -324,6 +324,17 @@ impl State {
         self.stream_page(list, (first, last), from, direction, limit, Reach::Disk)
     }
 
+    /// See [`crate::Store::first_shown`].
+    pub(crate) fn first_shown(&self, view: &StreamView) -> Result<Revision, Error> {
+        let (StreamState::Live(last), Some(not_before)) = (view.state, view.not_before) else {
+            return Ok(view.first_visible);
+        };
+        match self.stream_head(view.stream.as_str(), &mut Vec::new(), Reach::Disk)? {
+            Some(known) => self.first_not_before(known.list, view.first_visible, last, not_before),
+            None => Ok(view.first_visible),
+        }
+    }
+
     /// See [`crate::Store::try_read_stream`].
     pub(crate) fn try_read_stream(
         &self,

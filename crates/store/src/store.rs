@@ -688,6 +688,15 @@ impl Store {
         self.state().read_stream(view, from, direction, limit)
     }
 
+    /// The first revision that a view shows. Unlike [`StreamView::first_visible`], it accounts for
+    /// `$maxAge`. It may be beyond the last event. Reads records only if the stream has a `$maxAge`.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn first_shown(&self, view: &StreamView) -> Result<Revision, Error> {
+        self.state().first_shown(view)
+    }
+
     /// As [`Store::read_stream`], but never waits for the disk: `None` if it would have to.
     ///
     /// # Errors

@@ -35,11 +35,9 @@ impl Cursor {
                 None => Backlog::Unknown,
             };
         }
-        // Truncated events are skipped without being read.
+        // Truncated and expired events are skipped without being read.
         let first = match &self.list {
-            List::Stream {
-                view: Some(view), ..
-            } => self.bounds.first.max(view.first_visible.get()),
+            List::Stream { first_shown, .. } => self.bounds.first.max(first_shown.get()),
             _ => self.bounds.first,
         };
         let entries = match (self.reachable(), self.direction) {

@@ -57,7 +57,9 @@ impl Cursor {
                 } else {
                     0
                 };
-                let cursor = Cursor::of_stream(name, start, direction, count, as_of, view);
+                let first_shown = store.first_shown(&view)?;
+                let cursor =
+                    Cursor::of_stream(name, start, direction, count, as_of, view, first_shown);
                 return Ok(cursor.within_bounds(Bounds {
                     first,
                     ..Bounds::ALL
@@ -206,6 +208,11 @@ impl Cursor {
         let State::Live(_) = view.state else {
             return None;
         };
+        // Finding the events that have expired may need the disk.
+        if view.not_before.is_some() {
+            return None;
+        }
+        let first_shown = view.first_visible;
         Some(Cursor::of_stream(
             name.clone(),
             *start,
@@ -213,6 +220,7 @@ impl Cursor {
             count,
             as_of,
             view,
+            first_shown,
         ))
     }
 
@@ -223,6 +231,7 @@ impl Cursor {
         count: u64,
         as_of: Position,
         view: StreamView,
+        first_shown: Revision,
     ) -> Cursor {
         let last = match view.state {
             State::Live(last) => Some(last),
@@ -233,6 +242,7 @@ impl Cursor {
             name,
             view: Some(Box::new(view)),
             was_live: false,
+            first_shown,
         };
         Cursor {
             list,
@@ -267,6 +277,7 @@ impl Cursor {
                         name,
                         view: None,
                         was_live: false,
+                        first_shown: Revision::FIRST,
                     },
                     next,
                     None,
