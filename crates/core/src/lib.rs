@@ -52,7 +52,7 @@ pub use housekeeping::Housekeeping;
 pub use import::{Import, Imported};
 pub use lease::Lease;
 pub use metadata::Metadata;
-pub use moment::{Cut, PointInTime};
+pub use moment::{Cut, Period, PointInTime};
 pub use outcome::{Actual, Appended, Outcome, Rejection, UnexpectedOutcome, Violation};
 pub use position::Position;
 pub use projection::Projection;

@@ -2,7 +2,8 @@
 //!
 //! A point in time is a boundary between two events, identified by a position or a timestamp. The
 //! protocol has no field for either, so clients put it in the stream name: `$at-<point>@<stream>`
-//! is a stream as it was then, and `$at-<point>@$all` is the log.
+//! is a stream as it was then, and `$at-<point>@$all` is the log. `$at-<after>..<until>@<stream>`
+//! is the part of a stream between two points.
 
 use std::fmt;
 use std::str::FromStr;
@@ -91,11 +92,55 @@ impl fmt::Display for Cut {
 /// The prefix of the stream names for point-in-time reads.
 pub const AT: &str = annals_system_streams::names::AT;
 
-/// Splits the name `$at-<point>@<stream>`. Returns `None` for names without that prefix.
+/// The part of the log that a stream name selects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Period {
+    /// `<point>`: a read shows the log as it was then, and a subscription starts there.
+    At(PointInTime),
+    /// `<after>..<until>`: the events between two points. At least one of them is set.
+    Range {
+        /// The exclusive lower bound.
+        after: Option<PointInTime>,
+        /// The inclusive upper bound.
+        until: Option<PointInTime>,
+    },
+}
+
+impl Period {
+    /// Returns the point after which a subscription or a consumer group starts. `None` for a range
+    /// with an upper bound, because neither of them ends.
+    pub fn subscription_start(self) -> Option<PointInTime> {
+        match self {
+            Period::At(point) => Some(point),
+            Period::Range { after, until: None } => after,
+            Period::Range { until: Some(_), .. } => None,
+        }
+    }
+}
+
+impl FromStr for Period {
+    type Err = InvalidPointInTime;
+
+    fn from_str(text: &str) -> Result<Self, InvalidPointInTime> {
+        let bound = |text: &str| match text {
+            "" => Ok(None),
+            point => point.parse().map(Some),
+        };
+        match text.split_once("..") {
+            None | Some(("", "")) => text.parse().map(Period::At),
+            Some((after, until)) => Ok(Period::Range {
+                after: bound(after)?,
+                until: bound(until)?,
+            }),
+        }
+    }
+}
+
+/// Splits the name `$at-<period>@<stream>`. Returns `None` for names without that prefix.
 ///
 /// # Errors
-/// [`InvalidPointInTime`] if the point in time is invalid or the stream is missing.
-pub fn split_name(name: &str) -> Option<Result<(PointInTime, &str), InvalidPointInTime>> {
+/// [`InvalidPointInTime`] if a point in time is invalid or the stream is missing.
+pub fn split_name(name: &str) -> Option<Result<(Period, &str), InvalidPointInTime>> {
     let rest = name.strip_prefix(AT)?;
     // A point in time never contains `@`, but a stream name may.
     let (moment, stream) = rest.split_once('@').unwrap_or((rest, ""));
@@ -130,7 +175,8 @@ mod tests {
             ),
             ("$at-0@$all", PointInTime::Position(Position::START), "$all"),
         ] {
-            assert_eq!(split_name(name), Some(Ok((moment, stream))), "{name}");
+            let expected = (Period::At(moment), stream);
+            assert_eq!(split_name(name), Some(Ok(expected)), "{name}");
         }
         for name in ["order-1", "at-1@a", "$ce-a"] {
             assert_eq!(split_name(name), None, "{name}");
@@ -151,6 +197,24 @@ mod tests {
                 .parse::<PointInTime>()
                 .is_err()
         );
+    }
+
+    #[test]
+    fn a_name_can_specify_a_range() {
+        let position = Some(PointInTime::Position(Position::new(7)));
+        let time = "2026-01-01T12:00:00.5Z".parse().ok();
+        assert!(time.is_some());
+        for (name, after, until) in [
+            ("$at-7..2026-01-01T12:00:00.5Z@a..b", position, time),
+            ("$at-2026-01-01T12:00:00.5Z..@a..b", time, None),
+            ("$at-..7@a..b", None, position),
+        ] {
+            let expected = (Period::Range { after, until }, "a..b");
+            assert_eq!(split_name(name), Some(Ok(expected)), "{name}");
+        }
+        for name in ["$at-..@a", "$at-1...2@a", "$at-1..2..3@a", "$at-1..2"] {
+            assert!(matches!(split_name(name), Some(Err(_))), "{name}");
+        }
     }
 
     #[test]

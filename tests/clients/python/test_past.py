@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from datetime import timezone
+from datetime import timedelta, timezone
 
 import pytest
 from kurrentdbclient import NewEvent
@@ -51,6 +51,35 @@ def test_the_log_is_read_as_of_a_position(client, flight):
     _, events = flight
     newest = client.get_stream(at(events[1].commit_position, "$all"), backwards=True, limit=1)
     assert newest[0].id == events[1].id
+
+
+def test_a_range_of_positions_excludes_its_lower_bound_and_includes_its_upper_bound(client, flight):
+    stream, events = flight
+    first, second, third = (e.commit_position for e in events)
+    for period, expected in [(f"{first}..{second}", [1]), (f"{first}..", [1, 2]), (f"..{second}", [0, 1])]:
+        assert positions(client.get_stream(at(period, stream))) == expected
+        assert positions(client.get_stream(at(period, stream), backwards=True)) == expected[::-1]
+    assert positions(client.get_stream(at(f"{first}..", stream), stream_position=2)) == [2]
+    assert client.get_stream(at(f"{third}..", stream)) == ()
+
+
+def test_a_range_of_times_applies_to_streams_indexes_and_the_log(client, flight):
+    stream, events = flight
+    # The events are at least 10 ms apart, so these times are between them.
+    after, until = ((e.recorded_at + timedelta(milliseconds=2)).astimezone(timezone.utc) for e in events[:2])
+    period = f"{after.isoformat()}..{until.isoformat()}"
+    for source in (stream, f"$ce-{stream.split('-')[0]}", "$all"):
+        found = client.get_stream(at(period, source), resolve_links=True)
+        assert [e.type for e in found if e.stream_name == stream] == ["Boarding"], source
+
+
+def test_a_subscription_rejects_an_upper_bound(client, flight):
+    stream, events = flight
+    name = at(f"{events[0].commit_position}..{events[1].commit_position}", stream)
+    with pytest.raises(KurrentDBClientError, match="upper bound"):
+        next(client.subscribe_to_stream(name))
+    with pytest.raises(KurrentDBClientError, match="upper bound"):
+        client.create_subscription_to_stream("bounded", name)
 
 
 def test_a_subscription_begins_at_a_moment(client, flight):

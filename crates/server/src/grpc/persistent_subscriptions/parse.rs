@@ -194,7 +194,8 @@ fn name_and_start(
     group: String,
     start: impl FnOnce(&GroupName) -> Result<Start, Failure>,
 ) -> Result<(GroupName, Start), Failure> {
-    let (stream, moment) = convert::stream_at(wire)?;
+    let (stream, period) = convert::stream_at(wire)?;
+    let moment = period.map(convert::subscription_start).transpose()?;
     let name = named(Ok(stream.as_str().to_owned()), group)?;
     if moment.is_some() && name.is_all() {
         return Err(failed(

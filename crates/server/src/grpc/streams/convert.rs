@@ -5,8 +5,8 @@
 
 use annals_core::limits::EVENT_BYTES_MAX;
 use annals_core::{
-    Content, Event, EventId, EventType, Expected, PointInTime, Properties, Revision, StreamName,
-    metadata, moment,
+    Content, Event, EventId, EventType, Expected, Period, PointInTime, Properties, Revision,
+    StreamName, metadata, moment,
 };
 use annals_log::Failure;
 use annals_proto::event_store::client::streams::append_req::proposed_message::MetadataEntry;
@@ -77,13 +77,13 @@ pub(crate) fn stream(wire: Option<StreamIdentifier>) -> Result<StreamName, Failu
     Ok(StreamName::from_utf8(wire.stream_name)?)
 }
 
-/// Parses a stream name, and the point in time that it specifies, if any.
+/// Parses a stream name, and the point in time or the range that it specifies, if any.
 ///
 /// # Errors
 /// [`Failure::Invalid`]: the name or its point in time is invalid.
 pub(crate) fn stream_at(
     wire: Option<StreamIdentifier>,
-) -> Result<(StreamName, Option<PointInTime>), Failure> {
+) -> Result<(StreamName, Option<Period>), Failure> {
     let is_of_past = |name: &StreamIdentifier| name.stream_name.starts_with(moment::AT.as_bytes());
     let Some(wire) = wire.as_ref().filter(|name| is_of_past(name)) else {
         return Ok((stream(wire)?, None));
@@ -95,12 +95,27 @@ pub(crate) fn stream_at(
         .expect("the name has the point-in-time prefix")
         .map_err(|error| invalid(&error))?;
     if rest.starts_with(moment::AT) {
-        return Err(invalid(&"a stream name can specify only one point in time"));
+        return Err(invalid(
+            &"a stream name can specify only one point in time or range",
+        ));
     }
     Ok((
         StreamName::from_utf8(wire.stream_name.slice_ref(rest.as_bytes()))?,
         Some(moment),
     ))
+}
+
+/// Returns the point after which a subscription or a consumer group starts.
+///
+/// # Errors
+/// [`Failure::Invalid`]: the period has an upper bound.
+pub(crate) fn subscription_start(period: Period) -> Result<PointInTime, Failure> {
+    period.subscription_start().ok_or_else(|| {
+        Failure::invalid(
+            "stream_identifier",
+            "a subscription does not end, so its range cannot have an upper bound: use a read",
+        )
+    })
 }
 
 /// Returns the expectation for a revision that was sent as a number.

@@ -5,7 +5,7 @@
 
 use annals_core::filter::{Filter, Subject};
 use annals_core::system_streams::names;
-use annals_core::{Position, Revision, StreamName, snapshot};
+use annals_core::{Period, Position, Revision, StreamName, snapshot};
 use annals_log::Failure;
 use annals_proto::event_store::client::streams::ReadReq;
 use annals_proto::event_store::client::streams::read_req::Options;
@@ -157,7 +157,7 @@ fn stream_source(
     amount: Amount,
     span: &mut RequestedSpan,
 ) -> Result<Source, Failure> {
-    let (name, moment) = convert::stream_at(options.stream_identifier)?;
+    let (name, period) = convert::stream_at(options.stream_identifier)?;
     let start = match options
         .revision_option
         .ok_or_else(|| missing("revision_option"))?
@@ -173,15 +173,10 @@ fn stream_source(
             })?)
         }
     };
-    match (moment, amount, start) {
-        (Some(moment), Amount::Count { .. }, _) => span.as_of = Some(moment),
-        // A resumed subscription continues from its own position.
-        (Some(moment), Amount::Subscription, Start::Beginning) => {
-            span.after = Some(RequestedPlace::Moment(moment))
-        }
-        (Some(_), Amount::Subscription, Start::At(_) | Start::End) | (None, _, _) => {}
+    if let Some(period) = period {
+        *span = span_of(period, amount, start)?;
     }
-    if moment.is_some() && name.as_str() == "$all" {
+    if period.is_some() && name.as_str() == "$all" {
         let start = match start {
             Start::Beginning => Start::Beginning,
             Start::End => Start::End,
@@ -206,6 +201,9 @@ fn stream_source(
                 format!("{name}: {why}"),
             ))
         };
+        if span.after.is_some() {
+            return rejected("a snapshot read must go forwards from the start");
+        }
         return match (snapshot::split(named), amount, start) {
             (None, _, _) => {
                 rejected("expected $load-<snapshot>@<stream>, as in $load-cart-3@order-1")
@@ -225,6 +223,30 @@ fn stream_source(
         Some(index) => Source::Index { index, start },
         None => Source::Stream { name, start },
     })
+}
+
+/// Returns the bounds that the period in a stream name sets for a read or a subscription.
+fn span_of(
+    period: Period,
+    amount: Amount,
+    start: Start<Revision>,
+) -> Result<RequestedSpan, Failure> {
+    let mut span = RequestedSpan::default();
+    match (amount, period) {
+        (Amount::Count { .. }, Period::At(point)) => span.as_of = Some(point),
+        (Amount::Count { .. }, Period::Range { after, until }) => {
+            span.after = after.map(RequestedPlace::Moment);
+            span.until = until.map(RequestedPlace::Moment);
+        }
+        (Amount::Subscription, period) => {
+            let after = convert::subscription_start(period)?;
+            // A resumed subscription continues from its own position.
+            if start == Start::Beginning {
+                span.after = Some(RequestedPlace::Moment(after));
+            }
+        }
+    }
+    Ok(span)
 }
 
 /// Returns a source that reads a stream from its latest snapshot with this name.
