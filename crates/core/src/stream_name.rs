@@ -118,14 +118,18 @@ impl StreamName {
     /// The category: the text before the first `-`. None without a `-`, with
     /// nothing before it, and for system streams.
     pub fn category(&self) -> Option<&str> {
-        if self.is_system() {
-            return None;
-        }
-        self.0
-            .split_once('-')
-            .map(|(category, _)| category)
-            .filter(|category| !category.is_empty())
+        category_of(&self.0)
     }
+}
+
+/// Returns [`StreamName::category`] of a name, or of all names that start with this text.
+pub fn category_of(name: &str) -> Option<&str> {
+    if name.starts_with('$') {
+        return None;
+    }
+    name.split_once('-')
+        .map(|(category, _)| category)
+        .filter(|category| !category.is_empty())
 }
 
 impl fmt::Display for StreamName {

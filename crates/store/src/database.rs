@@ -48,6 +48,8 @@ pub(crate) enum Reach {
     Memory,
     /// The disk too.
     Disk,
+    /// The disk too, but blocks that are read from it are not added to the cache.
+    Uncached,
 }
 
 impl Reach {
@@ -56,6 +58,7 @@ impl Reach {
         match self {
             Reach::Memory => options.set_read_tier(ReadTier::BlockCache),
             Reach::Disk => {}
+            Reach::Uncached => options.fill_cache(false),
         }
         options
     }

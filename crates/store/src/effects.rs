@@ -676,7 +676,7 @@ pub(crate) fn cluster_version_raised_by(record: &Record) -> Option<ClusterVersio
 }
 
 /// The correlation id in the event's metadata, or what a stub keeps of it.
-fn correlation_of(record: &Record) -> Option<String> {
+pub(crate) fn correlation_of(record: &Record) -> Option<String> {
     if record.is_reclaimed() {
         return record.stub_correlation().map(str::to_owned);
     }
@@ -691,7 +691,7 @@ fn correlation_of(record: &Record) -> Option<String> {
 
 /// True if the name fits into a stream name. Other indexes are not stored, because no client could
 /// read them.
-fn is_valid_index_name(name: &str) -> bool {
+pub(crate) fn is_valid_index_name(name: &str) -> bool {
     /// The length of `$ce-`, `$et-` and `$bc-`.
     const PREFIX: usize = 4;
     name.len() + PREFIX <= STREAM_NAME_BYTES_MAX && !name.chars().any(char::is_control)

@@ -16,10 +16,11 @@
 //! stream name (too long, or with control characters) is not indexed, because no client could read
 //! it.
 
-use annals_core::StreamName;
 use annals_core::system_streams::names::{CATEGORY, CORRELATION, EVENT_TYPE, STREAMS};
+use annals_core::{EventType, StreamName};
 
 use crate::database::Reach;
+use crate::effects::is_valid_index_name;
 use crate::error::Error;
 use crate::keys::{self, ListKind};
 use crate::read::{Direction, PageLimit};
@@ -82,6 +83,16 @@ impl IndexName {
             IndexName::Streams => STREAMS.to_owned(),
         };
         StreamName::new(name).expect("the name of an index is the name of a stream")
+    }
+
+    /// False if the index stays empty although events may have its value: for the type of links, and
+    /// for values that cannot be part of a stream name.
+    pub fn is_maintained(&self) -> bool {
+        match self {
+            IndexName::EventType(name) => name != EventType::LINK && is_valid_index_name(name),
+            IndexName::Category(name) | IndexName::Correlation(name) => is_valid_index_name(name),
+            IndexName::Streams => true,
+        }
     }
 
     /// The key of its head.

@@ -7,7 +7,8 @@
 //! `heads`, [`views`], `view_index`, `applied_state`) and its storage (`delta`, `database`, `directory`, `state`,
 //! `open`); writing (`effects`, `idempotency_window`, `saved_ids`, `apply`, [`catch_up`]) and
 //! reclaiming space ([`reclaim`]); reading (`recent`, [`read`], `stream_snapshot`, `moments`,
-//! [`index`], `streams`, `list_watch`, [`select`]); and checking a directory offline ([`verify`]).
+//! [`index`], `streams`, `scanning`, `list_watch`, [`select`]); and checking a directory offline
+//! ([`verify`]).
 //!
 //! # Invariants
 //! - Positions are dense from 1, revisions of a stream and numbers of an index
@@ -50,6 +51,7 @@ pub mod reclaim;
 pub mod record;
 mod runs;
 mod saved_ids;
+mod scanning;
 pub mod select;
 mod state;
 pub mod statistics;

@@ -78,14 +78,14 @@ pub struct StreamPage {
 }
 
 /// A page that is being filled.
-struct Page<T> {
-    items: Vec<T>,
+pub(crate) struct Page<T> {
+    pub(crate) items: Vec<T>,
     left: PageLimit,
 }
 
 impl<T> Page<T> {
     /// An empty page for which no more than `there` records exist.
-    fn new(limit: PageLimit, there: u64) -> Self {
+    pub(crate) fn new(limit: PageLimit, there: u64) -> Self {
         let there = usize::try_from(there).unwrap_or(usize::MAX);
         Page {
             items: Vec::new(),
@@ -97,7 +97,7 @@ impl<T> Page<T> {
     }
 
     /// Returns true if this record still fits, and counts it. The first one always fits.
-    fn takes(&mut self, record: &Record) -> bool {
+    pub(crate) fn takes(&mut self, record: &Record) -> bool {
         let bytes = record.encoded().len();
         if !self.items.is_empty() && (self.left.records == 0 || bytes > self.left.bytes) {
             return false;
@@ -113,21 +113,25 @@ impl<T> Page<T> {
         true
     }
 
-    fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         !self.items.is_empty() && (self.left.records == 0 || self.left.bytes == 0)
     }
 }
 
 /// Entries that are looked up together, at first and at most. Small at first,
 /// because a page's limit in bytes may be reached soon.
-const LOOKED_UP_FIRST: usize = 16;
-const LOOKED_UP_MAX: usize = 256;
+pub(crate) const LOOKED_UP_FIRST: usize = 16;
+pub(crate) const LOOKED_UP_MAX: usize = 256;
 
 /// From this many neighbouring records on, a scan is cheaper than lookups.
 const SCAN_MIN: usize = 4;
 
 /// The largest gap within a scan. Skipping a record costs a tenth of looking one up.
 const SCAN_GAP_MAX: u64 = 8;
+
+/// The same without the block cache, where each scan decompresses its first block again. A block has
+/// about this many small records.
+const UNCACHED_SCAN_GAP_MAX: u64 = 64;
 
 /// The largest record for which a scan reuses its buffer, in bytes. A record that the reader keeps
 /// holds the whole buffer, so the buffer must stay small.
@@ -260,11 +264,10 @@ impl State {
                 .saturating_sub(page.left.records.max(1) as u64)
                 .max(1),
         );
-        let mut records = self.database.scan(
+        let mut records = self.database.scan_page(
             Column::Records,
             &keys::number(first.get()),
             &keys::number(from.next().get()),
-            0,
         );
         records.seek_to_last();
         let mut at = from;
@@ -485,8 +488,11 @@ impl State {
 
         // Read clusters of nearby positions with one scan each.
         let mut scattered = Vec::new();
-        let is_close =
-            |a: &usize, b: &usize| positions[*b].get() - positions[*a].get() <= SCAN_GAP_MAX;
+        let gap_max = match reach {
+            Reach::Memory | Reach::Disk => SCAN_GAP_MAX,
+            Reach::Uncached => UNCACHED_SCAN_GAP_MAX,
+        };
+        let is_close = |a: &usize, b: &usize| positions[*b].get() - positions[*a].get() <= gap_max;
         for stretch in missing.chunk_by(is_close) {
             if stretch.len() < SCAN_MIN {
                 scattered.extend_from_slice(stretch);

@@ -429,6 +429,11 @@ impl Record {
         &self.0[self.type_at()..self.metadata_at()]
     }
 
+    /// The `$correlationId` in its metadata, as the index `$bc-…` reads it. Never empty.
+    pub fn correlation_id(&self) -> Option<String> {
+        crate::effects::correlation_of(self)
+    }
+
     /// The client's label for the data: JSON or binary.
     pub fn content(&self) -> Content {
         self.labels().0

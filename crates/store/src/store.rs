@@ -792,7 +792,7 @@ impl Store {
         self.state().statistics(&self.inner)
     }
 
-    fn state(&self) -> Arc<State> {
+    pub(crate) fn state(&self) -> Arc<State> {
         self.inner.state.load_full()
     }
 }

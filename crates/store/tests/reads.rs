@@ -384,3 +384,40 @@ fn a_stream_that_grows_is_read_to_its_end_each_time() {
         }
     }
 }
+
+#[test]
+fn the_reads_of_scans_add_no_records_to_the_block_cache() {
+    const EVENTS: u64 = 5_000;
+    let data = tempfile::tempdir().expect("a temporary directory");
+    let options = Options {
+        ring_bytes: 0,
+        ..Options::default()
+    };
+    let store = Store::open(data.path(), options).expect("opens");
+    let applied = store.apply(mark(1), Some(filler("a-1", 1, EVENTS)));
+    applied.expect("applied");
+    store.flush().expect("flushed");
+    let cached = || store.statistics().block_cache_bytes;
+    let before = cached();
+    let all = PageLimit {
+        records: usize::MAX,
+        bytes: usize::MAX,
+    };
+
+    for step in [1, 500] {
+        let positions: Vec<Position> = (1..=EVENTS).step_by(step).map(Position::new).collect();
+        let records = store.records_at(&positions, all).expect("read");
+        assert!(records.iter().map(|record| record.position()).eq(positions));
+    }
+    for (from, direction) in [(1, Direction::Forward), (EVENTS, Direction::Backward)] {
+        let records = store.read_all(Position::new(from), direction, all);
+        assert_eq!(records.expect("read").len() as u64, EVENTS);
+    }
+    assert_eq!(cached(), before);
+
+    // The measurement works: a read of an index does fill the cache.
+    let index = IndexName::Category("a".to_owned());
+    let read = store.read_index(&index, 0, Direction::Forward, all);
+    read.expect("read");
+    assert!(cached() > before);
+}
