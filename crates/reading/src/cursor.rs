@@ -12,6 +12,7 @@ mod backlog;
 mod begin;
 mod missing;
 mod scan;
+mod union;
 
 use annals_core::{Position, Revision, State, StreamName};
 use annals_store::{
@@ -19,6 +20,8 @@ use annals_store::{
 };
 
 pub use self::backlog::Backlog;
+pub(crate) use self::union::Slice;
+use self::union::Union;
 use crate::event::reported_deletion;
 use crate::merged::{self, Part, Stretch};
 use crate::span::Bounds;
@@ -90,6 +93,8 @@ enum List {
         len: u64,
         tail: Position,
     },
+    /// The lists that a scan reads, by position.
+    Union(Union),
 }
 
 /// The part of the log that a subscription with a selection has examined.
@@ -144,7 +149,8 @@ impl Cursor {
             | List::Index { .. }
             | List::All { .. }
             | List::Merged { .. }
-            | List::Selected { .. } => None,
+            | List::Selected { .. }
+            | List::Union(_) => None,
         }
     }
 
@@ -157,7 +163,7 @@ impl Cursor {
                 State::Empty | State::SoftDeleted(_) | State::Tombstoned => None,
             },
             List::Index { len, .. } => len.checked_sub(1),
-            List::All { .. } | List::Merged { .. } | List::Selected { .. } => None,
+            List::All { .. } | List::Merged { .. } | List::Selected { .. } | List::Union(_) => None,
         }
     }
 
@@ -221,7 +227,7 @@ impl Cursor {
     pub fn is_of_log(&self) -> bool {
         match self.list {
             List::Stream { .. } | List::Index { .. } => false,
-            List::All { .. } | List::Merged { .. } | List::Selected { .. } => true,
+            List::All { .. } | List::Merged { .. } | List::Selected { .. } | List::Union(_) => true,
         }
     }
 
@@ -232,7 +238,7 @@ impl Cursor {
             List::Stream { .. } | List::All { .. } | List::Selected { .. } => !resolve_links,
             List::Index { .. } => true,
             // Each part looks for its place.
-            List::Merged { .. } => false,
+            List::Merged { .. } | List::Union(_) => false,
         }
     }
 
@@ -268,7 +274,7 @@ impl Cursor {
             }
             List::Index { index, .. } => vec![store.watch_index(index)],
             List::Merged { parts, .. } => parts.iter().map(|part| part.watch(store)).collect(),
-            List::All { .. } | List::Selected { .. } => Vec::new(),
+            List::All { .. } | List::Selected { .. } | List::Union(_) => Vec::new(),
         }
     }
 
@@ -303,6 +309,7 @@ impl Cursor {
             List::Index { .. } => number,
             List::All { .. } | List::Merged { .. } => position.get(),
             List::Selected { index, .. } => number_from(store, index, position)?,
+            List::Union(_) => unreachable!("a scan is cloned instead of rewound"),
         });
         if let Some(progress) = &mut self.progress {
             let before = Position::new(position.get().saturating_sub(1));
@@ -478,6 +485,7 @@ impl Cursor {
                 *tail = page.tail();
                 *len = store.index_len(index)?;
             }
+            List::Union(_) => unreachable!("a scan is not a subscription"),
         }
         Ok(false)
     }
@@ -515,6 +523,7 @@ impl Cursor {
             },
             List::Index { len, .. } | List::Selected { len, .. } => next < *len,
             List::All { tail, .. } | List::Merged { tail, .. } => next > 0 && next <= tail.get(),
+            List::Union(union) => union.remaining(next) > 0,
         };
         exists.then_some(next)
     }
@@ -526,7 +535,7 @@ impl Cursor {
 
     /// True if a page mostly takes several ranges.
     fn has_short_ranges(&self) -> bool {
-        self.is_selective() || matches!(self.list, List::Merged { .. })
+        self.is_selective() || matches!(self.list, List::Merged { .. } | List::Union(_))
     }
 
     /// Reads and processes a range of the list. Returns the number of entries in it.
@@ -602,6 +611,7 @@ impl Cursor {
                 }
                 Ok((records.len(), taken))
             }
+            List::Union(_) => self.read_union(page, from),
         }
     }
 
@@ -669,7 +679,8 @@ impl Cursor {
             List::Stream { .. }
             | List::All { .. }
             | List::Merged { .. }
-            | List::Selected { .. } => false,
+            | List::Selected { .. }
+            | List::Union(_) => false,
         }
     }
 
@@ -682,7 +693,7 @@ impl Cursor {
     ) -> Result<bool, S::Error> {
         match &self.list {
             List::Index { name, .. } => return page.entry(name, number, record),
-            List::Stream { .. } | List::All { by: None, .. } => {}
+            List::Stream { .. } | List::All { by: None, .. } | List::Union(_) => {}
             List::Merged { parts, .. } => {
                 if record.is_of_metastream()
                     && !parts.iter().any(|part| part.selects_metadata(record))

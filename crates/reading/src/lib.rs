@@ -8,6 +8,9 @@
 //! for its reader, for example into protocol frames or the messages of a consumer group. It is a
 //! type parameter, so there is no dynamic dispatch per event.
 //!
+//! A [`Scan`] is a counted read whose sink keeps only the events that match some conditions, and
+//! that a read of their stream would return.
+//!
 //! # Invariants
 //! - Only the page loop moves a cursor, and only over entries that it is done with.
 //! - A partial page is always returned. If an event cannot be read, the page ends before that event
@@ -28,6 +31,7 @@ mod index_end;
 mod merged;
 pub mod metadata;
 mod page;
+mod scan;
 mod scope;
 mod snapshots;
 mod source;
@@ -43,6 +47,7 @@ pub use error::Error;
 pub use event::{Entry, RecordedEvent, ResolvedEvent, WITHHELD, link_target};
 pub use index_end::visible_len;
 pub use page::{Page, ReadOptions, Sink, entry_at};
+pub use scan::{Conditions, Plan, Rows, Scan, ScanRange};
 pub use scope::{
     ReadScope, is_projection_reader, may_read_projection, owns_projection, permits,
     writers_may_read,

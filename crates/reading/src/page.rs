@@ -167,6 +167,14 @@ impl<'a, S: Sink> Page<'a, S> {
         }
     }
 
+    /// Returns the part of the limit that is not used yet.
+    pub(crate) fn remaining(&self) -> PageLimit {
+        PageLimit {
+            records: self.limit.records.saturating_sub(self.events),
+            bytes: self.limit.bytes.saturating_sub(self.sink.bytes()),
+        }
+    }
+
     /// True if what follows belongs on the next page.
     pub(crate) fn is_full(&self) -> bool {
         self.events >= self.limit.records || self.sink.bytes() >= self.limit.bytes

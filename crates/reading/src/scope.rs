@@ -39,6 +39,18 @@ impl ReadScope {
             Some(principal) => permits(store, principal, Permission::Read, stream),
         }
     }
+
+    /// True if the application streams that have no ACL may be read now. Blocking.
+    pub(crate) fn includes_streams_without_acl(&self, store: &Store) -> Result<bool, Error> {
+        let Some(principal) = &self.0 else {
+            return Ok(true);
+        };
+        // The defaults do not depend on the name of an application stream.
+        let any_stream = StreamName::new("any").expect("our own names are valid");
+        access::permits(principal, &any_stream, Permission::Read, None, || {
+            defaults(store)
+        })
+    }
 }
 
 /// True if a principal has a permission on a stream, by what is applied now. Reads a

@@ -1,5 +1,7 @@
 //! Reads of a small store, source by source.
 
+mod scan;
+
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::filter::{Filter, Subject, TooCostly};
 use annals_core::{

@@ -42,19 +42,25 @@ impl Cursor {
         };
         let entries = match (self.reachable(), self.direction) {
             (None, _) => 0,
+            (Some(next), _) if let List::Union(union) = &self.list => union.remaining(next),
             (Some(next), Direction::Forward) => {
                 let end = self.list_end().unwrap_or(0).min(self.bounds.end);
                 end.saturating_sub(next.max(first))
             }
             (Some(next), Direction::Backward) => next.saturating_add(1).saturating_sub(first),
         };
+        let is_of_stream = match &self.list {
+            List::Union(union) => union.is_of_stream(),
+            list => matches!(list, List::Stream { .. }),
+        };
         Backlog::Counted {
             remaining: entries.min(self.left),
-            is_of_stream: matches!(self.list, List::Stream { .. }),
+            is_of_stream,
         }
     }
 
-    /// Returns the number after the last entry of the list. `None` for a stream without events.
+    /// Returns the number after the last entry of the list. `None` for a stream without events,
+    /// and for a union.
     pub(super) fn list_end(&self) -> Option<u64> {
         match &self.list {
             List::Stream { view, .. } => match view.as_ref()?.state {
@@ -65,6 +71,7 @@ impl Cursor {
             List::All { tail, .. } | List::Merged { tail, .. } => {
                 Some(tail.get().saturating_add(1))
             }
+            List::Union(_) => None,
         }
     }
 }

@@ -1,0 +1,318 @@
+//! Scans: the events that match some conditions, in the order of the log.
+//!
+//! A scan reads the shortest lists that contain all matching events ([`plan`]). Its sink checks every
+//! condition on each record, and then whether a read of the record's stream would return it
+//! ([`visibility`]).
+//!
+//! # Invariants
+//! - The plan affects the cost of a scan, never its rows.
+//! - Visibility is checked when an event is examined. So an event that is visible throughout a scan
+//!   is a row, and an event that is hidden throughout is not.
+//! - A scan that starts at [`Scan::through`] of another returns exactly the other's remaining rows.
+
+mod conditions;
+mod plan;
+mod visibility;
+
+use std::sync::Arc;
+
+use annals_core::Position;
+use annals_store::{Direction, PageLimit, Record, Store};
+
+pub use self::conditions::Conditions;
+pub use self::plan::Plan;
+use self::visibility::{Shortcut, Visibility};
+use crate::{Backlog, Cursor, Error, Page, ReadOptions, ReadScope};
+use crate::{RecordedEvent, ResolvedEvent, Sink};
+
+/// The most entries that one step examines, and their bytes. Only the last entry exceeds the bytes.
+const STEP_MAX: PageLimit = PageLimit {
+    records: 4_000,
+    bytes: 1024 * 1024,
+};
+
+/// The first step examines as many entries as rows are wanted. Each further one examines this many
+/// times more, so that a scan with a small limit reads little more than it returns.
+const STEP_GROWTH: usize = 4;
+
+/// Between rows, progress is reported in multiples of this many positions. An exact value would be
+/// the position of an index entry that the caller may not be allowed to see.
+const PROGRESS_UNIT: u64 = 1_024;
+
+/// The part of the log that a scan covers: `after <= until <= as_of`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScanRange {
+    /// The exclusive lower bound.
+    pub after: Position,
+    /// The inclusive upper bound.
+    pub until: Position,
+    /// The position that the scan reflects. This node has applied it.
+    pub as_of: Position,
+}
+
+/// The consumer of a scan's rows.
+pub trait Rows {
+    /// Takes the next row. Returns false if there is no space for it. The step then ends, and the
+    /// next one offers the row again.
+    fn push(&mut self, record: &Record) -> bool;
+}
+
+/// A scan in progress. A clone continues from the same place.
+#[derive(Clone, Debug)]
+pub struct Scan {
+    conditions: Arc<Conditions>,
+    range: ScanRange,
+    direction: Direction,
+    cursor: Cursor,
+    progress: Progress,
+    is_at_end: bool,
+    /// The most entries of the next step.
+    step_entries: usize,
+    shortcut: Shortcut,
+}
+
+/// The counters that each examined entry advances.
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    /// The rows that are still wanted.
+    rows_left: u64,
+    examined: u64,
+    /// The examined entries that were stubs of scavenged events.
+    stubs: u64,
+    last_examined: Option<Position>,
+    last_row: Option<Position>,
+}
+
+impl Scan {
+    /// Starts a scan for at most `limit` rows. The plan must have been made for the same conditions
+    /// and range. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    ///
+    /// # Panics
+    /// If the bounds of the range are out of order, or this node has not applied `as_of`.
+    pub fn new(
+        store: &Store,
+        conditions: Conditions,
+        range: ScanRange,
+        plan: Plan,
+        direction: Direction,
+        limit: u64,
+    ) -> Result<Scan, Error> {
+        assert!(range.after <= range.until && range.until <= range.as_of);
+        assert!(range.as_of <= store.tail(), "the log reaches the scan");
+        let wanted = usize::try_from(limit).unwrap_or(usize::MAX);
+        Ok(Scan {
+            conditions: Arc::new(conditions),
+            range,
+            direction,
+            is_at_end: plan.entries() == 0,
+            shortcut: Shortcut::default(),
+            cursor: plan.into_cursor(store, range, direction)?,
+            progress: Progress {
+                rows_left: limit,
+                ..Progress::default()
+            },
+            step_entries: wanted.clamp(1, STEP_MAX.records),
+        })
+    }
+
+    /// Returns the same scan with a limit of this many further rows.
+    #[must_use]
+    pub fn limited_to(mut self, rows: u64) -> Scan {
+        self.progress.rows_left = rows;
+        self
+    }
+
+    /// Returns its conditions.
+    pub fn conditions(&self) -> &Conditions {
+        &self.conditions
+    }
+
+    /// Returns its range.
+    pub fn range(&self) -> ScanRange {
+        self.range
+    }
+
+    /// Returns its cursor, whose backlog decides whether a step is background work.
+    pub fn cursor(&self) -> &Cursor {
+        &self.cursor
+    }
+
+    /// Returns the most entries that the next step examines.
+    pub fn step_entries(&self) -> usize {
+        self.step_entries
+    }
+
+    /// Returns the number of entries that it has examined, whether or not they were rows.
+    pub fn examined(&self) -> u64 {
+        self.progress.examined
+    }
+
+    /// Returns how many of the examined entries were events that a scavenge has removed.
+    pub fn scavenged(&self) -> u64 {
+        self.progress.stubs
+    }
+
+    /// True if it has reached the end of its range, or its limit.
+    pub fn is_done(&self) -> bool {
+        self.is_at_end || self.progress.rows_left == 0
+    }
+
+    /// Returns the place between the rows that were returned and those that were not: forwards,
+    /// all rows up to this position were returned; backwards, all rows above it.
+    pub fn through(&self) -> Position {
+        let after = self.range.after.get();
+        let until = self.range.until.get();
+        let last_row = self.progress.last_row.map(Position::get);
+
+        // A scan that has reached its limit does not reveal whether its lists have more entries.
+        let is_at_limit = self.progress.rows_left == 0;
+        let examined = match self.progress.last_examined {
+            Some(position) if !is_at_limit => Some(position.get()),
+            Some(_) | None => None,
+        };
+        let through = match self.direction {
+            Direction::Forward if self.is_at_end && !is_at_limit => until,
+            Direction::Backward if self.is_at_end && !is_at_limit => after,
+            Direction::Forward => {
+                let rounded = examined.map_or(after, |at| at - at % PROGRESS_UNIT);
+                rounded.max(last_row.unwrap_or(after))
+            }
+            Direction::Backward => {
+                let rounded = examined.map_or(until, |at| (at - 1).next_multiple_of(PROGRESS_UNIT));
+                rounded.min(last_row.map_or(until, |at| at - 1))
+            }
+        };
+        assert!((after..=until).contains(&through));
+        Position::new(through)
+    }
+
+    /// Examines the next entries, at most those of `step`, and passes the matching ones to `rows`.
+    /// Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Store`]. The scan stays before the entry that cannot be read.
+    pub fn read(
+        &mut self,
+        store: &Store,
+        scope: &ReadScope,
+        step: PageLimit,
+        rows: &mut impl Rows,
+    ) -> Result<(), Error> {
+        if self.is_done() {
+            return Ok(());
+        }
+        let Backlog::Counted { remaining, .. } = self.cursor.backlog() else {
+            unreachable!("a scan is a counted read");
+        };
+        let entries_max = usize::try_from(remaining).unwrap_or(usize::MAX).max(1);
+        let limit = PageLimit {
+            records: self.step_entries.min(step.records).min(entries_max),
+            bytes: STEP_MAX.bytes.min(step.bytes),
+        };
+        self.step_entries = STEP_MAX.records.min(self.step_entries * STEP_GROWTH);
+        if !self.conditions.system {
+            let examined = self.progress.examined;
+            self.shortcut.refresh(store, scope, examined, remaining)?;
+        }
+
+        let options = ReadOptions {
+            resolve_links: false,
+            scope: scope.clone(),
+        };
+        let sink = Matching {
+            conditions: &self.conditions,
+            visibility: Visibility::new(store, scope, self.conditions.hidden, &self.shortcut),
+            progress: &mut self.progress,
+            bytes: 0,
+            rows,
+        };
+        let mut page = Page::new(store, &options, None, limit, sink).within(limit);
+        match self.cursor.read(&mut page) {
+            Ok(step) => self.is_at_end = step.at_end,
+            Err(Stop::Full) => {}
+            Err(Stop::Failed(error)) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Makes a short scan check visibility as a long one does.
+    #[cfg(test)]
+    pub(crate) fn with_shortcut(mut self, store: &Store, scope: &ReadScope) -> Scan {
+        if !self.conditions.system {
+            let refreshed = self.shortcut.refresh(store, scope, u64::MAX, u64::MAX);
+            refreshed.expect("the store is readable");
+        }
+        self
+    }
+}
+
+/// The sink of one step.
+struct Matching<'a, R> {
+    conditions: &'a Conditions,
+    visibility: Visibility<'a>,
+    progress: &'a mut Progress,
+    /// The bytes of the examined records. They bound the step even if no record is a row.
+    bytes: usize,
+    rows: &'a mut R,
+}
+
+/// The reason why a step ends before an entry.
+enum Stop {
+    /// No more rows are wanted in this step.
+    Full,
+    Failed(Error),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Stop {
+        Stop::Failed(error)
+    }
+}
+
+impl<R> Matching<'_, R> {
+    fn count_examined(&mut self, record: &Record) {
+        self.bytes += record.encoded().len();
+        self.progress.examined += 1;
+        self.progress.last_examined = Some(record.position());
+    }
+}
+
+impl<R: Rows> Sink for Matching<'_, R> {
+    type Error = Stop;
+
+    fn event(&mut self, event: &ResolvedEvent<&Record>) -> Result<(), Stop> {
+        if self.progress.rows_left == 0 {
+            return Err(Stop::Full);
+        }
+        let record = match event.original() {
+            RecordedEvent::Written(record) => *record,
+            // The caller may not read its stream.
+            RecordedEvent::Withheld(record) => {
+                self.count_examined(record);
+                return Ok(());
+            }
+            RecordedEvent::Entry(_) => unreachable!("a scan reads events, not index entries"),
+        };
+        if self.conditions.matches(record) && self.visibility.shows(record)? {
+            if !self.rows.push(record) {
+                return Err(Stop::Full);
+            }
+            self.progress.rows_left -= 1;
+            self.progress.last_row = Some(record.position());
+        }
+        self.count_examined(record);
+        Ok(())
+    }
+
+    fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn reclaimed(&mut self, stub: &Record) {
+        self.progress.stubs += 1;
+        self.count_examined(stub);
+    }
+}

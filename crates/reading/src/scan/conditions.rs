@@ -1,0 +1,63 @@
+//! The conditions of a scan. They are checked on each record, whichever list it comes from.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use annals_core::stream_name::category_of;
+use annals_store::Record;
+
+/// The conditions that a row must meet. An empty set is no condition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Conditions {
+    /// The names of streams. They need not be valid.
+    pub streams: BTreeSet<String>,
+    /// The categories of streams. System streams have none.
+    pub categories: BTreeSet<String>,
+    /// The types of events.
+    pub types: BTreeSet<String>,
+    /// The values of `$correlationId`.
+    pub correlations: BTreeSet<String>,
+    /// The start of the stream's name.
+    pub stream_prefix: String,
+    /// The revisions of events in their streams.
+    pub revisions: RangeInclusive<u64>,
+    /// True for only system streams, false for only the others.
+    pub system: bool,
+    /// True if truncated, expired and deleted events are rows too.
+    pub hidden: bool,
+}
+
+impl Default for Conditions {
+    /// All visible events of applications.
+    fn default() -> Conditions {
+        Conditions {
+            streams: BTreeSet::new(),
+            categories: BTreeSet::new(),
+            types: BTreeSet::new(),
+            correlations: BTreeSet::new(),
+            stream_prefix: String::new(),
+            revisions: 0..=u64::MAX,
+            system: false,
+            hidden: false,
+        }
+    }
+}
+
+impl Conditions {
+    /// True if a record meets all conditions. Its visibility is not checked.
+    pub(super) fn matches(&self, record: &Record) -> bool {
+        let stream = record.stream();
+        let is_among = |names: &BTreeSet<String>, name: Option<&str>| {
+            name.is_some_and(|name| names.contains(name))
+        };
+        // The correlation id comes last, because finding it means parsing the metadata.
+        stream.starts_with('$') == self.system
+            && stream.starts_with(&self.stream_prefix)
+            && self.revisions.contains(&record.revision().get())
+            && (self.streams.is_empty() || self.streams.contains(stream))
+            && (self.types.is_empty() || self.types.contains(record.event_type()))
+            && (self.categories.is_empty() || is_among(&self.categories, category_of(stream)))
+            && (self.correlations.is_empty()
+                || is_among(&self.correlations, record.correlation_id().as_deref()))
+    }
+}

@@ -1,0 +1,187 @@
+//! The choice of the lists that a scan reads.
+//!
+//! Each condition that has lists is a candidate, and so is the log. The candidate with the fewest
+//! entries in the range wins. The numbers are exact: finding them takes two binary searches per list.
+//!
+//! # Invariant
+//! The lists of a candidate contain every event of the range that meets its condition.
+
+use std::collections::BTreeSet;
+use std::time::SystemTime;
+
+use annals_core::stream_name::category_of;
+use annals_core::system_streams::names;
+use annals_core::{State, StreamName, Timestamp};
+use annals_store::{Direction, IndexName, Store};
+
+use super::{Conditions, ScanRange};
+use crate::cursor::Slice;
+use crate::merged::Part;
+use crate::{Bound, Cursor, Error, ReadScope, Source, Span, Start, view};
+
+/// The lists that a scan reads.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// `None` for the log.
+    slices: Option<Vec<Slice>>,
+    entries: u64,
+}
+
+impl Plan {
+    /// Returns the plan that reads the whole range of the log. It fits any conditions.
+    pub fn of_log(range: ScanRange) -> Plan {
+        Plan {
+            slices: None,
+            entries: range.until.get() - range.after.get(),
+        }
+    }
+
+    /// Returns the plan with the fewest entries. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn shortest(
+        store: &Store,
+        scope: &ReadScope,
+        conditions: &Conditions,
+        range: ScanRange,
+    ) -> Result<Plan, Error> {
+        let mut candidates = Vec::new();
+        if !conditions.streams.is_empty() {
+            let mut slices = Vec::new();
+            for name in &conditions.streams {
+                slices.extend(stream_slice(store, scope, conditions, range, name)?);
+            }
+            candidates.push(Plan::of_slices(slices));
+        }
+        for indexes in index_candidates(conditions) {
+            let slices = indexes
+                .into_iter()
+                .map(|index| index_slice(store, range, index))
+                .collect::<Result<_, _>>()?;
+            candidates.push(Plan::of_slices(slices));
+        }
+
+        // The first of equally long candidates wins. A short read of a stream is foreground work.
+        candidates.push(Plan::of_log(range));
+        let shortest = candidates.into_iter().min_by_key(Plan::entries);
+        Ok(shortest.expect("the log is a candidate"))
+    }
+
+    fn of_slices(mut slices: Vec<Slice>) -> Plan {
+        slices.retain(|slice| slice.entries() > 0);
+        Plan {
+            entries: slices.iter().map(Slice::entries).sum(),
+            slices: Some(slices),
+        }
+    }
+
+    /// Returns the number of entries of its lists within the range.
+    pub fn entries(&self) -> u64 {
+        self.entries
+    }
+
+    /// Returns the names of its streams or indexes that have entries in the range, or `$all`.
+    pub fn lists(&self) -> Vec<String> {
+        match &self.slices {
+            Some(slices) => slices
+                .iter()
+                .map(|slice| slice.name().to_string())
+                .collect(),
+            None => vec![names::ALL.to_owned()],
+        }
+    }
+
+    pub(super) fn into_cursor(
+        self,
+        store: &Store,
+        range: ScanRange,
+        direction: Direction,
+    ) -> Result<Cursor, Error> {
+        if let Some(slices) = self.slices {
+            return Ok(Cursor::of_union(slices, direction, range.as_of));
+        }
+        let span = Span {
+            as_of: Some(range.as_of),
+            after: Some(Bound::Position(range.after)),
+            until: Some(Bound::Position(range.until)),
+            hidden: false,
+        };
+        let start = match direction {
+            Direction::Forward => Start::Beginning,
+            Direction::Backward => Start::End,
+        };
+        let source = Source::All {
+            start,
+            selection: None,
+        };
+        Cursor::within(store, &span, source, direction, u64::MAX)
+    }
+}
+
+/// Returns the sets of indexes of which each contains all matching events.
+fn index_candidates(conditions: &Conditions) -> Vec<Vec<IndexName>> {
+    let indexes = |names: &BTreeSet<String>, index: fn(String) -> IndexName| -> Vec<IndexName> {
+        names.iter().cloned().map(index).collect()
+    };
+    let mut candidates = vec![
+        indexes(&conditions.categories, IndexName::Category),
+        indexes(&conditions.types, IndexName::EventType),
+    ];
+    if let Some(category) = category_of(&conditions.stream_prefix) {
+        candidates.push(vec![IndexName::Category(category.to_owned())]);
+    }
+
+    // `$bc-…` lacks what projections write to system streams, and `$streams` lacks all system streams.
+    if !conditions.system {
+        candidates.push(indexes(&conditions.correlations, IndexName::Correlation));
+        if *conditions.revisions.end() == 0 {
+            candidates.push(vec![IndexName::Streams]);
+        }
+    }
+    candidates
+        .retain(|indexes| !indexes.is_empty() && indexes.iter().all(IndexName::is_maintained));
+    candidates
+}
+
+fn index_slice(store: &Store, range: ScanRange, index: IndexName) -> Result<Slice, Error> {
+    let first = store.index_len_at(&index, range.after)?;
+    let end = store.index_len_at(&index, range.until)?;
+    Ok(Slice {
+        list: Part::Index(index),
+        numbers: first..end,
+    })
+}
+
+/// Returns the events of a stream that can be rows. `None` if there certainly are none.
+fn stream_slice(
+    store: &Store,
+    scope: &ReadScope,
+    conditions: &Conditions,
+    range: ScanRange,
+    name: &str,
+) -> Result<Option<Slice>, Error> {
+    let Ok(name) = StreamName::new(name.to_owned()) else {
+        return Ok(None);
+    };
+    if !scope.includes(store, &name)? {
+        return Ok(None);
+    }
+    let mut first = store.stream_len_at(&name, range.after)?;
+    let mut end = store.stream_len_at(&name, range.until)?;
+    first = first.max(*conditions.revisions.start());
+    end = end.min(conditions.revisions.end().saturating_add(1));
+
+    // Skip a hidden beginning without reading it.
+    if !conditions.hidden {
+        let view = view(store, &name, Timestamp::from(SystemTime::now()))?;
+        let State::Live(_) = view.state else {
+            return Ok(None);
+        };
+        first = first.max(store.first_shown(&view)?.get());
+    }
+    Ok(Some(Slice {
+        list: Part::Stream(name),
+        numbers: first..end,
+    }))
+}

@@ -1,0 +1,169 @@
+//! The visibility rule of scans: a row is an event that the caller would get now by reading its
+//! stream.
+//!
+//! The rule needs the head of each stream, and that lookup costs more than reading an event. Most
+//! logs have few streams with metadata or a tombstone. A long scan therefore lists those, and treats
+//! all other streams alike ([`Shortcut`]).
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use annals_core::{Revision, State, StreamName, Timestamp};
+use annals_store::{IndexName, Record, Store, StreamView};
+
+use crate::{Error, ReadScope, shows, view};
+
+/// A scan lists the restricted streams once it has examined this many entries, and has at least as
+/// many left.
+const LONG_SCAN_ENTRIES: u64 = 4_000;
+
+/// The most streams that are listed. With more, a scan looks up every stream.
+const RESTRICTED_STREAMS_MAX: usize = 4_096;
+
+/// The list is made again after this time, so that deletions and new ACLs apply to a running scan.
+const LIST_LIFETIME: Duration = Duration::from_secs(1);
+
+/// What a scan knows about all application streams at once.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Shortcut {
+    /// Nothing, because the scan is short so far.
+    #[default]
+    Unused,
+    /// The streams that must be looked up.
+    Listed(Arc<RestrictedStreams>),
+    /// Nothing, because too many streams are restricted.
+    Unavailable,
+}
+
+/// The application streams that have metadata or a tombstone.
+#[derive(Debug)]
+pub(super) struct RestrictedStreams {
+    /// The sorted hashes of their names. A collision only costs a lookup.
+    hashes: Vec<u64>,
+    hasher: RandomState,
+    /// True if the caller may read the other application streams.
+    may_read_others: bool,
+    listed_at: Instant,
+}
+
+impl Shortcut {
+    /// Lists the restricted streams if that is worthwhile, or if the list is too old. Blocking.
+    pub(super) fn refresh(
+        &mut self,
+        store: &Store,
+        scope: &ReadScope,
+        examined: u64,
+        remaining: u64,
+    ) -> Result<(), Error> {
+        match self {
+            Shortcut::Listed(streams) if streams.listed_at.elapsed() < LIST_LIFETIME => {}
+            Shortcut::Unavailable => {}
+            Shortcut::Unused | Shortcut::Listed(_) => {
+                *self = if examined.min(remaining) >= LONG_SCAN_ENTRIES {
+                    Shortcut::list(store, scope)?
+                } else {
+                    Shortcut::Unused
+                };
+            }
+        }
+        Ok(())
+    }
+
+    fn list(store: &Store, scope: &ReadScope) -> Result<Shortcut, Error> {
+        // Read the defaults first. A stream that is not listed afterwards had no ACL at this time.
+        let listed_at = Instant::now();
+        let may_read_others = scope.includes_streams_without_acl(store)?;
+
+        let hasher = RandomState::new();
+        let mut hashes = Vec::new();
+        let is_complete = store.visit_restricted_streams(RESTRICTED_STREAMS_MAX, |name| {
+            hashes.push(hasher.hash_one(name));
+        })?;
+        if !is_complete {
+            return Ok(Shortcut::Unavailable);
+        }
+        hashes.sort_unstable();
+        Ok(Shortcut::Listed(Arc::new(RestrictedStreams {
+            hashes,
+            hasher,
+            may_read_others,
+            listed_at,
+        })))
+    }
+
+    /// Returns whether all events of a stream are visible, or none. `None` if the stream must be
+    /// looked up.
+    fn decide(&self, stream: &[u8]) -> Option<bool> {
+        let Shortcut::Listed(streams) = self else {
+            return None;
+        };
+        let hash = streams.hasher.hash_one(stream);
+        if stream.starts_with(b"$") || streams.hashes.binary_search(&hash).is_ok() {
+            return None;
+        }
+        Some(streams.may_read_others)
+    }
+}
+
+/// Applies the rule during one step of a scan.
+pub(super) struct Visibility<'a> {
+    store: &'a Store,
+    scope: &'a ReadScope,
+    includes_hidden: bool,
+    shortcut: &'a Shortcut,
+    now: Timestamp,
+    /// The streams that were looked up in this step; `None` if the caller cannot read them.
+    views: HashMap<StreamName, Option<StreamView>>,
+}
+
+impl<'a> Visibility<'a> {
+    pub(super) fn new(
+        store: &'a Store,
+        scope: &'a ReadScope,
+        includes_hidden: bool,
+        shortcut: &'a Shortcut,
+    ) -> Self {
+        Visibility {
+            store,
+            scope,
+            includes_hidden,
+            shortcut,
+            now: Timestamp::from(SystemTime::now()),
+            views: HashMap::new(),
+        }
+    }
+
+    /// True if a read of the record's stream returns it. Blocking.
+    pub(super) fn shows(&mut self, record: &Record) -> Result<bool, Error> {
+        // No read of a stream returns its tombstone, not even a read of hidden events.
+        if record.revision() == Revision::TOMBSTONE {
+            return Ok(false);
+        }
+        if let Some(is_visible) = self.shortcut.decide(record.stream_slice()) {
+            return Ok(is_visible);
+        }
+
+        let stream = record.stream_name();
+        if !self.views.contains_key(&stream) {
+            let view = self.readable_view(&stream)?;
+            self.views.insert(stream.clone(), view);
+        }
+        let Some(view) = &self.views[&stream] else {
+            return Ok(false);
+        };
+
+        // The view of a snapshot stream ends with its furthest snapshot, which need not be the last.
+        let is_within_view = matches!(view.state, State::Live(last) if record.revision() <= last);
+        Ok(self.includes_hidden || (is_within_view && shows(view, record)))
+    }
+
+    fn readable_view(&self, stream: &StreamName) -> Result<Option<StreamView>, Error> {
+        // A read of the name of an index returns the index, whatever is stored under that name.
+        if IndexName::parse(stream).is_some() || !self.scope.includes(self.store, stream)? {
+            return Ok(None);
+        }
+        view(self.store, stream, self.now).map(Some)
+    }
+}
