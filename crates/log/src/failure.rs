@@ -84,6 +84,8 @@ pub enum Failure {
     },
     /// An event was deleted while it was being sent in parts.
     Interrupted,
+    /// A scavenge may have removed rows of a scan of hidden events while that was running.
+    ScanScavenged,
     /// The caller has exceeded its rate limit.
     TooManyCalls {
         /// The maximum number of calls per second.
@@ -300,7 +302,7 @@ impl Failure {
             Failure::Received { .. } => "not_received",
             Failure::TooManySubscriptions { .. } | Failure::Overloaded => "overloaded",
             Failure::TooManyCalls { .. } => "rate_limited",
-            Failure::Interrupted => "interrupted",
+            Failure::Interrupted | Failure::ScanScavenged => "interrupted",
             Failure::AccessDenied { .. } => "access_denied",
             Failure::Unauthenticated => "unauthenticated",
             Failure::UserConflict(_) => "invalid",
@@ -369,6 +371,9 @@ impl Failure {
             }
             Failure::Interrupted => "An event was deleted while it was being sent. \
                  Resume after the last event received."
+                .to_owned(),
+            Failure::ScanScavenged => "A scavenge ran during this scan of hidden events, so the \
+                 result may be incomplete. Repeat the scan after the scavenge has ended."
                 .to_owned(),
             Failure::TooManyCalls { per_second } => {
                 format!(

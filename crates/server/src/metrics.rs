@@ -83,6 +83,7 @@ struct Inner {
     read_requests: IntCounterVec,
     read_duration: HistogramVec,
     events_read: IntCounter,
+    scan_examined: IntCounter,
 
     subscriptions_active: IntGaugeVec,
     subscriptions: IntCounterVec,
@@ -218,7 +219,11 @@ impl Metrics {
         );
         let events_read = d.counter(
             "annals_events_read_total",
-            "Events sent to clients, by reads and by subscriptions.",
+            "Events sent to clients, by reads, scans and subscriptions.",
+        );
+        let scan_examined = d.counter(
+            "annals_scan_events_examined_total",
+            "Events that scans have examined, whether or not they matched.",
         );
 
         d.group = "subscription";
@@ -300,6 +305,7 @@ impl Metrics {
             read_requests,
             read_duration,
             events_read,
+            scan_examined,
             subscriptions_active,
             subscriptions,
             subscription_slow,
@@ -409,6 +415,11 @@ impl Metrics {
             .with_label_values(&[api])
             .observe(took.as_secs_f64());
         inner.events_read.inc_by(events as u64);
+    }
+
+    /// Counts events that a scan has examined.
+    pub fn scan_examined(&self, events: u64) {
+        self.0.scan_examined.inc_by(events);
     }
 
     /// Counts events that a subscription sent.

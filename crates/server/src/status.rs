@@ -122,6 +122,7 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         // These have no error page. Their status code is enough for a program.
         Failure::Received { .. }
         | Failure::UserConflict(_)
+        | Failure::ScanScavenged
         | Failure::GroupFailed { .. }
         | Failure::GroupExists(_)
         | Failure::MaximumSubscribers(_)

@@ -1,5 +1,6 @@
 //! `annals.v1.Events`: reads that the KurrentDB protocol cannot express. A request becomes the same
-//! query as a KurrentDB read, and is served in the same way.
+//! query as a KurrentDB read, and is served in the same way. Searches and scans have their own
+//! modules.
 
 mod search;
 
@@ -10,8 +11,8 @@ use annals_log::{Failure, blocking};
 use annals_proto::annals::v1::events_server::{Events, EventsServer};
 use annals_proto::annals::v1::place::At;
 use annals_proto::annals::v1::{
-    EventsRequest, FindReply, FindRequest, LocateReply, LocateRequest, Place, SearchReply,
-    SearchRequest, locate_reply,
+    EventsRequest, FindReply, FindRequest, LocateReply, LocateRequest, Place, ScanRequest,
+    SearchReply, SearchRequest, locate_reply,
 };
 use annals_reading::{ReadOptions, ReadScope, Source, Start, visible_len};
 use annals_store::{Direction, IndexName, Located};
@@ -22,6 +23,7 @@ use super::streams::body::SendsPages;
 use super::streams::convert::Ids;
 use super::streams::open::{self, Messages};
 use super::streams::query::{Amount, Query, loaded, selection};
+use super::streams::scan;
 use super::streams::span::{self, RequestedPlace, RequestedSpan};
 use crate::consistency::{self, Freshness, Stamp};
 use crate::context::Context;
@@ -44,6 +46,7 @@ pub(crate) fn service(context: Arc<Context>) -> SendsPages<EventsServer<Service>
 impl Events for Service {
     type ReadStream = Messages;
     type WatchStream = Messages;
+    type ScanStream = scan::Messages;
 
     async fn read(&self, request: Request<EventsRequest>) -> Result<Response<Messages>, Status> {
         open::answer(&self.context, request, read).await
@@ -51,6 +54,13 @@ impl Events for Service {
 
     async fn watch(&self, request: Request<EventsRequest>) -> Result<Response<Messages>, Status> {
         open::answer(&self.context, request, watch).await
+    }
+
+    async fn scan(
+        &self,
+        request: Request<ScanRequest>,
+    ) -> Result<Response<scan::Messages>, Status> {
+        scan::answer(&self.context, request).await
     }
 
     async fn locate(

@@ -67,11 +67,12 @@ impl ResponseKind {
     pub(super) fn of(path: &str, is_grpc: bool) -> Option<ResponseKind> {
         /// Reads are parked, the responses to appends are no larger than their requests and must
         /// not be replaced, and backups are limited in number.
-        const EXEMPT: [&str; 6] = [
+        const EXEMPT: [&str; 7] = [
             "/event_store.client.streams.Streams/",
             "/kurrentdb.protocol.v2.streams.StreamsService/",
             "/annals.v1.Events/Read",
             "/annals.v1.Events/Watch",
+            "/annals.v1.Events/Scan",
             "/annals.v1.Backup/",
             "/annals.internal.",
         ];

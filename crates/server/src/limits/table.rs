@@ -489,6 +489,7 @@ fn appends(config: &Config) -> Vec<Limit> {
 }
 
 fn reads(config: &Config) -> Vec<Limit> {
+    use crate::grpc::streams::scan::{columns, request};
     use crate::grpc::streams::{ANSWER_BYTES_MAX, answers, page_budget::PageBudget, subscribe};
     vec![
         limit(
@@ -514,6 +515,24 @@ fn reads(config: &Config) -> Vec<Limit> {
             ),
             None,
             "`server/grpc/streams/answers`; one page is prefetched",
+            "–",
+        ),
+        limit(
+            "names in the lists of a scan; their size",
+            format!(
+                "{}; {}",
+                count(request::NAMES_MAX as u64),
+                bytes(request::NAME_BYTES_MAX as u64)
+            ),
+            None,
+            "`server/grpc/streams/scan/request`",
+            "INVALID_ARGUMENT",
+        ),
+        limit(
+            "page of a scan, unless it has only one row",
+            bytes(columns::PAGE_BYTES_MAX as u64),
+            None,
+            "`server/grpc/streams/scan/columns`; one page is prefetched",
             "–",
         ),
         limit(

@@ -101,6 +101,7 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
         // Except for `Broken`, these cannot happen in a batch, which does not concern groups,
         // accounts or scavenges.
         Failure::UserNotFound(_)
+        | Failure::ScanScavenged
         | Failure::UserConflict(_)
         | Failure::GroupFailed { .. }
         | Failure::ScavengeNotFound(_)

@@ -76,6 +76,7 @@ pub(super) fn status(failure: &Failure) -> Status {
         }
         Failure::NotReady | Failure::Overloaded | Failure::ShuttingDown => Code::Unavailable,
         Failure::TimedOut(_) | Failure::Interrupted => Code::Aborted,
+        Failure::ScanScavenged => Code::FailedPrecondition,
         Failure::Behind { .. } | Failure::ProjectionBehind { .. } => Code::DeadlineExceeded,
         Failure::Conflict(violation) => {
             put("exception", "wrong-expected-version");

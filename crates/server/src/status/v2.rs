@@ -251,6 +251,7 @@ pub(super) fn status(failure: &Failure, recipient: Recipient) -> Status {
         | Failure::GroupExists(_)
         | Failure::MaximumSubscribers(_)
         | Failure::GroupDropped(_)
+        | Failure::ScanScavenged
         | Failure::ProjectionNotFound(_)
         | Failure::ProjectionExists(_)
         | Failure::ProjectionRejected(_)

@@ -16,12 +16,11 @@ use std::borrow::{Borrow, Cow};
 use annals_core::limits::EVENT_BYTES_MAX;
 use annals_core::{Content, EventType, Timestamp};
 use annals_log::Failure;
-use annals_proto::event_store::client::streams::ReadResp;
 use annals_reading::metadata::custom_metadata;
 use annals_reading::{RecordedEvent, WITHHELD};
 use annals_store::Record;
 use bytes::Bytes;
-use prost::Message as _;
+use prost::Message;
 use uuid::Uuid;
 
 use super::convert::{self, CONTENT_TYPE, CREATED, Ids, TYPE};
@@ -128,7 +127,7 @@ impl Frames {
     }
 
     /// Adds a response that is not an event.
-    pub(super) fn push_response(&mut self, answer: &ReadResp) {
+    pub(super) fn push_response(&mut self, answer: &impl Message) {
         self.prefix(answer.encoded_len());
         answer
             .encode(&mut self.0)
@@ -395,6 +394,7 @@ mod tests {
     use annals_core::decide::Placed;
     use annals_core::{Event, EventId, EventType, Position, Properties, Revision, StreamName};
     use annals_proto::event_store::client::StreamIdentifier;
+    use annals_proto::event_store::client::streams::ReadResp;
     use annals_proto::event_store::client::streams::read_resp::read_event::{
         Position as At, RecordedEvent,
     };

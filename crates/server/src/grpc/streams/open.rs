@@ -43,9 +43,9 @@ pub(crate) type Messages = stream::Empty<Result<ReadResp, Status>>;
 
 /// Reasons why a point-in-time response may be incomplete. Each becomes a header.
 #[derive(Default)]
-struct Caveats {
-    scavenged: Option<Position>,
-    partial_append: Option<Position>,
+pub(super) struct Caveats {
+    pub(super) scavenged: Option<Position>,
+    pub(super) partial_append: Option<Position>,
 }
 
 /// Serves a read or subscription request, which `parse` converts to a query.
@@ -57,6 +57,17 @@ pub(crate) async fn answer<T>(
     let opened = open(context, request, parse).await;
     let (stamp, opened, caveats, memory) =
         opened.map_err(|failure| consistency::reject_v1(context, &failure))?;
+    Ok(respond(context, stamp, opened, caveats, memory))
+}
+
+/// Returns the response to a reader: its headers, and its pages as the body.
+pub(super) fn respond<T>(
+    context: &Context,
+    stamp: Stamp,
+    opened: Opened,
+    caveats: Caveats,
+    memory: ReadMemory,
+) -> Response<stream::Empty<T>> {
     let mut response = stamp.answer(stream::empty());
     if let Some(events) = opened.since_snapshot {
         response
@@ -81,7 +92,7 @@ pub(crate) async fn answer<T>(
     response.extensions_mut().insert(ResponsePages::new(
         context.slow_readers.reader(opened, Some(memory)),
     ));
-    Ok(response)
+    response
 }
 
 async fn open<T>(

@@ -15,6 +15,12 @@ pub(super) trait Pages: Send {
     /// the end of the last page was dropped, the next one starts with the first event that was
     /// dropped.
     fn park(&mut self, dropped: Option<Dropped>);
+
+    /// Offers the unsent end of the last page, before the reader is parked. A source whose pages are
+    /// not made of `ReadResp` messages returns true, and returns these bytes as its next page.
+    fn take_back(&mut self, _unsent: &[u8]) -> bool {
+        false
+    }
 }
 
 /// The end of a page that was dropped before it was sent.

@@ -106,7 +106,7 @@ pub(super) async fn open(
             memory.in_turn(begin).await
         }
     };
-    let (reading, first) = begun.inspect_err(|failure| measured.result = failure.label())?;
+    let (reading, first) = begun.inspect_err(|failure| measured.end(failure.label()))?;
     let (reading, first) = match first {
         Some(first) => {
             if is_of_application_stream {
@@ -171,7 +171,7 @@ impl Pages for Following {
         // If the reader was parked, no page was made ahead.
         let ahead = self.ahead.take().or_else(|| self.reading.prefetch());
         let Some(ahead) = ahead else {
-            self.measured.result = "ok";
+            self.measured.end("ok");
             return Poll::Ready(None);
         };
         let made = ready!(Pin::new(self.ahead.insert(ahead)).poll(cx));
@@ -463,7 +463,7 @@ pub(super) fn api(source: &Source) -> &'static str {
 }
 
 /// A read being measured. It is counted once, when dropped: as cancelled unless it came to its end.
-struct Measured {
+pub(super) struct Measured {
     api: &'static str,
     metrics: Metrics,
     started: Instant,
@@ -472,7 +472,7 @@ struct Measured {
 }
 
 impl Measured {
-    fn new(api: &'static str, metrics: Metrics) -> Self {
+    pub(super) fn new(api: &'static str, metrics: Metrics) -> Self {
         Measured {
             api,
             metrics,
@@ -482,8 +482,13 @@ impl Measured {
         }
     }
 
+    /// Notes the result with which the read ends.
+    pub(super) fn end(&mut self, result: &'static str) {
+        self.result = result;
+    }
+
     /// Counts the events of a page, or notes the failure.
-    fn record(&mut self, made: Result<BuiltPage, Failure>) -> Result<Bytes, Failure> {
+    pub(super) fn record(&mut self, made: Result<BuiltPage, Failure>) -> Result<Bytes, Failure> {
         match made {
             Ok((page, events)) => {
                 self.events += events;

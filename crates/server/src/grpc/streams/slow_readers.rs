@@ -322,6 +322,13 @@ impl Sending {
     /// Frees everything that can be read again.
     fn park(&mut self) {
         self.parked = true;
+        let unsent = self.page.get(self.at..).unwrap_or_default();
+        if self.pages.take_back(unsent) {
+            self.page = Bytes::new();
+            self.at = 0;
+            self.pages.park(None);
+            return;
+        }
         if self.is_remainder {
             self.pages.park(None);
             return;
