@@ -382,6 +382,13 @@ def own_rpc_probes(scene: Scene) -> dict:
         requests.append(("Events/Read", {1: stream, 6: True, 7: 20, 8: True}))
         requests.append(("Events/Read", {1: stream, 6: True, 7: 20, 9: True}))
         requests.append(("Events/Locate", {1: {1: tail}, 2: stream}))
+    # Scans with all columns, with none, of hidden events, and only their plans.
+    conditions = [{1: stream, 12: stream.startswith("$")} for stream in scene.protected_streams()]
+    conditions += [{2: f"{scene.word}{category}"} for category in ("mixed", "vault")]
+    conditions += [{3: f"{scene.word}Filler"}, {4: scene.word}, {5: scene.word}, {10: True, 11: 50, 12: True}]
+    columns = {13: bytes(range(1, 12)).decode()}
+    for options in (columns, {}, {**columns, 15: True}, {14: True}):
+        requests += [("Events/Scan", {**condition, **options}) for condition in conditions]
     requests.append(("Events/Find", {1: str(scene.secret_id)}))
     requests += [("Events/Find", {2: scene.secret_position + offset}) for offset in range(-1, 8)]
     for prefix in (scene.word, "$", f"$ce-{scene.word}"):

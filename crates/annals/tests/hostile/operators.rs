@@ -76,7 +76,7 @@ const OPERATORS: [&str; 35] = [
 ];
 
 /// Methods that others may call too.
-const OTHERS: [&str; 16] = [
+const OTHERS: [&str; 17] = [
     "annals.v1.Cluster/Status",
     "annals.v1.Cluster/Hash",
     "annals.v1.Cluster/ScavengeStatus",
@@ -92,6 +92,7 @@ const OTHERS: [&str; 16] = [
     "annals.v1.Events/Watch",
     "annals.v1.Events/Find",
     "annals.v1.Events/Search",
+    "annals.v1.Events/Scan",
     "annals.v1.Events/Locate",
 ];
 

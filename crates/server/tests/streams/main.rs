@@ -19,5 +19,6 @@ mod past;
 mod permissions;
 mod read;
 mod requests;
+mod scan;
 mod slow;
 mod subscribe;

@@ -1,5 +1,7 @@
 //! Reads while permissions change.
 
+use annals_proto::annals::v1::events_client::EventsClient;
+use annals_proto::annals::v1::{ScanRequest, scan_request};
 use annals_proto::event_store::client::streams as s;
 use annals_proto::event_store::client::streams::streams_client::StreamsClient;
 use annals_proto::event_store::client::users::users_client::UsersClient;
@@ -151,6 +153,39 @@ async fn no_events_are_delivered_after_a_permission_is_revoked() {
                 "round {round}: {types:?}"
             );
         }
+    }
+    node.stop.cancel();
+}
+
+#[tokio::test]
+async fn a_long_scan_reveals_neither_protected_events_nor_their_number() {
+    let (node, channel) = start_with_accounts("scan-permissions").await;
+    let acl = metadata_event(r#"{"$acl":{"$r":"$admins"}}"#);
+    write(&channel, "$$mixed-secret", acl).await;
+
+    // Enough events that the scan stops looking up each stream.
+    for stream in ["mixed-open", "mixed-secret"].repeat(5) {
+        let frames = events(1_000).into_iter().map(frame);
+        let frames = std::iter::once(append_options(stream, Any)).chain(frames);
+        let mut client = StreamsClient::new(admin(&channel));
+        let appended = client.append(futures::stream::iter(frames)).await;
+        appended.expect("appended");
+    }
+
+    for (credentials, rows, examined) in [(ADMIN, 10_000, Some(10_000)), (ANN, 5_000, None)] {
+        let login = |request| Ok(authorized(request, credentials));
+        let mut client = EventsClient::with_interceptor(channel.clone(), login);
+        let request = ScanRequest {
+            categories: vec!["mixed".to_owned()],
+            fields: vec![scan_request::Field::Stream.into()],
+            ..ScanRequest::default()
+        };
+        let pages = client.scan(request).await.expect("started").into_inner();
+        let pages = crate::scan::rest(pages).await.expect("complete");
+
+        assert_eq!(pages.iter().map(|page| page.rows).sum::<u32>(), rows);
+        assert_eq!(pages[0].plan.as_ref().map(|plan| plan.entries), examined);
+        assert_eq!(pages.last().expect("a page").examined, examined);
     }
     node.stop.cancel();
 }
