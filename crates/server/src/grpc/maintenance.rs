@@ -155,6 +155,7 @@ impl Maintenance for Service {
             checks: checks.iter().map(check).collect(),
             lease: self.context.node.held_lease().map(to_proto),
             uptime_seconds: self.context.health.uptime().as_secs(),
+            authentication_disabled: !self.context.config.asks_who(),
         }))
     }
 }
