@@ -350,6 +350,7 @@ fn rank(state: VNodeState, preference: NodePreference) -> Option<u8> {
         Follower if follower => 0,
         Follower if leader => 1,
         ReadOnlyReplica if replica => 0,
+        ReadOnlyReplica if follower => 1,
         Random => 0,
         Leader | Follower | ReadOnlyReplica => 2,
     })
@@ -385,6 +386,8 @@ mod tests {
         assert_eq!(port(NodePreference::Leader), Some(2));
         assert_eq!(port(NodePreference::Follower), Some(3));
         assert_eq!(port(NodePreference::ReadOnlyReplica), Some(4));
+        let without_replica = choose(&members[..3], NodePreference::ReadOnlyReplica);
+        assert_eq!(without_replica.map(|host| host.port), Some(3));
         assert_eq!(choose(&members[4..], NodePreference::Leader), None);
     }
 

@@ -94,7 +94,7 @@ pub enum NodePreference {
     Follower,
     /// Any.
     Random,
-    /// A non-voting read replica, if there is one.
+    /// A non-voting read replica if there is one, or else a follower.
     ReadOnlyReplica,
 }
 
