@@ -1,0 +1,309 @@
+//! The rows of the catalog's tables.
+//!
+//! A column that is not mentioned is NULL, except that in `pg_catalog` a number is 0 and a Boolean
+//! is false.
+
+use std::rc::Rc;
+
+use postgres_types::Type;
+
+use super::Catalog;
+use super::objects::{Class, DATABASE, Index, OWNER, SCHEMAS, is_system_schema};
+use super::scope::{Row, Rows};
+use super::types::{self, TYPES, display_name, element_of, type_length};
+use super::value::Value;
+
+const PG_CATALOG: i64 = SCHEMAS[0].0;
+const PG_CLASS: i64 = 1259;
+const HEAP: i64 = 2;
+const BTREE: i64 = 403;
+const DEFAULT_COLLATION: i64 = 100;
+const DEFAULT_TABLESPACE: i64 = 1663;
+const DEFAULT_OPERATOR_CLASS: i64 = 10_000;
+const UTF8: i64 = 6;
+
+/// The rows of one table while they are collected.
+struct Builder<'a> {
+    table: &'a Class,
+    defaults: Row,
+    rows: Vec<Row>,
+}
+
+/// Adds a row with these columns.
+macro_rules! row {
+    ($builder:expr, $($column:ident: $value:expr),+ $(,)?) => {
+        $builder.add([$((stringify!($column), Value::from($value))),+])
+    };
+}
+
+impl Builder<'_> {
+    fn add<const N: usize>(&mut self, values: [(&str, Value); N]) {
+        let mut row = self.defaults.clone();
+        for (name, value) in values {
+            let index = self
+                .table
+                .columns
+                .iter()
+                .position(|column| column.name == name);
+            row[index.expect("a column in tables.txt")] = value;
+        }
+        self.rows.push(row);
+    }
+}
+
+impl Catalog {
+    /// Returns the rows of one of the catalog's own tables.
+    pub(super) fn rows_of(&self, oid: i64) -> Rows {
+        if let Some(rows) = self.contents.borrow().get(&oid) {
+            return rows.clone();
+        }
+        let table = self.class(oid).expect("found when the query was compiled");
+        let default = |ty: &Type| match *ty {
+            _ if table.schema != "pg_catalog" => Value::Null,
+            Type::BOOL => Value::Bool(false),
+            _ if types::is_number(ty) => Value::Int(0),
+            _ => Value::Null,
+        };
+        let defaults = table
+            .columns
+            .iter()
+            .map(|column| default(&column.ty))
+            .collect();
+        let mut builder = Builder {
+            table,
+            defaults,
+            rows: Vec::new(),
+        };
+
+        self.add_server_rows(&mut builder);
+        for class in &self.classes {
+            add_class_rows(&mut builder, class);
+            match &class.index {
+                Some(index) => add_index_rows(&mut builder, class, index),
+                None => add_table_rows(&mut builder, class),
+            }
+        }
+        let rows = Rc::new(builder.rows);
+        self.contents.borrow_mut().insert(oid, rows.clone());
+        rows
+    }
+
+    /// Adds the rows that describe neither a table nor an index.
+    fn add_server_rows(&self, rows: &mut Builder<'_>) {
+        match rows.table.name.as_str() {
+            "pg_am" => {
+                row!(rows, oid: HEAP, amname: "heap", amtype: "t");
+                row!(rows, oid: BTREE, amname: "btree", amtype: "i");
+            }
+            "pg_collation" => {
+                row!(rows, oid: DEFAULT_COLLATION, collname: "default", collnamespace: PG_CATALOG, collowner: OWNER.0,
+                    collprovider: "d", collisdeterministic: true, collencoding: -1);
+            }
+            "pg_cursors" => {
+                for name in &self.cursors {
+                    row!(rows, name: name.as_str(), is_holdable: Value::Null, is_binary: Value::Null);
+                }
+            }
+            "pg_database" => {
+                row!(rows, oid: 1, datname: DATABASE, datdba: OWNER.0, encoding: UTF8, datlocprovider: "c",
+                    datallowconn: true, datconnlimit: -1, dattablespace: DEFAULT_TABLESPACE, datcollate: "C", datctype: "C");
+            }
+            "pg_namespace" => {
+                for (oid, name) in SCHEMAS {
+                    row!(rows, oid: oid, nspname: name, nspowner: OWNER.0);
+                }
+            }
+            "pg_opclass" => {
+                row!(rows, oid: DEFAULT_OPERATOR_CLASS, opcmethod: BTREE, opcname: "default_ops",
+                    opcnamespace: PG_CATALOG, opcowner: OWNER.0, opcdefault: true);
+            }
+            "pg_proc" => {
+                for (oid, name) in types::io_functions() {
+                    row!(rows, oid: *oid, proname: name.as_str(), pronamespace: PG_CATALOG, proowner: OWNER.0, prokind: "f");
+                }
+            }
+            "pg_roles" => {
+                for (oid, name) in self.roles() {
+                    row!(rows, oid: oid, rolcanlogin: name == self.user(), rolname: name, rolinherit: true, rolconnlimit: -1);
+                }
+            }
+            "pg_settings" => {
+                for (name, value) in self.variables.borrow().show_all() {
+                    row!(rows, name: name, setting: value, sourceline: Value::Null);
+                }
+            }
+            "pg_tablespace" => {
+                row!(rows, oid: DEFAULT_TABLESPACE, spcname: "pg_default", spcowner: OWNER.0)
+            }
+            "pg_type" => add_types(rows),
+            "pg_user" => {
+                for (oid, name) in self
+                    .roles()
+                    .into_iter()
+                    .filter(|(_, name)| *name == self.user())
+                {
+                    row!(rows, usename: name, usesysid: oid);
+                }
+            }
+            "schemata" => {
+                for (_, name) in SCHEMAS {
+                    row!(rows, catalog_name: DATABASE, schema_name: name, schema_owner: OWNER.1);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+fn add_types(rows: &mut Builder<'_>) {
+    let functions = types::io_functions();
+    for info in TYPES.iter() {
+        // The functions of a type have consecutive OIDs.
+        let input_name = format!("{}in", info.prefix);
+        let input = functions
+            .iter()
+            .find(|(_, name)| *name == input_name)
+            .expect("every type has them")
+            .0;
+        let oid_or_zero = |ty: Option<&Type>| ty.map_or(Value::Int(0), Value::from);
+        let is_pseudo_type = matches!(info.category, "P" | "X");
+        row!(rows, oid: &info.ty, typname: info.ty.name(), typnamespace: PG_CATALOG, typowner: OWNER.0,
+            typlen: i64::from(info.length), typbyval: (1..=8).contains(&info.length),
+            typtype: if is_pseudo_type { "p" } else { "b" }, typcategory: info.category, typisdefined: true,
+            typdelim: ",", typelem: oid_or_zero(element_of(&info.ty)), typarray: oid_or_zero(info.array.as_ref()),
+            typinput: input, typoutput: input + 1, typreceive: input + 2, typsend: input + 3,
+            typstorage: storage(&info.ty), typtypmod: -1, typcollation: collation(&info.ty));
+    }
+}
+
+/// Adds the rows that both a table and an index have.
+fn add_class_rows(rows: &mut Builder<'_>, class: &Class) {
+    match rows.table.name.as_str() {
+        "pg_class" => {
+            let (kind, method) = if class.index.is_some() {
+                ("i", BTREE)
+            } else {
+                ("r", HEAP)
+            };
+            // A count of -1 means that the number of rows is not known.
+            row!(rows, oid: class.oid, relname: class.name.as_str(), relnamespace: class.schema_oid(), relowner: OWNER.0,
+                relam: method, reltuples: -1, relhasindex: class.has_indexes, relpersistence: "p", relkind: kind,
+                relnatts: class.columns.len() as i64, relispopulated: true, relreplident: "d");
+        }
+        "pg_attribute" => {
+            for (number, column) in (1i64..).zip(&class.columns) {
+                row!(rows, attrelid: class.oid, attname: column.name.as_str(), atttypid: &column.ty, attstattarget: -1,
+                    attlen: i64::from(type_length(&column.ty)), attnum: number, atttypmod: -1,
+                    attstorage: storage(&column.ty), attcompression: "", attnotnull: class.not_null.contains(&column.name),
+                    attidentity: "", attgenerated: "", attislocal: true, attcollation: collation(&column.ty));
+            }
+        }
+        "pg_description" => {
+            if let Some(comment) = &class.comment {
+                row!(rows, objoid: class.oid, classoid: PG_CLASS, description: comment.as_str());
+            }
+        }
+        _ => {}
+    }
+}
+
+fn add_table_rows(rows: &mut Builder<'_>, table: &Class) {
+    let schema = table.schema;
+    let name = table.name.as_str();
+    match rows.table.name.as_str() {
+        "pg_tables" => {
+            row!(rows, schemaname: schema, tablename: name, tableowner: OWNER.1, hasindexes: table.has_indexes)
+        }
+        "tables" => {
+            let kind = if is_system_schema(schema) {
+                "VIEW"
+            } else {
+                "BASE TABLE"
+            };
+            row!(rows, table_catalog: DATABASE, table_schema: schema, table_name: name, table_type: kind,
+                is_insertable_into: "NO", is_typed: "NO");
+        }
+        "columns" => {
+            for (number, column) in (1i64..).zip(&table.columns) {
+                let ty = &column.ty;
+                let (precision, scale) = match *ty {
+                    _ if types::is_integer(ty) => {
+                        (Some(i64::from(type_length(ty)) * 8), Some(0i64))
+                    }
+                    Type::FLOAT4 => (Some(24), None),
+                    Type::FLOAT8 => (Some(53), None),
+                    _ => (None, None),
+                };
+                row!(rows, table_catalog: DATABASE, table_schema: schema, table_name: name,
+                    column_name: column.name.as_str(), ordinal_position: number,
+                    is_nullable: if table.not_null.contains(&column.name) { "NO" } else { "YES" },
+                    data_type: if element_of(ty).is_some() { "ARRAY".to_owned() } else { display_name(ty) },
+                    numeric_precision: precision, numeric_precision_radix: precision.and(Some(2i64)), numeric_scale: scale,
+                    datetime_precision: (*ty == Type::TIMESTAMPTZ).then_some(6i64),
+                    udt_catalog: DATABASE, udt_schema: "pg_catalog", udt_name: ty.name(), dtd_identifier: number.to_string(),
+                    is_self_referencing: "NO", is_identity: "NO", identity_cycle: "NO", is_generated: "NEVER",
+                    is_updatable: "NO");
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Adds the rows of an index, and of the constraint if it is a primary key. Both have one OID.
+fn add_index_rows(rows: &mut Builder<'_>, class: &Class, index: &Index) {
+    let schema = class.schema;
+    let name = class.name.as_str();
+    let table = index.table_name.as_str();
+    let for_each_key = |value: i64| Value::vector(index.keys.iter().map(|_| value));
+    match rows.table.name.as_str() {
+        "pg_index" => {
+            let count = index.keys.len() as i64;
+            row!(rows, indexrelid: class.oid, indrelid: index.table_oid, indnatts: count, indnkeyatts: count,
+                indisunique: index.is_primary, indisprimary: index.is_primary, indimmediate: true, indisvalid: true,
+                indisready: true, indislive: true, indkey: Value::vector(index.keys.iter().copied()),
+                indcollation: Value::vector(class.columns.iter().map(|column| collation(&column.ty))),
+                indclass: for_each_key(DEFAULT_OPERATOR_CLASS), indoption: for_each_key(0));
+        }
+        "pg_indexes" => {
+            row!(rows, schemaname: schema, tablename: table, indexname: name, indexdef: class.index_definition())
+        }
+        _ if !index.is_primary => {}
+        "pg_constraint" => {
+            row!(rows, oid: class.oid, conname: name, connamespace: class.schema_oid(), contype: "p", convalidated: true,
+                conrelid: index.table_oid, conindid: class.oid, confupdtype: " ", confdeltype: " ", confmatchtype: " ",
+                conislocal: true, connoinherit: true, conkey: Value::array(index.keys.iter().copied()));
+        }
+        "table_constraints" => {
+            row!(rows, constraint_catalog: DATABASE, constraint_schema: schema, constraint_name: name,
+                table_catalog: DATABASE, table_schema: schema, table_name: table, constraint_type: "PRIMARY KEY",
+                is_deferrable: "NO", initially_deferred: "NO", enforced: "YES");
+        }
+        "key_column_usage" => {
+            for (number, column) in (1i64..).zip(&class.columns) {
+                row!(rows, constraint_catalog: DATABASE, constraint_schema: schema, constraint_name: name,
+                    table_catalog: DATABASE, table_schema: schema, table_name: table, column_name: column.name.as_str(),
+                    ordinal_position: number);
+            }
+        }
+        "constraint_column_usage" => {
+            for column in &class.columns {
+                row!(rows, constraint_catalog: DATABASE, constraint_schema: schema, constraint_name: name,
+                    table_catalog: DATABASE, table_schema: schema, table_name: table, column_name: column.name.as_str());
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Returns "extended" or "plain".
+fn storage(ty: &Type) -> &'static str {
+    if type_length(ty) == -1 { "x" } else { "p" }
+}
+
+fn collation(ty: &Type) -> i64 {
+    if matches!(*ty, Type::TEXT | Type::VARCHAR | Type::BPCHAR | Type::NAME) {
+        DEFAULT_COLLATION
+    } else {
+        0
+    }
+}
