@@ -1,0 +1,60 @@
+"""Fixtures. Each starts its processes when a test first needs them."""
+
+import os
+import uuid
+
+import psycopg
+import pytest
+
+pytest.register_assert_rewrite("support")
+
+from support import FULL, Deployment  # noqa: E402
+
+
+def pytest_configure(config):
+    config.addinivalue_line("markers", "long: runs only with --full")
+
+
+def pytest_collection_modifyitems(config, items):
+    if not FULL:
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])
+        items[:] = [item for item in items if not item.get_closest_marker("long")]
+
+
+@pytest.fixture(scope="session")
+def cluster():
+    """Three nodes with TLS and accounts, shared by all tests. Restart a node that you kill."""
+    with Deployment(nodes=3, tls=True) as deployment:
+        yield deployment
+
+
+@pytest.fixture(scope="session")
+def sql(cluster):
+    """annals-sql with TLS in front of `cluster`."""
+    with cluster.start_sql() as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def single():
+    """One empty node without TLS or accounts, for one test file."""
+    with Deployment(nodes=1, tls=False) as deployment:
+        yield deployment
+
+
+@pytest.fixture(scope="module")
+def single_sql(single):
+    """annals-sql without TLS in front of `single`."""
+    with single.start_sql() as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def postgres():
+    """An autocommit connection to an empty database of a real PostgreSQL, in collation C and UTC."""
+    url = os.environ["DATABASE_URL"]
+    name = f"test_{uuid.uuid4().hex}"
+    with psycopg.connect(url, autocommit=True) as maintenance:
+        maintenance.execute(f"CREATE DATABASE {name}")
+    with psycopg.connect(url, dbname=name, autocommit=True, options="-c TimeZone=UTC") as connection:
+        yield connection
