@@ -1,10 +1,12 @@
 """Fixtures. Each starts its processes when a test first needs them."""
 
+import json
 import os
 import uuid
 
 import psycopg
 import pytest
+from kurrentdbclient import NewEvent, StreamState
 
 pytest.register_assert_rewrite("support")
 
@@ -33,6 +35,25 @@ def sql(cluster):
     """annals-sql with TLS in front of `cluster`."""
     with cluster.start_sql() as server:
         yield server
+
+
+@pytest.fixture(scope="session")
+def departures(cluster):
+    """Adds 1,000 events of the category `departure` to `cluster`, and a projection `departures`.
+
+    The stream `departure-N`, for N from 0 to 9, ends with a delay of N * 100 + 99 minutes.
+    """
+    client = cluster.client()
+    for flight in range(10):
+        delays = range(flight * 100, flight * 100 + 100)
+        events = [NewEvent("DepartureDelayed", json.dumps({"delay": delay}).encode()) for delay in delays]
+        client.append_to_stream(f"departure-{flight}", events=events, current_version=StreamState.NO_STREAM)
+    script = """
+        options({ columns: { status: "text", delay: "bigint" }, indexes: [["status", "delay"]] });
+        fromCategory("departure").foreachStream().when({
+          DepartureDelayed: (_, event) => ({ status: "Delayed", delay: event.body.delay }),
+        });"""
+    cluster.annals("projection", "create", "departures", "--file", "-", stdin=script)
 
 
 @pytest.fixture(scope="module")

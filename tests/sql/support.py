@@ -82,13 +82,14 @@ class Deployment:
             url = url.replace("://", f"://{user}:{password}@")
         return self._cleanup.enter_context(KurrentDBClient(url))
 
-    def start_sql(self, *flags, nodes=None, tls=None):
+    def start_sql(self, *flags, nodes=None, tls=None, listen=HOST):
         """Starts annals-sql, by default for all nodes, and with TLS if they have it."""
         use_tls = bool(self.ca_file) if tls is None else tls
         if use_tls:
             certificate = self.directory / "certs" / f"node-{HOST}"
-            flags = ("--tls-cert", f"{certificate}.crt", "--tls-key", f"{certificate}.key", *flags)
-        server = SqlServer(self.anonymous_url(nodes), self.directory, self.ca_file if use_tls else None, flags)
+            if "--tls-cert" not in flags:
+                flags = ("--tls-cert", f"{certificate}.crt", "--tls-key", f"{certificate}.key", *flags)
+        server = SqlServer(self.anonymous_url(nodes), self.directory, self.ca_file if use_tls else None, flags, listen)
         self._cleanup.callback(server.kill)
         return server
 
@@ -96,7 +97,7 @@ class Deployment:
 class SqlServer:
     """A running annals-sql. As a context manager it stops at the end, and must not have panicked."""
 
-    def __init__(self, url, parent_directory, ca_file, flags):
+    def __init__(self, url, parent_directory, ca_file, flags, listen):
         self.directory = Path(tempfile.mkdtemp(prefix="sql-", dir=parent_directory))
         self.temp_dir = self.directory / "tmp"
         self.temp_dir.mkdir()
@@ -106,7 +107,7 @@ class SqlServer:
         self.address = f"{HOST}:{self.port}"
         environment = {
             "ANNALS_SQL_SERVER": url,
-            "ANNALS_SQL_LISTEN": self.address,
+            "ANNALS_SQL_LISTEN": f"{listen}:{self.port}",
             "ANNALS_SQL_HTTP_LISTEN": f"{HOST}:{self.http_port}",
             "ANNALS_SQL_TEMP_DIR": str(self.temp_dir),
         }
@@ -126,7 +127,8 @@ class SqlServer:
 
     def __exit__(self, *_):
         self.stop()
-        assert not re.search(r"panic.*", self.log.read_text()), self.log.read_text()[-4000:]
+        panics = re.findall(r".*panic.*", self.log.read_text())
+        assert not panics
 
     def stop(self):
         """Sends SIGTERM, and returns the exit status."""

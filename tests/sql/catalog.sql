@@ -1,0 +1,176 @@
+-- Each paragraph must return the same columns and rows as in a PostgreSQL with the same tables.
+-- The statements of the tools are modelled on what they send. The programs themselves do not run here.
+
+-- Grafana: version
+SELECT current_setting('server_version_num')::int/10000 as version
+
+-- Grafana: TimescaleDB
+SELECT extversion FROM pg_extension WHERE extname = 'timescaledb'
+
+-- Grafana: tables
+select quote_ident(table_name) as "table" from information_schema.tables
+where quote_ident(table_schema) not in ('information_schema', 'pg_catalog', '_timescaledb_cache')
+  and quote_ident(table_schema) IN (
+    SELECT CASE WHEN trim(s[i]) = '"$user"' THEN user ELSE trim(s[i]) END
+    FROM generate_series(
+      array_lower(string_to_array(current_setting('search_path'),','),1),
+      array_upper(string_to_array(current_setting('search_path'),','),1)) as i,
+    string_to_array(current_setting('search_path'),',') s)
+order by 1
+
+-- Grafana: columns
+SELECT quote_ident(column_name) AS "column", data_type AS "type" FROM information_schema.columns
+WHERE CASE WHEN array_length(parse_ident('public.events'),1) = 2
+  THEN quote_ident(table_schema) = (parse_ident('public.events'))[1]
+    AND quote_ident(table_name) = (parse_ident('public.events'))[2]
+  ELSE quote_ident(table_name) = 'public.events' END
+ORDER BY ordinal_position
+
+-- Metabase: tables
+SELECT "n"."nspname" AS "schema", "c"."relname" AS "name",
+  CASE "c"."relkind" WHEN 'r' THEN 'TABLE' WHEN 'p' THEN 'PARTITIONED TABLE' WHEN 'v' THEN 'VIEW' ELSE NULL END AS "type",
+  "d"."description" IS NULL AS "description", NULLIF("stat"."n_live_tup", 0) AS "estimated_row_count"
+FROM "pg_catalog"."pg_class" AS "c"
+INNER JOIN "pg_catalog"."pg_namespace" AS "n" ON "c"."relnamespace" = "n"."oid"
+LEFT JOIN "pg_catalog"."pg_description" AS "d"
+  ON ("c"."oid" = "d"."objoid") AND ("d"."objsubid" = 0) AND ("d"."classoid" = 'pg_class'::regclass)
+LEFT JOIN "pg_stat_user_tables" AS "stat" ON ("n"."nspname" = "stat"."schemaname") AND ("c"."relname" = "stat"."relname")
+WHERE ("c"."relnamespace" = "n"."oid") AND ("n"."nspname" !~ '^pg_') AND ("n"."nspname" <> 'information_schema')
+  AND c.relkind in ('r', 'p', 'v', 'f', 'm') AND ("n"."nspname" IN ('public'))
+ORDER BY "type" ASC, "schema" ASC, "name" ASC
+
+-- Metabase: privileges
+with table_privileges as (
+  select NULL as role, t.schemaname as schema, t.objectname as table,
+    pg_catalog.has_any_column_privilege(current_user, '"' || t.schemaname || '"' || '.' || '"' || t.objectname || '"', 'select') as select
+  from (
+    select schemaname, tablename as objectname from pg_catalog.pg_tables
+    union select schemaname, viewname as objectname from pg_catalog.pg_views
+    union select schemaname, matviewname as objectname from pg_catalog.pg_matviews) t
+  where t.schemaname !~ '^pg_' and t.schemaname <> 'information_schema'
+    and pg_catalog.has_schema_privilege(current_user, t.schemaname, 'usage'))
+select t.* from table_privileges t order by 2, 3
+
+-- Metabase: fields
+SELECT "c"."column_name" AS "name",
+  CASE WHEN "c"."udt_schema" IN ('public', 'pg_catalog') THEN FORMAT('%s', "c"."udt_name")
+    ELSE FORMAT('"%s"."%s"', "c"."udt_schema", "c"."udt_name") END AS "database-type",
+  "c"."ordinal_position" - 1 AS "database-position", "c"."table_schema" AS "table-schema", "c"."table_name" AS "table-name",
+  "pk"."column_name" IS NOT NULL AS "pk?",
+  COL_DESCRIPTION(CAST(CAST(FORMAT('%I.%I', CAST("c"."table_schema" AS TEXT), CAST("c"."table_name" AS TEXT)) AS REGCLASS) AS OID),
+    "c"."ordinal_position") AS "field-comment",
+  (("column_default" IS NULL) OR (LOWER("column_default") = 'null')) AND ("is_nullable" = 'NO')
+    AND NOT ((("column_default" IS NOT NULL) AND ("column_default" LIKE '%nextval(%')) OR ("is_identity" <> 'NO')) AS "database-required"
+FROM "information_schema"."columns" AS "c"
+LEFT JOIN (
+  SELECT "tc"."table_schema", "tc"."table_name", "kc"."column_name" FROM "information_schema"."table_constraints" AS "tc"
+  INNER JOIN "information_schema"."key_column_usage" AS "kc" ON ("tc"."constraint_name" = "kc"."constraint_name")
+    AND ("tc"."table_schema" = "kc"."table_schema") AND ("tc"."table_name" = "kc"."table_name")
+  WHERE "tc"."constraint_type" = 'PRIMARY KEY') AS "pk"
+  ON ("c"."table_schema" = "pk"."table_schema") AND ("c"."table_name" = "pk"."table_name") AND ("c"."column_name" = "pk"."column_name")
+WHERE c.table_schema !~ '^information_schema|catalog_history|pg_' AND ("c"."table_schema" IN ('public'))
+UNION ALL
+SELECT "pa"."attname", "pt"."typname", "pa"."attnum" - 1, "pn"."nspname", "pc"."relname", FALSE, NULL, FALSE
+FROM "pg_catalog"."pg_class" AS "pc" INNER JOIN "pg_catalog"."pg_namespace" AS "pn" ON "pn"."oid" = "pc"."relnamespace"
+INNER JOIN "pg_catalog"."pg_attribute" AS "pa" ON "pa"."attrelid" = "pc"."oid"
+INNER JOIN "pg_catalog"."pg_type" AS "pt" ON "pt"."oid" = "pa"."atttypid"
+WHERE ("pc"."relkind" = 'm') AND ("pa"."attnum" >= 1)
+ORDER BY "table-schema" ASC, "table-name" ASC, "database-position" ASC
+
+-- Metabase: foreign keys
+SELECT "fk_ns"."nspname", "fk_table"."relname", "fk_column"."attname" FROM "pg_constraint" AS "c"
+INNER JOIN "pg_class" AS "fk_table" ON "c"."conrelid" = "fk_table"."oid"
+INNER JOIN "pg_namespace" AS "fk_ns" ON "c"."connamespace" = "fk_ns"."oid"
+INNER JOIN "pg_attribute" AS "fk_column" ON "c"."conrelid" = "fk_column"."attrelid"
+WHERE fk_ns.nspname !~ '^information_schema|catalog_history|pg_' AND ("c"."contype" = 'f'::char)
+  AND ("fk_column"."attnum" = ANY(c.conkey))
+
+-- Metabase: enums
+SELECT nspname, typname FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace
+WHERE t.oid IN (SELECT DISTINCT enumtypid FROM pg_enum e)
+
+-- Metabase: chart
+SELECT CAST("source"."created" AS date) > '2000-01-01' AS "recent", COUNT(*) AS "count"
+FROM (SELECT "public"."events"."created" AS "created" FROM "public"."events" WHERE "public"."events"."type" = 'None') AS "source"
+GROUP BY CAST("source"."created" AS date) ORDER BY CAST("source"."created" AS date) ASC
+
+-- DBeaver: schemas
+SELECT n.nspname, d.description IS NULL OR true AS described FROM pg_catalog.pg_namespace n
+LEFT OUTER JOIN pg_catalog.pg_description d ON d.objoid=n.oid AND d.objsubid=0 AND d.classoid='pg_namespace'::regclass
+WHERE nspname <> 'pg_toast' ORDER BY nspname
+
+-- DBeaver: types
+SELECT t.oid, t.typname, t.typlen, t.typcategory, t.typelem, t.typarray, t.typinput, t.typreceive, c.relkind,
+  format_type(nullif(t.typbasetype, 0), t.typtypmod) as base_type_name
+FROM pg_catalog.pg_type t LEFT OUTER JOIN pg_catalog.pg_type et ON et.oid=t.typelem
+LEFT OUTER JOIN pg_catalog.pg_class c ON c.oid=t.typrelid
+WHERE t.typname IN ('int8', '_int8', 'json', 'uuid', 'timestamptz', 'numeric', 'bytea', '_text')
+  AND (c.relkind IS NULL OR c.relkind = 'c') AND (et.typcategory IS NULL OR et.typcategory <> 'C') ORDER BY 1
+
+-- DBeaver: tables
+SELECT c.relname, c.relkind, c.relnatts, c.relhasindex, pg_catalog.pg_get_expr(c.relpartbound, c.oid) as partition_expr,
+  pg_catalog.pg_get_partkeydef(c.oid) as partition_key
+FROM pg_catalog.pg_class c WHERE c.relnamespace='public'::regnamespace AND c.relkind not in ('i','I','c') ORDER BY 1
+
+-- DBeaver: columns
+SELECT c.relname, a.attname, a.atttypid, a.attnum, a.attnotnull, a.atttypmod, a.attlen,
+  pg_catalog.pg_get_expr(ad.adbin, ad.adrelid, true) as def_value, dsc.description, dep.objid
+FROM pg_catalog.pg_attribute a INNER JOIN pg_catalog.pg_class c ON (a.attrelid=c.oid)
+LEFT OUTER JOIN pg_catalog.pg_attrdef ad ON (a.attrelid=ad.adrelid AND a.attnum = ad.adnum)
+LEFT OUTER JOIN pg_catalog.pg_description dsc ON (c.oid=dsc.objoid AND a.attnum = dsc.objsubid)
+LEFT OUTER JOIN pg_depend dep on dep.refobjid = a.attrelid AND dep.deptype = 'i' and dep.refobjsubid = a.attnum
+  and dep.classid = dep.refclassid
+WHERE NOT a.attisdropped AND c.relkind not in ('i','I','c') AND c.oid='events'::regclass AND attnum > 0 ORDER BY a.attnum
+
+-- DBeaver: constraints
+SELECT c.conname, c.contype, c.conkey, t.relname as tabrelname, rt.relnamespace as refnamespace,
+  case when c.contype='c' then "substring"(pg_get_constraintdef(c.oid), 7) else null end consrc_copy
+FROM pg_catalog.pg_constraint c INNER JOIN pg_catalog.pg_class t ON t.oid=c.conrelid
+LEFT OUTER JOIN pg_catalog.pg_class rt ON rt.oid=c.confrelid WHERE t.relnamespace = 2200 ORDER BY 1
+
+-- DBeaver: indexes
+SELECT i.indkey as keys, i.indisunique, c.relname, tc.relname as tabrelname, pg_catalog.pg_get_expr(i.indpred, i.indrelid) as pred_expr
+FROM pg_catalog.pg_index i INNER JOIN pg_catalog.pg_class c ON c.oid=i.indexrelid
+INNER JOIN pg_catalog.pg_class tc ON tc.oid=i.indrelid WHERE i.indrelid='projections.departures'::regclass ORDER BY tabrelname, c.relname
+
+-- DBeaver: keywords
+select string_agg(word, ',' order by word) from pg_catalog.pg_get_keywords() where word <> ALL ('{a,abs,absolute,action}'::text[])
+
+-- the console: tables
+SELECT table_schema, table_name, column_name, data_type, is_nullable, numeric_precision, datetime_precision
+FROM information_schema.columns WHERE table_schema NOT IN ('pg_catalog','information_schema')
+ORDER BY table_schema, table_name, ordinal_position
+
+-- correlated subqueries in the select list
+SELECT c.oid::regclass::text, (SELECT count(*) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0),
+  ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum DESC LIMIT 2 OFFSET 1),
+  EXISTS (SELECT 1 FROM pg_index WHERE indrelid = c.oid AND NOT indisprimary)
+FROM pg_class c WHERE relname LIKE 'depart_res%' ORDER BY 1
+
+-- conditions of an outer join, in ON and in WHERE
+SELECT c.relname, i.indnatts FROM pg_class c LEFT JOIN pg_index i ON i.indexrelid = c.oid AND i.indnatts > 1
+WHERE c.relnamespace = 'projections'::regnamespace AND c.relname ~ '^dep' AND i.indisunique IS NOT TRUE
+ORDER BY 2 DESC NULLS LAST, 1
+
+-- groups
+SELECT data_type, count(*), count(DISTINCT table_name), min(column_name), sum(ordinal_position),
+  count(*) FILTER (WHERE is_nullable = 'NO'), bool_or(is_nullable = 'NO'), array_agg(DISTINCT table_name::text)
+FROM information_schema.columns WHERE table_schema = 'public' GROUP BY 1 HAVING count(*) > 1 ORDER BY count(*) DESC, 1
+
+-- an aggregate of no rows
+SELECT count(*), max(relname) FROM pg_class WHERE false
+
+-- NULL in lists
+SELECT 1 IN (2, NULL), 1 NOT IN (2, NULL), 1 IN (1, NULL), NULL = ANY ('{}'::int[]), NULL AND false, NULL OR false,
+  1 <> ALL (ARRAY[2, 3]), NULL IS DISTINCT FROM 1 AND false, 7 / -2, 2 BETWEEN 1 AND 3 FROM pg_database LIMIT 1
+
+-- sets and row numbers
+SELECT indexrelid::regclass, indkey[0], indkey::int2[], unnest(indkey), generate_subscripts(indkey, 1),
+  row_number() OVER (PARTITION BY indrelid ORDER BY indnatts DESC), pg_get_indexdef(indexrelid)
+FROM pg_index WHERE indrelid = 'departures'::regclass ORDER BY indnatts, 5
+
+-- recursion, USING and LATERAL
+WITH RECURSIVE numbers (attnum) AS (SELECT 1 UNION ALL SELECT attnum + 2 FROM numbers WHERE attnum < 5)
+SELECT attnum, attname, letter, n FROM numbers JOIN pg_attribute USING (attnum),
+  LATERAL unnest(string_to_array(attname, '_')) WITH ORDINALITY AS u (letter, n)
+WHERE attrelid = 'departures'::regclass ORDER BY 1, 4

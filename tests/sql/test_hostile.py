@@ -1,0 +1,227 @@
+"""Bad input ends its own statement or session. Another session and an appender notice nothing."""
+
+import contextlib
+import os
+import random
+import resource
+import socket
+import struct
+from pathlib import Path
+
+import psycopg
+import pytest
+import wire
+from kurrentdbclient import NewEvent, StreamState
+from support import ADMIN_PASSWORD, HOST, wait_until
+
+ENDLESS = "SELECT sum(a.revision + b.revision + c.revision) FROM events a, events b, events c"
+LARGE = "SELECT repeat(a.stream, 100) FROM events a, events b"
+
+
+@pytest.fixture(scope="module")
+def server(single):
+    events = [NewEvent("Filled", b"{}") for _ in range(5000)]
+    single.client().append_to_stream("filler-1", events=events, current_version=StreamState.ANY)
+    with single.start_sql("--session-memory-max", "400MiB", "--statement-memory-max", "100MiB") as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def bystander(server):
+    with server.connect() as connection:
+        yield connection
+
+
+@pytest.fixture(autouse=True)
+def others_are_unaffected(single, server, bystander):
+    yield
+    event = NewEvent("Checked", b"{}")
+    single.client().append_to_stream("bystander-1", events=event, current_version=StreamState.ANY)
+    found = bystander.execute("SELECT count(*) FROM events WHERE stream = 'bystander-1' AND id = %s", [event.id])
+    assert found.fetchone() == (1,)
+    wait_until(lambda: server.metric("annals_sql_sessions") == 1, "the other sessions have ended")
+    assert len(list(server.temp_dir.iterdir())) == 1
+
+
+def sqlstate_of(connection, statement):
+    try:
+        connection.execute(statement)
+    except psycopg.Error as error:
+        return error.sqlstate
+    return None
+
+
+def wait_for_exit(pid):
+    wait_until(lambda: not Path(f"/proc/{pid}").exists(), "the session's process has exited")
+
+
+def test_nothing_is_written_and_no_file_is_opened(server, tmp_path):
+    # Opening a FIFO blocks, so a statement that tried would end with a timeout.
+    fifo = tmp_path / "fifo.csv"
+    os.mkfifo(fifo)
+    statements = {
+        "INSERT INTO events (stream) VALUES ('a')": "25006",
+        "WITH gone AS (DELETE FROM events RETURNING 1) SELECT * FROM gone": "25006",
+        "SELECT * INTO copied FROM events": "25006",
+        "DROP TABLE events": "25006",
+        "CREATE VIEW v AS SELECT 1": "25006",
+        f"CREATE EXTERNAL TABLE t STORED AS CSV LOCATION '{fifo}'": "25006",
+        f"COPY (SELECT 1) TO '{fifo}'": "25006",
+        f"COPY events TO PROGRAM 'cat > {tmp_path}/new'": "25006",
+        "COPY events FROM STDIN": "25006",
+        f"SELECT * FROM '{fifo}'": "42P01",
+        f'SELECT * FROM "file://{fifo}"': "42P01",
+        "SET datafusion.execution.batch_size = 1": "42704",
+    }
+    rejections = {"25006", "42601", "42P01", "0A000"}
+    with server.connect() as connection:
+        for statement, sqlstate in statements.items():
+            assert sqlstate_of(connection, statement) == sqlstate, statement
+            for wrapper in [
+                "EXPLAIN ANALYZE {}",
+                "PREPARE p AS {}",
+                "COPY ({}) TO STDOUT",
+                "DECLARE c CURSOR WITH HOLD FOR {}",
+            ]:
+                assert sqlstate_of(connection, wrapper.format(statement)) in rejections, (wrapper, statement)
+    assert list(tmp_path.iterdir()) == [fifo]
+
+
+EXPENSIVE = {
+    "brackets": ("SELECT " + "(" * 100_000 + "1" + ")" * 100_000, {"54001"}),
+    "additions": ("SELECT 1" + "+1" * 20_000, {"54001"}),
+    "long list": (f"SELECT 1 FROM events WHERE position IN ({','.join(map(str, range(100_000)))})", {"54001"}),
+    "large message": ("SELECT '" + "x" * 2_000_000 + "'", {"54000"}),
+    "large value": ("SELECT repeat('x', 2000000000)", {"54000", "53200"}),
+    "large values": ("SELECT max(length(repeat(stream, 1000000))) FROM events", {"54000", "53200", "57014"}),
+    "recursion": (
+        "WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT count(*) FROM r",
+        {"57014", "0A000"},
+    ),
+    "cross join": (ENDLESS, {"57014"}),
+    "catalog join": ("SELECT count(*) FROM pg_attribute a, pg_attribute b, pg_attribute c", {"53200", "57014"}),
+}
+
+
+@pytest.mark.parametrize("name", EXPENSIVE)
+def test_an_expensive_statement_ends(name, server):
+    statement, sqlstates = EXPENSIVE[name]
+    with server.connect() as connection:
+        pid = connection.info.backend_pid
+        if "57014" in sqlstates:
+            connection.execute("SET statement_timeout = '1s'")
+        assert sqlstate_of(connection, statement) in sqlstates
+    wait_for_exit(pid)
+
+
+def test_a_statement_ends_when_its_client_leaves(server):
+    with wire.Connection(server.port) as connection:
+        connection.log_in(options="-c statement_timeout=0")
+        timeouts = server.metric('annals_sql_statements_total{outcome="cancelled"}')
+        connection.send(wire.query(ENDLESS))
+    wait_for_exit(connection.pid)
+    assert server.metric('annals_sql_statements_total{outcome="cancelled"}') == timeouts
+
+
+def test_a_client_that_never_reads_is_disconnected(server):
+    with wire.Connection(server.port) as connection:
+        connection.log_in(options="-c statement_timeout=2s")
+        connection.send(wire.query(LARGE))
+        wait_for_exit(connection.pid)
+        with contextlib.suppress(ConnectionResetError):
+            while received := connection.receive():
+                assert received[0] != "C", "a short result was reported as complete"
+
+
+def test_only_the_right_key_cancels(server):
+    with wire.Connection(server.port) as connection:
+        connection.log_in()
+        # The statement cannot end while its rows are not read.
+        connection.send(wire.query("SELECT repeat(stream, 1000) FROM events WHERE stream = 'filler-1'"))
+        assert connection.receive()[0] == "T"
+        wire.cancel(server.port, connection.pid, connection.secret ^ 1)
+        assert connection.until_ready()[-2] == ("C", b"SELECT 5000\0")
+
+        connection.send(wire.query(LARGE))
+        assert connection.receive()[0] == "T"
+        wire.cancel(server.port, connection.pid, connection.secret)
+        assert connection.until_ready()[-2:] == [("E", "57014"), ("Z", b"I")]
+
+
+def test_a_length_of_1_gib_is_rejected_before_the_login(server):
+    with wire.Connection(server.port) as connection:
+        connection.send(struct.pack("!i", 1 << 30))
+        assert connection.until_ready() == [("E", "54000")]
+
+
+def test_random_bytes_crash_nothing(server):
+    generator = random.Random(39)
+    valid = wire.parse("SELECT $1::numeric[]") + wire.bind(b"\0" * 12, formats=[1]) + wire.describe("P") + wire.execute()
+    for _ in range(100):
+        with wire.Connection(server.port) as connection:
+            connection.send(wire.message("", generator.randbytes(generator.randrange(40))))
+            assert [tag for tag, _ in connection.until_ready()] == ["E"]
+
+    with wire.Connection(server.port) as connection:
+        connection.log_in()
+        for _ in range(500):
+            body = bytes(generator.choice(b"\0\0\0\1\xffSP") for _ in range(generator.randrange(20)))
+            connection.send(valid + wire.message(generator.choice("PBDEC"), body) + wire.SYNC)
+            assert connection.until_ready()[-1] == ("Z", b"I")
+        connection.send(generator.randbytes(1000))
+        assert connection.until_ready() == [("E", "08P01")]
+    assert server.metric('annals_sql_sessions_killed_total{reason="crash"}') == 0
+
+
+def test_silent_connections_use_no_session_and_keep_nobody_out(server):
+    _, maximum = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (maximum, maximum))
+    with contextlib.ExitStack() as stack:
+        silent = [stack.enter_context(wire.Connection(server.port)) for _ in range(1000)]
+        assert server.metric("annals_sql_sessions") == 1
+        assert server.rows("SELECT 1") == [(1,)]
+        assert silent[0].receive() is None
+
+
+@pytest.mark.long
+def test_a_login_that_is_not_finished_is_closed(server):
+    with wire.Connection(server.port) as connection:
+        connection.send(b"\0")
+        assert connection.receive() is None
+
+
+def own_address():
+    """Returns an address of this machine that is not loopback. Connecting with UDP sends nothing."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        probe.connect(("192.0.2.1", 9))
+        return probe.getsockname()[0]
+
+
+def test_a_password_without_tls_is_asked_for_only_on_loopback(cluster):
+    with cluster.start_sql(listen="0.0.0.0") as server:
+        with wire.Connection(server.port, own_address()) as connection:
+            assert connection.log_in() == "28000"
+        with wire.Connection(server.port, HOST) as connection:
+            assert connection.log_in(password=ADMIN_PASSWORD) is None
+    with cluster.start_sql("--allow-plaintext-passwords", listen="0.0.0.0") as server:
+        with wire.Connection(server.port, own_address()) as connection:
+            assert connection.log_in(password=ADMIN_PASSWORD) is None
+
+
+def test_an_attacker_is_slowed_down_and_locks_nobody_else_out(cluster, sql):
+    def log_in(source, user, password):
+        with wire.Connection(sql.port, source=source) as connection:
+            return connection.log_in(user, password)
+
+    # These accounts have never logged in, so no node has their passwords in its cache.
+    for user in "victim", "colleague":
+        cluster.annals("user", "create", user, "--password-stdin", stdin=f"{user}-password")
+    sql.rows("SELECT 1 FROM events LIMIT 1")
+
+    attacker = "127.0.0.2"
+    results = [log_in(attacker, "victim", f"guess-{number}") for number in range(100)]
+    assert results[:6] == ["28P01"] * 5 + ["28000"]
+    assert set(results) == {"28P01", "28000"}
+    assert log_in(HOST, "victim", "victim-password") is None
+    assert log_in(attacker, "colleague", "colleague-password") is None
+    assert "guess-" not in sql.log.read_text()
