@@ -9,6 +9,7 @@ use tonic::transport::Channel;
 
 use crate::client::{Deadline, MESSAGE_BYTES_MAX};
 use crate::read::WINDOW;
+use crate::scan::{ScanQuery, Scanning};
 use crate::subscribe::Wanted;
 use crate::{Client, Direction, Error, Filter, Reading, Subscription};
 
@@ -112,6 +113,15 @@ impl Events {
             self.client.call(call).await?,
             query.stream.clone(),
         ))
+    }
+
+    /// Starts a scan: the events that match all conditions of a query, as of one position. The node
+    /// reads the shortest index that applies. If the node fails, the scan resumes on another one.
+    ///
+    /// # Errors
+    /// No node can be reached, or the node rejects the query.
+    pub async fn scan(&self, query: &ScanQuery) -> Result<Scanning, Error> {
+        Scanning::open(self.client.clone(), query).await
     }
 
     /// Starts a catch-up subscription: the events after `after`, then live ones. If a node fails,
@@ -228,6 +238,6 @@ impl From<Place> for pb::Place {
     }
 }
 
-fn service(channel: Channel) -> EventsClient<Channel> {
+pub(crate) fn service(channel: Channel) -> EventsClient<Channel> {
     EventsClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }

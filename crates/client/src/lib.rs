@@ -19,6 +19,7 @@ mod password_file;
 pub mod printable;
 mod projections;
 mod read;
+pub mod scan;
 mod snapshots;
 mod subscribe;
 mod users;
