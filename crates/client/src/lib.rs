@@ -20,6 +20,7 @@ pub mod printable;
 mod projections;
 mod read;
 pub mod scan;
+pub mod select;
 mod snapshots;
 mod subscribe;
 mod users;

@@ -6,14 +6,15 @@ use annals_proto::annals::v1::projections_client::ProjectionsClient;
 use annals_proto::annals::v1::query_request::Of;
 use annals_proto::annals::v1::{
     ConfirmRebuildRequest, DescribeReply, PartitionsReply, PartitionsRequest, ProjectionRequest,
-    QueryReply, QueryRequest, RebuildRequest, RetryRequest, WaitRequest, failed_reply,
-    versions_reply,
+    QueryReply, QueryRequest, RebuildRequest, RetryRequest, TablesRequest, WaitRequest,
+    failed_reply, versions_reply,
 };
 use tonic::Streaming;
 use tonic::transport::Channel;
 
 use super::Projections;
 use crate::client::{Deadline, MESSAGE_BYTES_MAX};
+use crate::select::{Selecting, StateQuery, Table};
 use crate::{Error, Place};
 
 /// The script of a query.
@@ -78,6 +79,38 @@ impl Projections {
             .await
     }
 
+    /// Starts to find states by their columns. See the module [`crate::select`].
+    ///
+    /// # Errors
+    /// The projection or a column does not exist, a value has the wrong type, the order needs an index
+    /// or a limit, or the projection has not reached the position that this client waits for.
+    pub async fn select(&self, name: &str, query: &StateQuery) -> Result<Selecting, Error> {
+        let message = query.request(name);
+        let request = || self.client.request(message.clone(), Deadline::None);
+        let replies = self
+            .client
+            .call(|channel| async move { service(channel).select(request()).await })
+            .await?;
+        Selecting::open(replies).await
+    }
+
+    /// Returns the projections whose states the caller may read, with their columns and indexes.
+    ///
+    /// # Errors
+    /// The node cannot be reached, or the caller has no account.
+    pub async fn tables(&self) -> Result<Vec<Table>, Error> {
+        let request = || self.client.request(TablesRequest {}, Deadline::Default);
+        let mut replies = self
+            .client
+            .call(|channel| async move { service(channel).tables(request()).await })
+            .await?;
+        let mut tables = Vec::new();
+        while let Some(table) = replies.message().await? {
+            tables.push(table);
+        }
+        Ok(tables)
+    }
+
     /// Waits until these projections have folded all events up to a position, inclusive, and have
     /// emitted for them.
     ///
@@ -97,7 +130,8 @@ impl Projections {
     }
 
     /// Runs an ad hoc query on the server, over the events up to a position or a time, or over all
-    /// acknowledged events. Nothing is stored or emitted. Requires operator permissions.
+    /// acknowledged events. Nothing is stored or emitted. A script of the caller requires
+    /// the permission to deploy projections, and that of a projection the permission to read its states.
     ///
     /// # Errors
     /// The script is invalid, or the node is running too many queries.
@@ -132,6 +166,31 @@ impl Projections {
             last,
             with_columns: false,
         };
+        self.start_query(message).await
+    }
+
+    /// Folds the script of a projection again, as [`Projections::query`] does, and also returns the
+    /// values of its columns. It requires only the permission to read the projection's states.
+    ///
+    /// # Errors
+    /// As [`Projections::query`].
+    pub async fn query_columns(
+        &self,
+        name: &str,
+        partition: Option<&str>,
+        as_of: Option<Place>,
+    ) -> Result<QueryResponses, Error> {
+        let message = QueryRequest {
+            of: Some(Of::Name(name.to_owned())),
+            partition: partition.map(str::to_owned),
+            as_of: as_of.map(Into::into),
+            last: 0,
+            with_columns: true,
+        };
+        self.start_query(message).await
+    }
+
+    async fn start_query(&self, message: QueryRequest) -> Result<QueryResponses, Error> {
         let request = || self.client.request(message.clone(), Deadline::None);
         let reply = self
             .client
