@@ -8,6 +8,7 @@ mod client;
 mod cluster;
 pub mod connection_string;
 pub mod connectors;
+pub mod csv;
 pub mod error;
 mod error_code;
 pub mod event;
@@ -24,6 +25,7 @@ pub mod select;
 mod snapshots;
 mod subscribe;
 mod users;
+pub mod when;
 
 pub use annals_proto::ErrorCode;
 pub use annals_system_streams as system_streams;

@@ -1,0 +1,150 @@
+//! Writes CSV as PostgreSQL's `COPY` does, for the command line, the HTTP API and the console.
+//!
+//! Quoting follows RFC 4180, and a line ends with a line feed. NULL is an empty field, and the empty
+//! string is `""`. Values are never changed.
+//!
+//! ```
+//! let mut text = String::new();
+//! annals_client::csv::write_row(&mut text, [Some("a,b"), Some(""), None, Some("c")]);
+//! assert_eq!(text, "\"a,b\",\"\",,c\n");
+//! ```
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+use chrono::{DateTime, SecondsFormat, Utc};
+
+use crate::Recorded;
+use crate::select::{Column, Row};
+
+/// The columns of [`event`].
+pub const EVENT_HEADER: [&str; 10] = [
+    "position",
+    "stream",
+    "revision",
+    "type",
+    "id",
+    "created",
+    "data",
+    "metadata",
+    "data_hex",
+    "metadata_hex",
+];
+
+/// Appends one line. `None` is NULL.
+pub fn write_row<T: AsRef<str>>(out: &mut String, fields: impl IntoIterator<Item = Option<T>>) {
+    for (index, field) in fields.into_iter().enumerate() {
+        if index > 0 {
+            out.push(',');
+        }
+        if let Some(text) = field {
+            write_field(out, text.as_ref());
+        }
+    }
+    out.push('\n');
+}
+
+fn write_field(out: &mut String, text: &str) {
+    // PostgreSQL reads a line with only `\.` as the end of the data.
+    let needs_quotes = text.is_empty() || text == r"\." || text.contains([',', '"', '\r', '\n']);
+    if !needs_quotes {
+        out.push_str(text);
+        return;
+    }
+    out.push('"');
+    for part in text.split_inclusive('"') {
+        out.push_str(part);
+        if part.ends_with('"') {
+            out.push('"');
+        }
+    }
+    out.push('"');
+}
+
+/// Returns the fields of an event, in the order of [`EVENT_HEADER`].
+///
+/// Data or metadata that is not text is in the column that ends with `_hex`, and the other column is
+/// NULL. Both columns of the metadata are NULL if the event has none.
+pub fn event(event: &Recorded) -> [Option<Cow<'_, str>>; 10] {
+    let created = DateTime::<Utc>::from(event.created);
+    let (data, data_hex) = text_or_hex(&event.data);
+    let (metadata, metadata_hex) = if event.metadata.is_empty() {
+        (None, None)
+    } else {
+        text_or_hex(&event.metadata)
+    };
+    [
+        Some(event.position.to_string().into()),
+        Some(event.stream.as_str().into()),
+        Some(event.revision.to_string().into()),
+        Some(event.event_type.as_str().into()),
+        Some(event.id.to_string().into()),
+        Some(created.to_rfc3339_opts(SecondsFormat::Micros, true).into()),
+        data,
+        metadata,
+        data_hex,
+        metadata_hex,
+    ]
+}
+
+fn text_or_hex(bytes: &[u8]) -> (Option<Cow<'_, str>>, Option<Cow<'_, str>>) {
+    match std::str::from_utf8(bytes) {
+        // Many readers of CSV reject a zero byte.
+        Ok(text) if !text.contains('\0') => (Some(text.into()), None),
+        Ok(_) | Err(_) => {
+            let mut hex = String::with_capacity(2 * bytes.len());
+            for byte in bytes {
+                write!(hex, "{byte:02x}").expect("writing to a string cannot fail");
+            }
+            (None, Some(hex.into()))
+        }
+    }
+}
+
+/// Returns the names of the fields of [`state`].
+pub fn state_header(columns: &[Column], with_state: bool) -> Vec<&str> {
+    let mut header = vec!["partition"];
+    header.extend(columns.iter().map(|column| column.name.as_str()));
+    if with_state {
+        header.push("state");
+    }
+    header
+}
+
+/// Returns the fields of a state: its partition, its values and, if requested, its JSON.
+pub fn state(row: &Row, with_state: bool) -> Vec<Option<String>> {
+    let mut fields = vec![Some(row.partition.clone())];
+    fields.extend(row.values.iter().map(|value| value.to_text()));
+    if with_state {
+        fields.push(Some(String::from_utf8_lossy(&row.state).into_owned()));
+    }
+    fields
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_field_is_quoted_only_if_it_must_be() {
+        for (field, expected) in [
+            (None, "\n"),
+            (Some(""), "\"\"\n"),
+            (Some(" a ü "), " a ü \n"),
+            (Some("\"a\"\"b"), "\"\"\"a\"\"\"\"b\"\n"),
+            (Some("a\r\nb"), "\"a\r\nb\"\n"),
+            (Some(r"\."), "\"\\.\"\n"),
+        ] {
+            let mut text = String::new();
+            write_row(&mut text, [field]);
+            assert_eq!(text, expected);
+        }
+    }
+
+    #[test]
+    fn content_that_is_not_text_is_hexadecimal() {
+        assert_eq!(text_or_hex(b"{}"), (Some("{}".into()), None));
+        assert_eq!(text_or_hex(b"a\0"), (None, Some("6100".into())));
+        assert_eq!(text_or_hex(b"\xff"), (None, Some("ff".into())));
+    }
+}
