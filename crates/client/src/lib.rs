@@ -23,6 +23,7 @@ mod read;
 pub mod scan;
 pub mod select;
 mod snapshots;
+pub mod sql;
 mod subscribe;
 mod users;
 pub mod when;

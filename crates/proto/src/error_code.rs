@@ -91,6 +91,10 @@ error_codes! {
     ConnectorAccess = "ANN-2014",
     /// No index has the order of a select, and it has no limit that allows sorting.
     OrderNeedsIndex = "ANN-2015",
+    /// `annals-sql` is not configured, or cannot be reached or verified.
+    SqlUnavailable = "ANN-2020",
+    /// A SQL statement was rejected or has failed.
+    SqlStatement = "ANN-2021",
     /// `annals doctor` cannot get the server's status.
     DoctorServer = "ANN-3001",
     /// The cluster has no known leader.
