@@ -213,6 +213,16 @@ options! {
     /// Serve the HTTP API under /api.
     http_api_enabled: bool = true,
 
+    /// The `host:port` of `annals-sql`. The console and `POST /api/sql` send statements there with the
+    /// credentials of their caller, and `annals sql` asks the node for this address. Unless it is a
+    /// loopback address, `annals-sql` must use TLS if this node uses TLS or authentication. Its
+    /// certificate must be valid for this host.
+    sql_address: Option<String> = None,
+
+    /// A PEM file with the CA that issued the certificate of `annals-sql`. If unset, the node trusts
+    /// `tls_ca`, or without that the CAs of the system.
+    sql_ca_file: Option<PathBuf> = None,
+
     /// Start a connector worker alongside this node as soon as a connector is defined. `annals dev`
     /// enables this. If authentication is enabled, set the node's environment variable ANNALS_URL
     /// to the worker's connection string.

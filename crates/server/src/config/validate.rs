@@ -30,6 +30,9 @@ impl Config {
         if let Some(address) = &self.node_address {
             host_port("node_address", address)?;
         }
+        if let Some(address) = &self.sql_address {
+            host_port("sql_address", address)?;
+        }
         for address in &self.bootstrap {
             host_port("bootstrap", address)?;
         }

@@ -94,6 +94,7 @@ impl Cluster for Service {
             newest_created: self.context.log.store().newest_time().ticks(),
             cluster_version: rules.log.get().into(),
             cluster_version_max: rules.newest.get().into(),
+            sql_address: self.context.config.sql_address.clone().unwrap_or_default(),
         }))
     }
 
