@@ -69,6 +69,7 @@ impl Access {
     }
 
     /// Authenticates a caller with the name and password in the value of an `authorization` header.
+    /// The password can be the ticket of a console session.
     ///
     /// # Errors
     /// [`Failure::Unauthenticated`]: the credentials are wrong or malformed.
@@ -90,8 +91,13 @@ impl Access {
             }
         }
 
-        // Look up the account. A disabled one is treated like one that does not exist.
+        // An invalid ticket continues as a wrong password, which is audited and slowed down.
         let given = credentials::parse(header)?;
+        if let Some(caller) = self.prove_ticket(&given, address).await {
+            return Ok(caller);
+        }
+
+        // Look up the account. A disabled one is treated like one that does not exist.
         self.directory.check_applied(&self.log, &given.login)?;
         let stored = self
             .directory
@@ -152,7 +158,10 @@ impl Access {
             return self.session_login(session_token::id_of(token)?).ok();
         }
         let proofs = &self.passwords.proofs;
-        let (login, hash) = proofs.find(&proofs.secret(header))?;
+        let Some((login, hash)) = proofs.find(&proofs.secret(header)) else {
+            let given = credentials::parse(header).ok()?;
+            return self.session_of_ticket(&given).map(|_| given.login);
+        };
         let stored = self
             .directory
             .accounts

@@ -30,6 +30,7 @@ mod password_file;
 mod passwords;
 mod proofs;
 pub mod register;
+mod session_ticket;
 pub mod session_token;
 mod sessions;
 pub mod users_file;

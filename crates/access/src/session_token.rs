@@ -13,6 +13,8 @@ use ring::digest::{SHA256, digest};
 use ring::rand::{SystemRandom, generate};
 use serde::{Deserialize, Serialize};
 
+use crate::session_ticket::TicketKey;
+
 /// The scheme of the `authorization` header with which the console sends the requests of a session.
 pub const SCHEME: &str = "Session ";
 
@@ -51,6 +53,9 @@ pub(crate) struct SessionRecord {
     pub(crate) cluster: Option<String>,
     /// The end of the session, in seconds since 1970.
     pub(crate) expires: u64,
+    /// `None` if a release without tickets has started the session.
+    #[serde(default)]
+    pub(crate) ticket_key: Option<TicketKey>,
 }
 
 /// The sessions that are valid on this node only.

@@ -23,6 +23,7 @@ use uuid::Uuid;
 
 use crate::Access;
 use crate::directory::Directory;
+use crate::session_ticket::TicketKey;
 use crate::session_token::{SessionRecord, new_token, stream_of, unix_seconds};
 
 const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
@@ -52,14 +53,15 @@ impl Access {
         if stored.account.disabled || identity.proved.as_ref() != Some(&stored.account.hash) {
             return Err(Failure::Unauthenticated);
         }
+        let (token, id) = new_token();
         let mut record = SessionRecord {
             login: identity.name.clone(),
             account_revision: stored.revision.get(),
             cluster: cluster_id(&self.log),
             expires: unix_seconds() + LIFETIME.as_secs(),
+            ticket_key: Some(TicketKey::new(&token)),
         };
 
-        let (token, id) = new_token();
         let data = serde_json::to_vec(&record)
             .map_err(|error| Failure::broken("writing a session", &error))?;
         let Err(failure) = self
@@ -77,6 +79,7 @@ impl Access {
         );
         let (token, id) = new_token();
         record.expires = unix_seconds() + LOCAL_LIFETIME.as_secs();
+        record.ticket_key = Some(TicketKey::new(&token));
         self.directory.local_sessions.insert(id, record);
         Ok(token)
     }
@@ -161,6 +164,11 @@ impl Access {
 impl Directory {
     /// As [`Access::session_login`].
     pub(crate) fn session_login(&self, log: &Log, id: SessionId) -> Result<String, Failure> {
+        Ok(self.valid_session(log, id)?.login)
+    }
+
+    /// Returns the record of a session that is valid now.
+    pub(crate) fn valid_session(&self, log: &Log, id: SessionId) -> Result<SessionRecord, Failure> {
         let record = match self.local_sessions.get(id) {
             Some(record) => record,
             None => stored_session(log, id)?.ok_or(Failure::Unauthenticated)?,
@@ -169,7 +177,7 @@ impl Directory {
         let is_unchanged =
             account.is_some_and(|account| account.revision.get() == record.account_revision);
         if is_unchanged && unix_seconds() < record.expires && record.cluster == cluster_id(log) {
-            Ok(record.login)
+            Ok(record)
         } else {
             Err(Failure::Unauthenticated)
         }

@@ -71,6 +71,13 @@ pub async fn resume_session(context: &Context, token: &str) -> Option<(String, H
     Some((login, authorization))
 }
 
+/// Returns a short-lived password for the session whose calls have this `authorization` header, or
+/// none if the session is not valid.
+pub fn session_ticket(context: &Context, authorization: &str) -> Option<String> {
+    let token = authorization.strip_prefix(session_token::SCHEME)?;
+    context.access.issue_ticket(token).ok()
+}
+
 /// Ends a session on all nodes.
 ///
 /// # Errors
