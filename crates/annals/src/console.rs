@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use annals_client::Client;
+use annals_client::sql::Endpoint;
 use annals_console::{
     BrowserSession, Channel, Console, ConsoleOptions, HeaderMap, HealthIssue, OptionValue,
     ServingNode,
@@ -47,6 +48,11 @@ fn options(config: &Config, figment: &Figment) -> ConsoleOptions {
         has_accounts: config.asks_who(),
         has_tls: config.has_tls(),
         address: config.own_address(),
+        sql: config.sql_address.clone().map(|address| Endpoint {
+            address,
+            ca_file: config.sql_ca_file.clone().or_else(|| config.tls_ca.clone()),
+            requires_tls: config.has_tls(),
+        }),
         configuration: configuration.collect(),
         content_omitted: web::CONTENT_OMITTED,
         limits: annals_server::limits::table::markdown(),
@@ -79,6 +85,10 @@ impl ServingNode for LocalNode {
 
     fn end_session<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(web::end_session(&self.0, token))
+    }
+
+    fn session_ticket(&self, authorization: &str) -> Option<String> {
+        web::session_ticket(&self.0, authorization)
     }
 
     fn authenticated_login(&self, authorization: &[u8]) -> Option<String> {

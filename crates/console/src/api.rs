@@ -3,6 +3,8 @@
 mod append;
 pub(crate) mod json;
 pub(crate) mod openapi;
+mod sql;
+mod states;
 mod subscribe;
 
 use std::sync::Arc;
@@ -16,11 +18,13 @@ use serde::Serialize;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
-use self::json::{ApiEvent, ApiPage, ApiState, ApiStates};
+use self::json::{ApiEvent, ApiPage, ApiState};
 use crate::budget::{SMALL_BYTES, render_blocking};
 use crate::context::Console;
+use crate::export::{self, EventSource};
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
+use crate::scan::ScanSelection;
 use crate::selection::{self, EventPage, EventSearch, EventSelection};
 
 const LIMIT_DEFAULT: usize = 100;
@@ -32,6 +36,23 @@ const FORWARDED_HEADERS: [&str; 4] = [
     "annals-consistency",
     "traceparent",
 ];
+
+/// The format of a response.
+#[derive(Clone, Copy, PartialEq)]
+enum BodyFormat {
+    Json,
+    Csv,
+}
+
+impl BodyFormat {
+    fn parse(params: &Parameters) -> Result<Self> {
+        match params.get("format") {
+            None | Some("json") => Ok(BodyFormat::Json),
+            Some("csv") => Ok(BodyFormat::Csv),
+            Some(_) => Err(HttpProblem::invalid("`format` must be json or csv")),
+        }
+    }
+}
 
 /// Handles a request. `path` contains the segments after `/api`.
 pub(crate) async fn handle(
@@ -58,26 +79,39 @@ pub(crate) async fn handle(
     // Reads that can load large events or many states need a response slot.
     let is_large_read = method == Method::GET
         && matches!(path, ["streams" | "all" | "events", ..] | [_, _, "states"]);
-    let _slot = if is_large_read {
+    let mut _slot = None;
+    if is_large_read {
         // Authenticate and wait for `minPosition` first, so that neither happens while a slot is held.
         client.events().locate(Place::Position(0), None).await?;
-        Some(console.budget.response_slot(&client).await)
-    } else {
-        None
-    };
+        // An export takes a slot for each of its chunks instead.
+        if BodyFormat::parse(&params)? == BodyFormat::Json {
+            _slot = Some(console.budget.response_slot(&client).await);
+        }
+    }
 
     match *path {
         ["streams", name] if method == Method::POST => {
             append::append(console, &client, name, &request.headers, body).await
         }
-        ["streams", name] => read_page(console, &client, Some(name), &params).await,
-        ["all"] => read_page(console, &client, None, &params).await,
+        ["streams", name] => {
+            let selection = EventSelection::parse(Some(name), &params, Direction::Forwards)?;
+            read_events(console, &client, selection.into(), &params).await
+        }
+        ["all"] => {
+            let selection = EventSelection::parse(None, &params, Direction::Forwards)?;
+            read_events(console, &client, selection.into(), &params).await
+        }
+        ["events"] => {
+            let source = EventSource::Scan(ScanSelection::parse(&params)?);
+            read_events(console, &client, source, &params).await
+        }
+        ["sql"] => sql::run(console, &client, &params, &request.headers, body).await,
         ["subscribe"] => subscribe::subscribe(console, &client, &params, &request.headers).await,
         ["events", name] => read_event(console, &client, name, &params).await,
         ["projections", name, "state"] => {
             read_state(console, &client, name, params.text("partition")).await
         }
-        ["projections", name, "states"] => read_states(console, &client, name, &params).await,
+        ["projections", name, "states"] => states::read(console, &client, name, &params).await,
         _ => Err(HttpProblem::not_found("unknown endpoint")),
     }
 }
@@ -97,14 +131,20 @@ fn forwarded_headers(headers: &HeaderMap) -> Result<HeaderMap> {
     Ok(forwarded)
 }
 
-async fn read_page(
-    console: &Console,
+async fn read_events(
+    console: &Arc<Console>,
     client: &Client,
-    stream: Option<&str>,
+    source: EventSource,
     params: &Parameters,
 ) -> Result<Response> {
-    let selection = EventSelection::parse(stream, params, Direction::Forwards)?;
-    let page = selection.page(client, limit(params)?).await?;
+    if BodyFormat::parse(params)? == BodyFormat::Csv {
+        return match export_limit(params)? {
+            Some(limit) => export::first_events(console, client, source, limit).await,
+            None => export::events(console, client, source).await,
+        };
+    }
+
+    let page = source.page(client, limit(params)?).await?;
     let as_of = page.as_of;
     let first_missing = page.first_missing.unwrap_or(0);
     let sizes = page
@@ -204,32 +244,9 @@ async fn failure_position(client: &Client, name: &str, partition: &str) -> Resul
     Ok(failure.map(|failure| failure.position))
 }
 
-async fn read_states(
-    console: &Console,
-    client: &Client,
-    name: &str,
-    params: &Parameters,
-) -> Result<Response> {
-    let prefix = params.text("prefix");
-    // The empty string is a valid partition name.
-    let after = params.raw("after").map(str::to_owned);
-    let limit = limit(params)? as u32;
-    let page = client
-        .projections()
-        .partitions(name, prefix, after, limit)
-        .await?;
-    let body = ApiStates {
-        states: page.partitions.iter().map(ApiState::of).collect(),
-        next: page.next.as_deref(),
-        as_of: page.as_of,
-    };
-    let response = respond(console, client, page.as_of, &body)?;
-    Ok(mark_incomplete(response, page.first_missing))
-}
-
 /// Adds `annals-incomplete`: the position of the first event that the response lacks because it was
 /// removed. 0 means that the response is complete.
-fn mark_incomplete(mut response: Response, first_missing: u64) -> Response {
+pub(crate) fn mark_incomplete(mut response: Response, first_missing: u64) -> Response {
     if first_missing > 0 {
         response
             .headers_mut()
@@ -246,6 +263,14 @@ fn limit(params: &Parameters) -> Result<usize> {
         )));
     }
     Ok(limit)
+}
+
+/// Returns the limit of an export, which has no default and no maximum.
+fn export_limit(params: &Parameters) -> Result<Option<usize>> {
+    match params.number("limit")? {
+        Some(0) => Err(HttpProblem::invalid("`limit` must be at least 1")),
+        limit => Ok(limit),
+    }
 }
 
 /// Returns a JSON response that reflects the log up to `position`, charged to the budget.

@@ -32,11 +32,18 @@ const RESPONSES: Quota = Quota {
     per_node: 8,
     per_account: 2,
 };
-/// API subscriptions and pages with live updates. They need a response slot to load a large event.
+/// API subscriptions, pages with live updates, and exports. They need a response slot to load a large event.
 const SUBSCRIPTIONS: Quota = Quota {
     per_node: 128,
     per_account: 32,
 };
+/// The SQL statements that run concurrently. Each can hold an answer of the maximum size.
+const STATEMENTS: Quota = Quota {
+    per_node: 8,
+    per_account: 4,
+};
+/// How long a statement waits for a slot before it is rejected.
+const STATEMENT_WAIT: Duration = Duration::from_secs(5);
 /// The large appends that are passed on to the node concurrently. Each is copied twice on the way: into
 /// a gRPC message, and out of it.
 const LARGE_APPENDS: Quota = Quota {
@@ -191,6 +198,7 @@ pub(crate) struct BodyBudget {
     bytes: FairSemaphore,
     responses: FairSemaphore,
     large_appends: FairSemaphore,
+    statements: FairSemaphore,
     subscriptions: FairSemaphore,
 }
 
@@ -201,6 +209,7 @@ impl BodyBudget {
             bytes: FairSemaphore::new(BYTES, login_of.clone()),
             responses: FairSemaphore::new(RESPONSES, login_of.clone()),
             large_appends: FairSemaphore::new(LARGE_APPENDS, login_of.clone()),
+            statements: FairSemaphore::new(STATEMENTS, login_of.clone()),
             subscriptions: FairSemaphore::new(SUBSCRIPTIONS, login_of),
         }
     }
@@ -261,7 +270,21 @@ impl BodyBudget {
         self.large_appends.acquire(client, slots).await
     }
 
-    /// Takes a slot for a stream of server-sent events. Fails with 429 if none becomes free soon.
+    /// Takes a slot for a SQL statement. Fails with 429 if none becomes free soon.
+    pub(crate) async fn statement_slot(&self, client: &Client) -> Result<FairPermit> {
+        let slot = self.statements.acquire(client, 1);
+        tokio::time::timeout(STATEMENT_WAIT, slot)
+            .await
+            .map_err(|_| {
+                HttpProblem::new(
+                    StatusCode::TOO_MANY_REQUESTS,
+                    ErrorCode::LimitExceeded,
+                    "too many SQL statements are running on this node; retry later",
+                )
+            })
+    }
+
+    /// Takes a slot for a stream of server-sent events, or for an export. Fails with 429 if none becomes free soon.
     pub(crate) async fn subscription_slot(&self, client: &Client) -> Result<FairPermit> {
         let slot = self.subscriptions.acquire(client, 1);
         tokio::time::timeout(SUBSCRIPTION_WAIT, slot)

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use annals_client::sql::Endpoint;
 use annals_client::{Client, ErrorCode};
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue};
@@ -24,6 +25,10 @@ pub trait ServingNode: Send + Sync {
 
     /// Ends a session on all nodes. After an error, which describes the cause, the session may still be valid.
     fn end_session<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(), String>>;
+
+    /// Returns a short-lived password with which `annals-sql` can act for a session. `authorization` is
+    /// [`BrowserSession::authorization`]. Returns `None` if the user must sign in again.
+    fn session_ticket(&self, authorization: &str) -> Option<String>;
 
     /// Returns the login name for an `authorization` header that the node has accepted before.
     fn authenticated_login(&self, authorization: &[u8]) -> Option<String>;
@@ -87,6 +92,8 @@ pub struct ConsoleOptions {
     pub has_tls: bool,
     /// The node's `host:port`.
     pub address: String,
+    /// The address of `annals-sql`, if the node has one.
+    pub sql: Option<Endpoint>,
     /// All options of the node with their values at startup. Only operators can see them.
     pub configuration: Vec<OptionValue>,
     /// The metadata that marks a large event which a subscription has received without its content.

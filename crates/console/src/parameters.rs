@@ -2,14 +2,14 @@
 
 use std::str::FromStr;
 
-use annals_client::Place;
-use chrono::DateTime;
+use annals_client::when::{self, InvalidTime};
+use annals_client::{Direction, Place};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::problem::{HttpProblem, Result};
 
-/// No form has more fields than this. Further parameters are ignored.
-const PARAMETERS_MAX: usize = 64;
+/// No form has this many fields. Further parameters are ignored, so the API rejects such a request.
+pub(crate) const PARAMETERS_MAX: usize = 64;
 /// The characters that are percent-encoded in a path segment.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -50,6 +50,13 @@ impl Parameters {
         self.raw(name).filter(|value| !value.is_empty())
     }
 
+    /// Returns all values of a parameter that can be repeated, except empty ones.
+    pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.iter()
+            .filter(move |(key, value)| *key == name && !value.is_empty())
+            .map(|(_, value)| value)
+    }
+
     /// Returns a value, or the empty string if it is missing.
     pub(crate) fn text(&self, name: &str) -> &str {
         self.raw(name).unwrap_or_default()
@@ -77,19 +84,51 @@ impl Parameters {
         }
     }
 
-    /// Parses a log position, or an RFC 3339 time with its zone.
+    /// Parses the parameter `direction`.
+    pub(crate) fn direction(&self, default: Direction) -> Result<Direction> {
+        match self.get("direction") {
+            None => Ok(default),
+            Some("forwards") => Ok(Direction::Forwards),
+            Some("backwards") => Ok(Direction::Backwards),
+            Some(_) => Err(HttpProblem::invalid(
+                "`direction` must be forwards or backwards",
+            )),
+        }
+    }
+
+    /// Parses the point in time as of which to read. A day or month means its end.
     pub(crate) fn point_in_time(&self, name: &str) -> Result<Option<Place>> {
+        self.until(name)
+    }
+
+    /// Parses a lower bound, as [`when::since`] does.
+    pub(crate) fn since(&self, name: &str) -> Result<Option<Place>> {
+        self.place(name, when::since)
+    }
+
+    /// Parses an upper bound, as [`when::until`] does.
+    pub(crate) fn until(&self, name: &str) -> Result<Option<Place>> {
+        self.place(name, when::until)
+    }
+
+    fn place(
+        &self,
+        name: &str,
+        parse: fn(&str) -> std::result::Result<Place, InvalidTime>,
+    ) -> Result<Option<Place>> {
         let Some(text) = self.get(name) else {
             return Ok(None);
         };
-        if let Ok(position) = text.parse() {
-            return Ok(Some(Place::Position(position)));
-        }
-        // The plus sign of a zone offset arrives as a space unless the caller has escaped it.
-        match DateTime::parse_from_rfc3339(&text.replace(' ', "+")) {
-            Ok(time) => Ok(Some(Place::Time(time.into()))),
-            Err(_) => Err(HttpProblem::invalid(format!(
-                "`{name}` must be a position, or a time such as 2026-01-31T12:00:00Z"
+        // The plus sign of an offset arrives as a space unless the caller has escaped it. It is restored
+        // only after a time of day: `2026-01-31 12:00` is a time without a zone, not a day with an offset.
+        let text = match text.trim().rsplit_once(' ') {
+            Some((time, offset)) if time.contains(':') => format!("{time}+{offset}"),
+            Some(_) | None => text.to_owned(),
+        };
+        match parse(&text) {
+            Ok(place) => Ok(Some(place)),
+            Err(error) => Err(HttpProblem::invalid(format!(
+                "`{name}` is invalid: {error}"
             ))),
         }
     }
@@ -187,14 +226,12 @@ mod tests {
     #[test]
     fn a_point_in_time_is_a_position_or_a_time_with_a_zone() {
         let at = |query: &str| params(query).point_in_time("at").ok().flatten();
-        let time = UNIX_EPOCH + Duration::from_secs(60);
+        let time = UNIX_EPOCH + Duration::new(60, 900);
         assert_eq!(at("at=5"), Some(Place::Position(5)));
         assert_eq!(at("at=1970-01-01T01:01:00+01:00"), Some(Place::Time(time)));
-        assert!(
-            params("at=1970-01-01T01:01:00")
-                .point_in_time("at")
-                .is_err()
-        );
+        for without_zone in ["at=1970-01-01T01:01:00", "at=2026-01-31+12:00"] {
+            assert!(params(without_zone).point_in_time("at").is_err());
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Errors, as problem details (RFC 9457).
 
-use annals_client::{Error, ErrorCode, Kind};
+use annals_client::{Error, ErrorCode, Kind, sql};
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
@@ -26,6 +26,20 @@ pub(crate) struct HttpProblem {
     /// With status 412: the revision of the stream's last event. Absent if the stream has no events.
     #[serde(skip_serializing_if = "Option::is_none")]
     actual_revision: Option<u64>,
+    /// Present if `annals-sql` has rejected a statement.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) sql: Option<Box<SqlDetails>>,
+}
+
+/// The details of a failed SQL statement.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct SqlDetails {
+    /// The five characters that identify the error, as in PostgreSQL.
+    pub(crate) sqlstate: String,
+    /// Advice on what to do.
+    pub(crate) hint: Option<String>,
+    /// The character of the statement to which the error refers, starting at 1.
+    pub(crate) position: Option<u32>,
 }
 
 fn serialize_code<S: Serializer>(
@@ -43,6 +57,7 @@ impl HttpProblem {
             detail: detail.into(),
             code: Some(code),
             actual_revision: None,
+            sql: None,
         }
     }
 
@@ -115,6 +130,35 @@ impl From<Error> for HttpProblem {
             detail: error.to_string(),
             code: error.code(),
             actual_revision,
+            sql: None,
+        }
+    }
+}
+
+impl From<sql::Error> for HttpProblem {
+    fn from(error: sql::Error) -> Self {
+        let (status, code) = match (&error, error.code()) {
+            (sql::Error::NotConfigured, code) => (StatusCode::NOT_IMPLEMENTED, code),
+            (_, code @ ErrorCode::SqlStatement) => (StatusCode::BAD_REQUEST, code),
+            (_, code @ ErrorCode::AccessDenied) => (StatusCode::FORBIDDEN, code),
+            (_, code @ ErrorCode::LimitExceeded) => (StatusCode::TOO_MANY_REQUESTS, code),
+            // This node has just accepted the credentials, so sending others would not help.
+            (_, ErrorCode::Unauthenticated) => {
+                (StatusCode::SERVICE_UNAVAILABLE, ErrorCode::SqlUnavailable)
+            }
+            (_, code) => (StatusCode::SERVICE_UNAVAILABLE, code),
+        };
+        let sql::Error::Rejected(diagnostic) = error else {
+            return HttpProblem::new(status, code, error.to_string());
+        };
+        let details = SqlDetails {
+            sqlstate: diagnostic.sqlstate,
+            hint: diagnostic.hint,
+            position: diagnostic.position,
+        };
+        HttpProblem {
+            sql: Some(Box::new(details)),
+            ..HttpProblem::new(status, code, diagnostic.message)
         }
     }
 }

@@ -21,9 +21,9 @@ use crate::problem::{HttpProblem, Result};
 use crate::view::content::json_field;
 
 /// A page ends with the event that takes it above this size.
-const PAGE_BYTES: usize = 4 * 1024 * 1024;
+pub(crate) const PAGE_BYTES: usize = 4 * 1024 * 1024;
 /// A page also ends after this time, which bounds the cost of a filter that rarely matches.
-const PAGE_TIME: Duration = Duration::from_secs(1);
+pub(crate) const PAGE_TIME: Duration = Duration::from_secs(1);
 /// The size of the largest event as JSON: its data as base64, plus some overhead.
 const RENDERED_BYTES_MAX: usize = 22 * 1024 * 1024;
 
@@ -37,10 +37,16 @@ pub(crate) struct EventSelection {
     pub(crate) backwards: bool,
     /// The point in time as of which to read.
     pub(crate) at: Option<Place>,
+    /// Only events after this position or time.
+    pub(crate) since: Option<Place>,
+    /// Only events up to this position or time.
+    pub(crate) until: Option<Place>,
     pub(crate) event_type: Option<String>,
+    /// The text before the first `-` of the stream name.
+    pub(crate) category: Option<String>,
     /// A prefix that the stream name must have.
     pub(crate) prefix: String,
-    /// A string that the data must contain.
+    /// A string that the data or the metadata must contain.
     pub(crate) text: Option<String>,
     /// Whether a read of the log includes system streams.
     pub(crate) system: bool,
@@ -55,7 +61,7 @@ pub(crate) struct EventPage {
     pub(crate) next: Option<u64>,
     /// The log position that the page reflects.
     pub(crate) as_of: u64,
-    /// For a point-in-time read, the position of the first event that has been removed since.
+    /// For a point-in-time read or a range, the position of the first event that has been removed since.
     pub(crate) first_missing: Option<u64>,
 }
 
@@ -75,6 +81,7 @@ impl EventSelection {
         EventSelection {
             stream: stream.filter(|name| *name != "$all").map(str::to_owned),
             event_type: params.get("type").map(str::to_owned),
+            category: params.get("category").map(str::to_owned),
             prefix: prefix.to_owned(),
             text: params.get("text").map(str::to_owned),
             system: params.flag("system") || prefix.starts_with('$'),
@@ -82,26 +89,18 @@ impl EventSelection {
         }
     }
 
-    /// Takes the filters, `direction`, `from` and `at` from the parameters.
+    /// Takes the filters, `direction`, `from`, `at`, `since` and `until` from the parameters.
     pub(crate) fn parse(
         stream: Option<&str>,
         params: &Parameters,
         default: Direction,
     ) -> Result<Self> {
-        let backwards = match params.get("direction") {
-            None => default == Direction::Backwards,
-            Some("forwards") => false,
-            Some("backwards") => true,
-            Some(_) => {
-                return Err(HttpProblem::invalid(
-                    "`direction` must be forwards or backwards",
-                ));
-            }
-        };
         Ok(EventSelection {
             from: params.number("from")?,
             at: params.point_in_time("at")?,
-            backwards,
+            since: params.since("since")?,
+            until: params.until("until")?,
+            backwards: params.direction(default)? == Direction::Backwards,
             ..EventSelection::filters(stream, params)
         })
     }
@@ -115,7 +114,7 @@ impl EventSelection {
         };
         let mut reading = client.events().read(&query).await?;
         builder.page.as_of = reading.as_of().unwrap_or_default();
-        if self.at.is_some() {
+        if self.at.is_some() || self.since.is_some() || self.until.is_some() {
             builder.page.first_missing = reading.caveats().first_missing;
         }
 
@@ -211,7 +210,10 @@ impl EventSelection {
     }
 
     fn is_filtered(&self) -> bool {
-        self.event_type.is_some() || self.text.is_some() || !self.prefix.is_empty()
+        self.event_type.is_some()
+            || self.category.is_some()
+            || self.text.is_some()
+            || !self.prefix.is_empty()
     }
 
     /// Returns the filter that the node can apply to a subscription. It selects a superset.
@@ -245,6 +247,9 @@ impl EventSelection {
 
     /// Returns the event to show, if it passes the filters.
     fn select(&self, resolved: Resolved) -> Option<Recorded> {
+        if !self.is_in_range(resolved.original()?) {
+            return None;
+        }
         // Only the link shows that a stream was deleted. Its target is hidden, or is ordinary metadata.
         let event = match resolved.link {
             Some(link) if reports_deletion(&link) => link,
@@ -254,6 +259,20 @@ impl EventSelection {
             Some(event)
         } else {
             None
+        }
+    }
+
+    /// Checks the bound of the range that `from` replaces in the query. The node checks the other.
+    fn is_in_range(&self, record: &Recorded) -> bool {
+        let is_after = |place| match place {
+            Place::Position(position) => record.position > position,
+            Place::Revision(revision) => record.revision > revision,
+            Place::Time(time) => record.created > time,
+        };
+        match self.from {
+            None => true,
+            Some(_) if self.backwards => !self.until.is_some_and(is_after),
+            Some(_) => self.since.is_none_or(is_after),
         }
     }
 
@@ -270,8 +289,13 @@ impl EventSelection {
         {
             return false;
         }
+        if let Some(category) = &self.category
+            && category_of(&event.stream) != Some(category)
+        {
+            return false;
+        }
         match &self.text {
-            Some(text) => String::from_utf8_lossy(&event.data).contains(text),
+            Some(text) => contains_text(event, text),
             None => true,
         }
     }
@@ -280,19 +304,37 @@ impl EventSelection {
         let mut query = Query {
             stream: self.stream.clone(),
             as_of: self.at,
+            after: self.since,
+            until: self.until,
             resolve_links: self.stream.is_some(),
             ..Query::default()
         };
         // `until` is inclusive and `after` is exclusive.
         if self.backwards {
             query.direction = Direction::Backwards;
-            query.until = self.from.map(|from| self.place(from));
+            query.until = self.from.map(|from| self.place(from)).or(self.until);
         } else if let Some(from) = self.from
             && from > 0
         {
             query.after = Some(self.place(from - 1));
         }
         query
+    }
+}
+
+/// Returns true if the data or the metadata of an event contains a string.
+pub(crate) fn contains_text(event: &Recorded, text: &str) -> bool {
+    let contains = |content: &[u8]| String::from_utf8_lossy(content).contains(text);
+    contains(&event.data) || contains(&event.metadata)
+}
+
+/// Returns the category of a stream, as the index `$ce-…` defines it.
+fn category_of(stream: &str) -> Option<&str> {
+    let (category, _) = stream.split_once('-')?;
+    if stream.starts_with('$') {
+        None
+    } else {
+        Some(category)
     }
 }
 
@@ -601,6 +643,14 @@ mod tests {
         );
         let backwards = selection(Some("$all"), "from=5&direction=backwards").query();
         assert_eq!(backwards.until, Some(Place::Position(5)));
+    }
+
+    #[test]
+    fn from_cannot_widen_a_range() {
+        let forwards = selection(None, "since=2&from=1");
+        assert_eq!(page(&forwards, 9, &[1, 2, 3, 4]), (vec![3, 4], None));
+        let backwards = selection(None, "until=2&from=4&direction=backwards");
+        assert_eq!(page(&backwards, 9, &[4, 3, 2, 1]), (vec![2, 1], None));
     }
 
     #[test]

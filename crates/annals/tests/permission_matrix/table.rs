@@ -128,10 +128,12 @@ fn parse(line: usize, text: &str) -> Row {
         errors: Vec::new(),
         recovery: None,
     };
+    let mut relayed = Vec::new();
     for note in notes.split_whitespace() {
         match note.split_once(':') {
             Some(("shows", text)) => row.shows = Some(text.to_owned()),
             Some(("fails", status)) => row.errors.push(status.to_owned()),
+            Some(("relays", status)) => relayed.push(status.to_owned()),
             Some(("then", "resume")) => row.recovery = Some(Recovery::Resume),
             Some(("then", "restart")) => row.recovery = Some(Recovery::Restart),
             Some(("then", "sign-in")) => row.recovery = Some(Recovery::SignIn),
@@ -144,5 +146,7 @@ fn parse(line: usize, text: &str) -> Row {
         row.errors.is_empty() || denies_an_account,
         "line {line} may fail before any permission is checked"
     );
+    // The permissions of a relayed request are checked in the calls that it causes, which have their own rows.
+    row.errors.extend(relayed);
     row
 }

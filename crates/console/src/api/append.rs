@@ -94,7 +94,7 @@ pub(super) async fn append(
 }
 
 /// Browsers do not let pages of other sites send this content type, so requiring it prevents CSRF.
-fn require_json(headers: &HeaderMap) -> Result<()> {
+pub(super) fn require_json(headers: &HeaderMap) -> Result<()> {
     let content_type = header_text(headers, "content-type")?.unwrap_or_default();
     let media_type = content_type.split(';').next().unwrap_or_default();
     if media_type.trim().eq_ignore_ascii_case("application/json") {

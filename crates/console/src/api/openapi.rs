@@ -19,8 +19,10 @@ use utoipa::openapi::{
     Content, Info, OpenApiBuilder, Paths, Ref, Required, Response, ResponseBuilder,
 };
 
-use super::json::{ApiAppended, ApiEvent, ApiNewEvent, ApiPage, ApiState, ApiStates};
-use crate::parameters::Parameters;
+use super::json::{ApiAppended, ApiEvent, ApiNewEvent, ApiPage, ApiState};
+use super::sql::{ApiSqlResult, ApiStatement};
+use super::states::ApiStatesResponse;
+use crate::parameters::{PARAMETERS_MAX, Parameters};
 use crate::problem::{HttpProblem, Result};
 
 struct Endpoint {
@@ -42,6 +44,8 @@ enum EndpointKind {
     Subscribe,
     /// `POST`, with events in the request body.
     Append,
+    /// `POST`, with a SQL statement in the request body.
+    Sql,
 }
 
 struct ApiParameter {
@@ -49,6 +53,8 @@ struct ApiParameter {
     name: &'static str,
     value_type: Type,
     description: &'static str,
+    /// True if it can be given more than once.
+    is_repeatable: bool,
 }
 
 const fn path(name: &'static str, description: &'static str) -> ApiParameter {
@@ -57,6 +63,7 @@ const fn path(name: &'static str, description: &'static str) -> ApiParameter {
         name,
         value_type: Type::String,
         description,
+        is_repeatable: false,
     }
 }
 
@@ -66,6 +73,17 @@ const fn query(name: &'static str, value_type: Type, description: &'static str) 
         name,
         value_type,
         description,
+        is_repeatable: false,
+    }
+}
+
+const fn repeatable(name: &'static str, description: &'static str) -> ApiParameter {
+    ApiParameter {
+        location: ParameterIn::Query,
+        name,
+        value_type: Type::String,
+        description,
+        is_repeatable: true,
     }
 }
 
@@ -75,6 +93,7 @@ const fn header(name: &'static str, value_type: Type, description: &'static str)
         name,
         value_type,
         description,
+        is_repeatable: false,
     }
 }
 
@@ -91,7 +110,7 @@ const PAGING: &[ApiParameter] = &[
     query(
         "limit",
         Type::Integer,
-        "The maximum number of events, from 1 to 1,000. Default: 100.",
+        "The maximum number of events, from 1 to 1,000. Default: 100. CSV has no default and no maximum.",
     ),
     query(
         "direction",
@@ -99,13 +118,53 @@ const PAGING: &[ApiParameter] = &[
         "forwards (the default) or backwards.",
     ),
     query(
-        "at",
+        "since",
         Type::String,
-        "Read as of this log position or point in time (RFC 3339).",
+        "Return only events after this position or time, or from the start of this day or month. Same forms as `at`.",
+    ),
+    query(
+        "until",
+        Type::String,
+        "Return only events up to this position or time, or up to the end of this day or month. Same forms as `at`.",
+    ),
+];
+const AS_OF: &[ApiParameter] = &[query(
+    "at",
+    Type::String,
+    "Read as of this log position, time (RFC 3339), age (2h), or the end of this day or month in UTC (2026-01-31, 2026-01).",
+)];
+const FORMAT: &[ApiParameter] = &[query("format", Type::String, "json (the default) or csv.")];
+const SCAN: &[ApiParameter] = &[
+    repeatable("stream", "Return only events of one of these streams."),
+    repeatable(
+        "category",
+        "Return only events of one of these categories. The category of order-1 is order.",
+    ),
+    repeatable("type", "Return only events of one of these types."),
+    repeatable(
+        "correlation",
+        "Return only events with one of these values of $correlationId.",
+    ),
+    query(
+        "system",
+        Type::Boolean,
+        "Search the system streams (names that start with $) instead of all others.",
     ),
 ];
 const FILTERS: &[ApiParameter] = &[
     query("type", Type::String, "Return only events of this type."),
+    query(
+        "category",
+        Type::String,
+        "Return only events of this category. The category of order-1 is order.",
+    ),
+    query(
+        "system",
+        Type::Boolean,
+        "When reading the log, include system streams (names that start with $).",
+    ),
+];
+const TEXT_FILTERS: &[ApiParameter] = &[
     query(
         "prefix",
         Type::String,
@@ -114,15 +173,10 @@ const FILTERS: &[ApiParameter] = &[
     query(
         "text",
         Type::String,
-        "Return only events whose data contains this string.",
-    ),
-    query(
-        "system",
-        Type::Boolean,
-        "When reading the log, include system streams (names that start with $).",
+        "Return only events whose data or metadata contains this string.",
     ),
 ];
-const CONSISTENCY: &[ApiParameter] = &[
+const MIN_POSITION: &[ApiParameter] = &[
     query(
         "minPosition",
         Type::Integer,
@@ -133,12 +187,12 @@ const CONSISTENCY: &[ApiParameter] = &[
         Type::Integer,
         "Same as minPosition. To read your own writes, send the annals-position of an earlier response.",
     ),
-    header(
-        "annals-consistency",
-        Type::String,
-        "With linearizable, the response reflects every write that was acknowledged before the request.",
-    ),
 ];
+const CONSISTENCY: &[ApiParameter] = &[header(
+    "annals-consistency",
+    Type::String,
+    "With linearizable, the response reflects every write that was acknowledged before the request.",
+)];
 const CONDITIONS: &[ApiParameter] = &[
     header(
         "If-Match",
@@ -196,12 +250,30 @@ const PARTITIONS: &[ApiParameter] = &[
     query(
         "after",
         Type::String,
-        "Return only partitions that sort after this one.",
+        "The `next` of the previous page. Without `where`, `order` and `columns`, it is the name of a partition.",
     ),
     query(
         "limit",
         Type::Integer,
-        "The maximum number of states, from 1 to 1,000. Default: 100.",
+        "The maximum number of states, from 1 to 1,000. Default: 100. CSV has no default and no maximum.",
+    ),
+    repeatable(
+        "where",
+        "A condition on a column, such as status=Delayed, delay>=30, gate^=B, status in (Delayed, Cancelled) or gate is null. All must hold.",
+    ),
+    repeatable(
+        "order",
+        "The columns to sort by, separated by commas. A leading - means descending.",
+    ),
+    query(
+        "columns",
+        Type::String,
+        "The columns to return, separated by commas. `state` is the state as JSON. Default: all, and the state.",
+    ),
+    query(
+        "count",
+        Type::Boolean,
+        "Return only the number of matching states.",
     ),
 ];
 
@@ -211,7 +283,16 @@ const ENDPOINTS: &[Endpoint] = &[
         kind: EndpointKind::Read,
         path: "streams/{name}",
         summary: "Reads a page of events from a stream. Link events are resolved.",
-        parameters: &[STREAM, PAGING, FILTERS, CONSISTENCY],
+        parameters: &[
+            STREAM,
+            PAGING,
+            AS_OF,
+            FILTERS,
+            TEXT_FILTERS,
+            FORMAT,
+            MIN_POSITION,
+            CONSISTENCY,
+        ],
         response: SchemaGenerator::subschema_for::<ApiPage>,
     },
     Endpoint {
@@ -227,7 +308,15 @@ const ENDPOINTS: &[Endpoint] = &[
         kind: EndpointKind::Read,
         path: "all",
         summary: "Reads a page of events from the log.",
-        parameters: &[PAGING, FILTERS, CONSISTENCY],
+        parameters: &[
+            PAGING,
+            AS_OF,
+            FILTERS,
+            TEXT_FILTERS,
+            FORMAT,
+            MIN_POSITION,
+            CONSISTENCY,
+        ],
         response: SchemaGenerator::subschema_for::<ApiPage>,
     },
     Endpoint {
@@ -235,15 +324,31 @@ const ENDPOINTS: &[Endpoint] = &[
         kind: EndpointKind::Subscribe,
         path: "subscribe",
         summary: "Subscribes to a stream or the log with server-sent events. The data of a message is one event.",
-        parameters: &[SUBSCRIPTION, FILTERS],
+        parameters: &[SUBSCRIPTION, FILTERS, TEXT_FILTERS],
         response: SchemaGenerator::subschema_for::<ApiEvent>,
+    },
+    Endpoint {
+        id: "findEvents",
+        kind: EndpointKind::Read,
+        path: "events",
+        summary: "Finds events with the indexes, in all streams that the caller may read. Deleted events are left out, and links are not resolved.",
+        parameters: &[
+            SCAN,
+            TEXT_FILTERS,
+            PAGING,
+            AS_OF,
+            FORMAT,
+            MIN_POSITION,
+            CONSISTENCY,
+        ],
+        response: SchemaGenerator::subschema_for::<ApiPage>,
     },
     Endpoint {
         id: "readEvent",
         kind: EndpointKind::Read,
         path: "events/{id}",
         summary: "Reads one event. A long search by id responds with 307; follow the redirect to continue it.",
-        parameters: &[SEARCH, CONSISTENCY],
+        parameters: &[SEARCH, MIN_POSITION, CONSISTENCY],
         response: SchemaGenerator::subschema_for::<ApiEvent>,
     },
     Endpoint {
@@ -251,16 +356,24 @@ const ENDPOINTS: &[Endpoint] = &[
         kind: EndpointKind::Read,
         path: "projections/{name}/state",
         summary: "Reads the state of one partition of a projection.",
-        parameters: &[PROJECTION, PARTITION, CONSISTENCY],
+        parameters: &[PROJECTION, PARTITION, MIN_POSITION, CONSISTENCY],
         response: SchemaGenerator::subschema_for::<ApiState>,
     },
     Endpoint {
         id: "readStates",
         kind: EndpointKind::Read,
         path: "projections/{name}/states",
-        summary: "Reads a page of the states of a projection.",
-        parameters: &[PROJECTION, PARTITIONS, CONSISTENCY],
-        response: SchemaGenerator::subschema_for::<ApiStates>,
+        summary: "Lists the states of a projection, or filters, sorts and counts them by their columns.",
+        parameters: &[PROJECTION, PARTITIONS, FORMAT, MIN_POSITION, CONSISTENCY],
+        response: SchemaGenerator::subschema_for::<ApiStatesResponse>,
+    },
+    Endpoint {
+        id: "runSql",
+        kind: EndpointKind::Sql,
+        path: "sql",
+        summary: "Runs a read-only SQL statement with the caller's permissions. Requires annals-sql.",
+        parameters: &[AS_OF, FORMAT, MIN_POSITION],
+        response: SchemaGenerator::subschema_for::<ApiSqlResult>,
     },
 ];
 
@@ -268,7 +381,7 @@ impl Endpoint {
     fn method(&self) -> &'static str {
         match self.kind {
             EndpointKind::Read | EndpointKind::Subscribe => "GET",
-            EndpointKind::Append => "POST",
+            EndpointKind::Append | EndpointKind::Sql => "POST",
         }
     }
 
@@ -291,24 +404,32 @@ impl Endpoint {
 
     fn operation(&self, schemas: &mut SchemaGenerator) -> Operation {
         let (status, media_type) = match self.kind {
-            EndpointKind::Read => ("200", "application/json"),
+            EndpointKind::Read | EndpointKind::Sql => ("200", "application/json"),
             EndpointKind::Subscribe => ("200", "text/event-stream"),
             EndpointKind::Append => ("201", "application/json"),
         };
-        let success = response("Success.", media_type, &(self.response)(schemas));
+        let mut success = response("Success.", media_type, &(self.response)(schemas));
+        if self.all_parameters().any(|known| known.name == "format") {
+            let text = ObjectBuilder::new().schema_type(Type::String);
+            success
+                .content
+                .insert("text/csv".to_owned(), Content::new(Some(text)).into());
+        }
         let problem = schemas.subschema_for::<HttpProblem>();
         let error = response("Error.", "application/problem+json", &problem);
 
-        let mut operation = OperationBuilder::new()
+        let operation = OperationBuilder::new()
             .operation_id(Some(self.id))
             .summary(Some(self.summary))
             .parameters(Some(self.all_parameters().map(ApiParameter::describe)))
             .response(status, success)
             .response("default", error);
-        if self.kind == EndpointKind::Append {
-            operation = operation.request_body(Some(append_body(schemas)));
-        }
-        operation.build()
+        let body = match self.kind {
+            EndpointKind::Read | EndpointKind::Subscribe => None,
+            EndpointKind::Append => Some(append_body(schemas)),
+            EndpointKind::Sql => Some(statement_body(schemas)),
+        };
+        operation.request_body(body).build()
     }
 }
 
@@ -320,6 +441,11 @@ impl ApiParameter {
             Required::False
         };
         let value = ObjectBuilder::new().schema_type(self.value_type.clone());
+        let value = if self.is_repeatable {
+            schema::Schema::Array(ArrayBuilder::new().items(value).build())
+        } else {
+            schema::Schema::Object(value.build())
+        };
         ParameterBuilder::new()
             .name(self.name)
             .parameter_in(self.location.clone())
@@ -337,8 +463,8 @@ pub(crate) fn routes() -> impl Iterator<Item = (&'static str, String)> {
         .map(|endpoint| (endpoint.method(), endpoint.full_path()))
 }
 
-/// Rejects endpoints and query parameters that are not in the table, so that a misspelled filter is
-/// not silently ignored.
+/// Rejects endpoints and query parameters that are not in the table, so that a misspelled or
+/// repeated filter is not silently ignored.
 pub(super) fn validate(method: &Method, path: &[&str], params: &Parameters) -> Result<()> {
     let at_path: Vec<&Endpoint> = ENDPOINTS
         .iter()
@@ -356,16 +482,31 @@ pub(super) fn validate(method: &Method, path: &[&str], params: &Parameters) -> R
         return Err(HttpProblem::wrong_method());
     };
 
-    let known: Vec<&str> = endpoint
+    if params.iter().count() >= PARAMETERS_MAX {
+        return Err(HttpProblem::invalid(format!(
+            "a request must have fewer than {PARAMETERS_MAX} parameters"
+        )));
+    }
+    let known: Vec<&ApiParameter> = endpoint
         .all_parameters()
         .filter(|parameter| parameter.location == ParameterIn::Query)
-        .map(|parameter| parameter.name)
         .collect();
-    for (name, _) in params.iter() {
-        if !known.contains(&name) {
-            let known = known.join(", ");
+    for (name, value) in params.iter() {
+        let Some(parameter) = known.iter().find(|parameter| parameter.name == name) else {
+            let names: Vec<&str> = known.iter().map(|parameter| parameter.name).collect();
+            let names = names.join(", ");
             return Err(HttpProblem::invalid(format!(
-                "unknown parameter `{name}`; expected one of [{known}]"
+                "unknown parameter `{name}`; expected one of [{names}]"
+            )));
+        };
+        if !parameter.is_repeatable && params.raw(name) != Some(value) {
+            return Err(HttpProblem::invalid(format!(
+                "`{name}` can be given only once"
+            )));
+        }
+        if parameter.value_type == Type::Boolean && !matches!(value, "true" | "false") {
+            return Err(HttpProblem::invalid(format!(
+                "`{name}` must be true or false"
             )));
         }
     }
@@ -382,7 +523,7 @@ pub fn openapi() -> Value {
     for endpoint in ENDPOINTS {
         let method = match endpoint.kind {
             EndpointKind::Read | EndpointKind::Subscribe => HttpMethod::Get,
-            EndpointKind::Append => HttpMethod::Post,
+            EndpointKind::Append | EndpointKind::Sql => HttpMethod::Post,
         };
         let operation = endpoint.operation(&mut schemas);
         paths.add_path_operation(endpoint.full_path(), vec![method], operation);
@@ -445,6 +586,14 @@ fn append_body(schemas: &mut SchemaGenerator) -> RequestBody {
         .build()
 }
 
+fn statement_body(schemas: &mut SchemaGenerator) -> RequestBody {
+    let statement = reference(&schemas.subschema_for::<ApiStatement>());
+    RequestBodyBuilder::new()
+        .required(Some(Required::True))
+        .content("application/json", Content::new(Some(statement)))
+        .build()
+}
+
 /// Converts a reference from schemars to one for utoipa.
 fn reference(schema: &Schema) -> Ref {
     let location = schema.get("$ref").and_then(Value::as_str);
@@ -474,6 +623,15 @@ mod tests {
         assert_eq!(status(Method::POST, &["streams", "a"], "limit=1"), 400);
         assert_eq!(status(Method::POST, &["all"], ""), 405);
         assert_eq!(status(Method::GET, &["streams", "a", "0"], ""), 404);
+    }
+
+    #[test]
+    fn no_filter_is_silently_dropped() {
+        assert_eq!(status(Method::GET, &["events"], "type=A&type=B"), 200);
+        assert_eq!(status(Method::GET, &["all"], "type=A&type=B"), 400);
+        assert_eq!(status(Method::GET, &["events"], "system=yes"), 400);
+        let many = "type=A&".repeat(PARAMETERS_MAX) + "stream=a";
+        assert_eq!(status(Method::GET, &["events"], &many), 400);
     }
 
     #[test]

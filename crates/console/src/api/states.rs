@@ -1,0 +1,194 @@
+//! `GET /api/projections/{name}/states`.
+//!
+//! A plain listing pages by partition and includes results. With any of [`FIND_PARAMETERS`], or as
+//! CSV, the states are found by their columns instead.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use annals_client::Client;
+use annals_client::select::{Column, Row, StateQuery};
+use axum::response::Response;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::json::{ApiState, ApiStates};
+use super::{BodyFormat, export_limit, limit, mark_incomplete, respond};
+use crate::context::Console;
+use crate::parameters::Parameters;
+use crate::problem::{HttpProblem, Result};
+use crate::{export, states};
+
+const FIND_PARAMETERS: [&str; 3] = ["where", "order", "columns"];
+
+/// The response, which depends on the parameters.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "StatesResponse", untagged)]
+pub(super) enum ApiStatesResponse<'a> {
+    Listed(ApiStates<'a>),
+    Found(ApiFoundStates<'a>),
+    Counted(ApiCount),
+}
+
+/// A page of states, in response to `where`, `order` or `columns`.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "FoundStates", rename_all = "camelCase")]
+pub(super) struct ApiFoundStates<'a> {
+    states: Vec<ApiFoundState<'a>>,
+    /// The `after` of the next page, or null at the end. A page can be short and still have a next page.
+    next: Option<String>,
+    /// The log position that all partitions reflect, except failed ones.
+    as_of: u64,
+}
+
+/// A state with the values of its columns.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "FoundState", rename_all = "camelCase")]
+struct ApiFoundState<'a> {
+    partition: &'a str,
+    /// The value of each requested column. Times are in UTC (RFC 3339).
+    columns: BTreeMap<&'a str, Value>,
+    /// Absent if the parameter `columns` does not include `state`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<&'a RawValue>,
+    /// The state reflects all events up to this position. A failed partition stays just before the event that failed.
+    as_of: u64,
+}
+
+/// The number of matching states, in response to `count=true`.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "Count", rename_all = "camelCase")]
+pub(super) struct ApiCount {
+    count: u64,
+    /// The log position that all partitions reflect, except failed ones.
+    as_of: u64,
+}
+
+pub(super) async fn read(
+    console: &Arc<Console>,
+    client: &Client,
+    name: &str,
+    params: &Parameters,
+) -> Result<Response> {
+    if params.flag("count") {
+        return count(console, client, name, params).await;
+    }
+    if BodyFormat::parse(params)? == BodyFormat::Csv {
+        let query = StateQuery {
+            limit: export_limit(params)?.map(|limit| limit as u64),
+            ..paged_query(params)?
+        };
+        return export::states(console, client, name, query).await;
+    }
+    if FIND_PARAMETERS
+        .iter()
+        .any(|name| params.raw(name).is_some())
+    {
+        find(console, client, name, params).await
+    } else {
+        list(console, client, name, params).await
+    }
+}
+
+fn paged_query(params: &Parameters) -> Result<StateQuery> {
+    let mut query = states::query(params)?;
+    if let Some(token) = params.get("after") {
+        query.after = Some(states::parse("after", token)?);
+    }
+    Ok(query)
+}
+
+async fn list(
+    console: &Console,
+    client: &Client,
+    name: &str,
+    params: &Parameters,
+) -> Result<Response> {
+    let prefix = params.text("prefix");
+    // The empty string is a valid partition name.
+    let after = params.raw("after").map(str::to_owned);
+    let limit = limit(params)? as u32;
+    let page = client
+        .projections()
+        .partitions(name, prefix, after, limit)
+        .await?;
+    let body = ApiStatesResponse::Listed(ApiStates {
+        states: page.partitions.iter().map(ApiState::of).collect(),
+        next: page.next.as_deref(),
+        as_of: page.as_of,
+    });
+    let response = respond(console, client, page.as_of, &body)?;
+    Ok(mark_incomplete(response, page.first_missing))
+}
+
+async fn find(
+    console: &Console,
+    client: &Client,
+    name: &str,
+    params: &Parameters,
+) -> Result<Response> {
+    let query = StateQuery {
+        limit: Some(limit(params)? as u64),
+        ..paged_query(params)?
+    };
+    let page = states::page(client, name, query).await?;
+    let summary = &page.summary;
+    let rows = page.rows.iter();
+    let body = ApiStatesResponse::Found(ApiFoundStates {
+        states: rows.map(|row| found(&summary.columns, row)).collect(),
+        next: page.next.as_ref().map(ToString::to_string),
+        as_of: summary.as_of,
+    });
+    let response = respond(console, client, summary.as_of, &body)?;
+    Ok(mark_incomplete(
+        response,
+        summary.first_missing.unwrap_or(0),
+    ))
+}
+
+fn found<'a>(columns: &'a [Column], row: &'a Row) -> ApiFoundState<'a> {
+    let values = columns.iter().zip(&row.values);
+    ApiFoundState {
+        partition: &row.partition,
+        columns: values
+            .map(|(column, value)| (column.name.as_str(), value.to_json()))
+            .collect(),
+        // The state is empty if it was not requested.
+        state: serde_json::from_slice(&row.state).ok(),
+        as_of: row.as_of,
+    }
+}
+
+async fn count(
+    console: &Console,
+    client: &Client,
+    name: &str,
+    params: &Parameters,
+) -> Result<Response> {
+    for other in ["order", "columns", "limit", "after", "format"] {
+        if params.get(other).is_some() {
+            return Err(HttpProblem::invalid(format!(
+                "`count` cannot be combined with `{other}`"
+            )));
+        }
+    }
+    let query = StateQuery {
+        conditions: states::query(params)?.conditions,
+        columns: Some(Vec::new()),
+        count_only: true,
+        ..StateQuery::default()
+    };
+    let page = states::page(client, name, query).await?;
+    let as_of = page.summary.as_of;
+    let body = ApiStatesResponse::Counted(ApiCount {
+        count: page.count,
+        as_of,
+    });
+    let response = respond(console, client, as_of, &body)?;
+    Ok(mark_incomplete(
+        response,
+        page.summary.first_missing.unwrap_or(0),
+    ))
+}
