@@ -16,7 +16,7 @@ use clap_complete::engine::CompletionCandidate;
 use crate::Connection;
 use crate::codes::{PAGES, title};
 use crate::contexts::Contexts;
-use crate::output::Format;
+use crate::output::Output;
 
 /// The environment variable that the shell sets to request completions.
 pub(crate) const VARIABLE: &str = "ANNALS_COMPLETE";
@@ -197,7 +197,7 @@ fn connection(words: &[String]) -> Connection {
     Connection {
         server: after("--server"),
         context: after("--context"),
-        output: Format::Table,
+        output: Output::Table,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use annals_client::csv::{self as csv_format, EVENT_HEADER};
 use annals_client::{Recorded, Resolved};
 use annals_server::time::rfc3339;
 use base64::Engine as _;
@@ -12,8 +13,8 @@ use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 use uuid::Uuid;
 
-use crate::colour;
-use crate::output::{self, Format, Time};
+use crate::output::{self, Output, Time};
+use crate::{colour, csv};
 
 /// The number in the first column of an event's row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,27 +25,105 @@ pub(crate) enum Numbering {
     Position,
 }
 
+/// The conditions that the command checks itself, because a read has only one filter.
+#[derive(Default)]
+pub(crate) struct LocalFilter {
+    /// The event must have one of these types, if there are any.
+    pub(crate) types: Vec<String>,
+    /// The name of its stream must start with one of these, if there are any. For a link, the
+    /// link's own stream counts, as it does in the server's filters.
+    pub(crate) stream_prefixes: Vec<String>,
+}
+
+impl LocalFilter {
+    fn matches(&self, resolved: &Resolved) -> bool {
+        let has_type = |event: &Recorded| self.types.contains(&event.event_type);
+        let has_prefix = |record: &Recorded| {
+            let mut prefixes = self.stream_prefixes.iter();
+            prefixes.any(|prefix| record.stream.starts_with(prefix))
+        };
+        (self.types.is_empty() || resolved.event.as_ref().is_some_and(has_type))
+            && (self.stream_prefixes.is_empty() || resolved.original().is_some_and(has_prefix))
+    }
+}
+
 /// Prints events as they arrive.
 pub(crate) struct Events {
-    format: Format,
+    output: Output,
     numbering: Numbering,
+    filter: LocalFilter,
+    limit: Option<u64>,
+    printed: u64,
     has_printed_heading: bool,
 }
 
 impl Events {
-    pub(crate) fn new(format: Format, numbering: Numbering) -> Self {
+    pub(crate) fn new(output: Output, numbering: Numbering) -> Self {
         Events {
-            format,
+            output,
             numbering,
+            filter: LocalFilter::default(),
+            limit: None,
+            printed: 0,
             has_printed_heading: false,
         }
     }
 
-    /// Prints an event.
+    /// Skips the events that fail a filter, and is full after `limit` others.
+    pub(crate) fn only(self, filter: LocalFilter, limit: Option<u64>) -> Self {
+        Events {
+            filter,
+            limit,
+            ..self
+        }
+    }
+
+    /// Returns the limit for the server, which cannot know how many events are skipped here.
+    pub(crate) fn read_limit(&self) -> Option<u64> {
+        if self.is_filtered() { None } else { self.limit }
+    }
+
+    /// Returns true if events can be skipped here.
+    pub(crate) fn is_filtered(&self) -> bool {
+        !self.filter.types.is_empty() || !self.filter.stream_prefixes.is_empty()
+    }
+
+    /// Returns the number of events that were printed.
+    pub(crate) fn printed(&self) -> u64 {
+        self.printed
+    }
+
+    /// Returns true once the limit is reached.
+    pub(crate) fn is_full(&self) -> bool {
+        self.limit == Some(self.printed)
+    }
+
+    /// Prints the header of CSV, unless it has been printed. CSV has one even without rows.
+    pub(crate) fn ensure_csv_header(&mut self) -> io::Result<()> {
+        if self.output == Output::Csv && !self.has_printed_heading {
+            self.has_printed_heading = true;
+            csv::header(&EVENT_HEADER)?;
+        }
+        Ok(())
+    }
+
+    /// Prints an event, if it passes the filter.
     pub(crate) fn print(&mut self, resolved: &Resolved) -> io::Result<()> {
-        match self.format {
-            Format::Json => output::json(&Line::of(resolved)?),
-            Format::Table => {
+        if !self.filter.matches(resolved) {
+            return Ok(());
+        }
+        self.printed += 1;
+        match self.output {
+            Output::Json => output::json(&Line::of(resolved)?),
+            Output::Csv => {
+                self.ensure_csv_header()?;
+                // A link whose target no longer exists is printed itself.
+                match resolved.event.as_ref().or(resolved.link.as_ref()) {
+                    Some(event) => csv::row(csv_format::event(event)),
+                    None => Ok(()),
+                }
+            }
+            Output::Table => {
                 if !self.has_printed_heading {
                     self.has_printed_heading = true;
                     output::heading(match self.numbering {

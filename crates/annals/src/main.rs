@@ -16,6 +16,7 @@ mod connect_program;
 mod consent;
 mod console;
 mod contexts;
+mod csv;
 mod dev;
 #[cfg(test)]
 mod documented;
@@ -36,16 +37,16 @@ mod worker;
 use std::process::ExitCode;
 
 use annals_program::{DEFAULT_URL, colour, exit};
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::engine::ArgValueCandidates;
 
 use crate::commands::{
     all, backup, bench, certs, cluster, completion, config, connector, context, doctor, explain,
-    export, import, log, metrics, new, node, projection, psub, reference, scavenge, stream, user,
-    verify, version,
+    export, import, log, metrics, new, node, projection, psub, reference, scavenge, sql, stream,
+    user, verify, version,
 };
 use crate::failure::Failure;
-use crate::output::Format;
+use crate::output::Output;
 
 /// A server that copies bytes from sockets to disks allocates often, and the allocator of the
 /// system is slow to return the memory of short-lived threads.
@@ -82,8 +83,8 @@ pub(crate) struct Connection {
     context: Option<String>,
 
     /// Output format.
-    #[arg(short, long, value_enum, default_value_t = Format::Table, global = true)]
-    output: Format,
+    #[arg(short, long, value_enum, default_value_t = Output::Table, global = true)]
+    output: Output,
 }
 
 #[derive(Subcommand)]
@@ -104,6 +105,8 @@ enum Command {
     Psub(psub::Arguments),
     /// Manage projections, which fold events into states with scripts.
     Projection(projection::Arguments),
+    /// Query events and projections with read-only SQL.
+    Sql(sql::Arguments),
     /// Manage connectors, which move events to and from other systems.
     Connector(connector::Arguments),
     /// Manage user accounts.
@@ -154,7 +157,11 @@ const LINGER: std::time::Duration = std::time::Duration::from_secs(5);
 fn main() -> ExitCode {
     exit::abort_on_panic();
     complete::complete_if_requested(Cli::command);
-    let cli = Cli::parse();
+    let matches = Cli::command().get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if let Err(failure) = csv::check_supported(&matches) {
+        return failure.report();
+    }
     if let Some(instructions) = processor::missing_feature() {
         eprintln!(
             "error: annals requires {instructions}, which this processor does not support (x86-64 servers have had it since 2011)"
@@ -216,6 +223,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Log(arguments) => log::run(arguments).await,
         Command::Psub(arguments) => psub::run(arguments).await,
         Command::Projection(arguments) => projection::run(arguments).await,
+        Command::Sql(arguments) => sql::run(arguments).await,
         Command::Connector(arguments) => connector::run(arguments).await,
         Command::User(arguments) => user::run(arguments).await,
         Command::Cluster(arguments) => cluster::run(arguments).await,

@@ -27,6 +27,17 @@ pub(crate) enum Format {
     Json,
 }
 
+/// The value of `-o` in a command that connects to a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Output {
+    /// Human-readable text.
+    Table,
+    /// Machine-readable JSON: one object, or one object per line.
+    Json,
+    /// CSV with a header, for commands that print rows.
+    Csv,
+}
+
 /// Prints one line of JSON.
 pub(crate) fn json<T: Serialize + JsonSchema>(value: &T) -> io::Result<()> {
     write_line(&printable::json(&serde_json::to_string(value)?))
@@ -68,7 +79,8 @@ fn write_line(escaped: &str) -> io::Result<()> {
     out.flush()
 }
 
-/// Prints bytes without escaping. They must not include anything from a server or a file.
+/// Prints bytes without escaping. Unless they are CSV for a file or a pipe, they must not include
+/// anything from a server or a file.
 pub(crate) fn bytes(text: &[u8]) -> io::Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(text)?;
@@ -92,6 +104,32 @@ pub(crate) fn table(header: &[&str], rows: Vec<Vec<String>>) -> io::Result<()> {
         .map(|line| line.trim_end().trim_start_matches(' '));
     heading(lines.next().unwrap_or_default())?;
     lines.try_for_each(line)
+}
+
+/// Prints a table of values, in which any cell can be empty or start with a space.
+pub(crate) fn data_table(header: &[&str], rows: Vec<Vec<String>>) -> io::Result<()> {
+    // `table` removes leading spaces, which would shift such a row.
+    let visible = |text: String| {
+        if text.is_empty() || text.starts_with(' ') {
+            format!("\"{text}\"")
+        } else {
+            text
+        }
+    };
+    let header: Vec<String> = header
+        .iter()
+        .map(|name| printable::line(name).into_owned())
+        .collect();
+    let header: Vec<&str> = header.iter().map(String::as_str).collect();
+    let rows = rows
+        .into_iter()
+        .map(|row| row.into_iter().map(visible).collect());
+    table(&header, rows.collect())
+}
+
+/// Returns a value as a cell of [`data_table`].
+pub(crate) fn cell(value: Option<String>) -> String {
+    value.unwrap_or_else(|| "NULL".to_owned())
 }
 
 /// A point in time as it is printed: RFC 3339, in UTC.

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::commands::{
     backup, bench, cluster, connector, context, doctor, explain, export, import, log, logs,
-    metrics, node, projection, psub, scavenge, stream, user, verify, version,
+    metrics, node, projection, psub, scavenge, sql, stream, user, verify, version,
 };
 use crate::events;
 
@@ -81,6 +81,7 @@ pub(crate) const PRINTED: &[Printed] = &[
         Shape::Lines,
         "projection-partition",
     ),
+    of::<projection::FoundLine>("projection find", Shape::Lines, "projection-found"),
     of::<projection::ListedState>("projection query", Shape::Lines, "projection-partition"),
     of::<projection::ChangedProjection>("projection rebuild", Shape::Once, "projection-changed"),
     of::<projection::ListedFailure>("projection failed", Shape::Lines, "projection-failure"),
@@ -94,6 +95,7 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<projection::ChangedProjection>("projection disable", Shape::Once, "projection-changed"),
     of::<projection::ChangedProjection>("projection reset", Shape::Once, "projection-changed"),
     of::<projection::ChangedProjection>("projection delete", Shape::Once, "projection-changed"),
+    of::<sql::SqlRow>("sql", Shape::Lines, "sql-row"),
     of::<connector::TriedLine>("connector try", Shape::Lines, "connector-tried"),
     of::<connector::ChangedConnector>("connector apply", Shape::Lines, "connector-changed"),
     of::<connector::DescribedConnector>("connector ls", Shape::Lines, "connector"),

@@ -125,6 +125,8 @@ fn what_commands_print_is_as_their_schemas_say() {
     of_events(&mut commands, directory.path());
     of_members(&mut commands, directory.path());
     measurements(&mut commands);
+    // It needs annals-sql, and prints any object. `tests/sql/test_cli_and_api.py` checks its output.
+    commands.seen.insert("sql".to_owned());
     let missing: Vec<&String> = commands
         .printed
         .keys()
@@ -425,6 +427,8 @@ fn projections(commands: &mut Commands, server: &str, directory: &Path) {
     );
     commands.at(server, "projection edit", &["links", "--file", file]);
     commands.at(server, "projection partitions", &["links"]);
+    commands.at(server, "projection find", &["links"]);
+    commands.at(server, "projection find", &["links", "--count"]);
     commands.at(server, "projection query", &["links"]);
     commands.at(
         server,

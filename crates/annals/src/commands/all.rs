@@ -1,11 +1,14 @@
 //! `annals all`: the events of all streams.
 
-use annals_client::{Cursor, Direction, Filter, Place, Query, ReadOptions, Source};
+use annals_client::scan::{self, ScanQuery};
+use annals_client::{
+    Client, Cursor, Direction, Filter, Place, Query, ReadOptions, Resolved, Source,
+};
 
 use crate::commands::{At, cursor, follow, print};
-use crate::events::{Events, Numbering};
+use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::Failure;
-use crate::when::{TimeRange, when};
+use crate::when::{self, TimeRange};
 
 /// Flags of `annals all`.
 pub(crate) type Arguments = At<Command>;
@@ -14,13 +17,20 @@ pub(crate) type Arguments = At<Command>;
 pub(crate) enum Command {
     /// Print the events of all streams.
     #[command(after_help = "\
+By default this reads $all, which requires that permission and includes the events of deleted
+streams. With --stream, --category, --type or --correlation it uses the indexes instead, and
+prints only events that you could read in their streams now, outside of system streams.
+
 Examples:
+  annals all read --category order --type OrderPaid --since 2024-01 --until 2024-01 -o csv
   annals all read --backwards --limit 10
   annals all read --since 2h --filter-type '^Order'
   annals all read --filter-stream orders- -o json")]
     Read {
         #[command(flatten)]
         selection: EventFilter,
+        #[command(flatten)]
+        names: IndexedNames,
         /// Where to start: start, end, or a position.
         #[arg(long, value_parser = cursor, conflicts_with_all = ["at", "since", "until"])]
         from: Option<Cursor>,
@@ -44,9 +54,9 @@ Examples:
         /// Where to start: start, end, or after a position.
         #[arg(long, value_parser = cursor, default_value = "end")]
         from: Cursor,
-        /// Start after this point in time: a position, a timestamp with a time zone, or an age such
-        /// as 2h.
-        #[arg(long, value_name = "WHEN", value_parser = when, conflicts_with = "from")]
+        /// Start after this point in time: a position, a day in UTC, a timestamp with a time zone,
+        /// or an age such as 2h.
+        #[arg(long, value_name = "WHEN", value_parser = when::since, conflicts_with = "from")]
         since: Option<Place>,
         /// Stop after this many events.
         #[arg(long, value_name = "N")]
@@ -58,7 +68,7 @@ Examples:
 #[derive(clap::Args)]
 pub(crate) struct EventFilter {
     /// Print only events whose type matches this regular expression.
-    #[arg(long, value_name = "REGEX", conflicts_with = "filter_stream")]
+    #[arg(long, value_name = "REGEX")]
     filter_type: Option<String>,
 
     /// Print only events of streams whose names start with this prefix. May be repeated.
@@ -70,64 +80,109 @@ pub(crate) struct EventFilter {
     resolve_links: bool,
 }
 
+/// Flags that select events by the indexes. An event must match one value of each flag.
+#[derive(clap::Args)]
+#[group(multiple = true, conflicts_with_all = ["filter_type", "resolve_links", "from"])]
+pub(crate) struct IndexedNames {
+    /// Print only events of this stream. May be repeated.
+    #[arg(long = "stream", value_name = "NAME")]
+    streams: Vec<String>,
+
+    /// Print only events of this category, that is, of streams named NAME-…. May be repeated.
+    #[arg(long = "category", value_name = "NAME")]
+    categories: Vec<String>,
+
+    /// Print only events of this type. May be repeated.
+    #[arg(long = "type", value_name = "TYPE")]
+    types: Vec<String>,
+
+    /// Print only events with this $correlationId. May be repeated.
+    #[arg(long = "correlation", value_name = "ID")]
+    correlations: Vec<String>,
+}
+
+impl IndexedNames {
+    fn is_empty(&self) -> bool {
+        let lists = [
+            &self.streams,
+            &self.categories,
+            &self.types,
+            &self.correlations,
+        ];
+        lists.iter().all(|list| list.is_empty())
+    }
+}
+
 impl EventFilter {
-    fn source(self, from: Cursor) -> Source {
-        let resolve_links = self.resolve_links;
+    /// Returns the one filter that the server applies to a read of `$all`.
+    fn server_filter(&self) -> Option<Filter> {
+        match &self.filter_type {
+            Some(regex) => Some(Filter::TypeRegex(regex.clone())),
+            None if self.filter_stream.is_empty() => None,
+            None => Some(Filter::StreamPrefix(self.filter_stream.clone())),
+        }
+    }
+
+    /// Returns the filter for the stream prefixes, which the server may not have applied.
+    fn local_filter(&self) -> LocalFilter {
+        LocalFilter {
+            stream_prefixes: self.filter_stream.clone(),
+            ..LocalFilter::default()
+        }
+    }
+
+    fn source(&self, from: Cursor) -> Source {
         Source::All {
             from,
-            filter: self.filter(),
-            resolve_links,
+            filter: self.server_filter(),
+            resolve_links: self.resolve_links,
         }
     }
 
-    fn query(self, base: Query) -> Query {
+    fn query(&self, base: Query) -> Query {
         Query {
             resolve_links: self.resolve_links,
-            filter: self.filter(),
+            filter: self.server_filter(),
             ..base
-        }
-    }
-
-    fn filter(self) -> Option<Filter> {
-        match self.filter_type {
-            Some(regex) => Some(Filter::TypeRegex(regex)),
-            None if self.filter_stream.is_empty() => None,
-            None => Some(Filter::StreamPrefix(self.filter_stream)),
         }
     }
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let client = arguments.connection.client()?;
-    let events = Events::new(arguments.connection.format(), Numbering::Position);
+    let events = Events::new(arguments.connection.output, Numbering::Position);
     match arguments.command {
         Command::Read {
             selection,
+            names,
             from,
             range,
             backwards,
             limit,
         } => {
+            let events = events.only(selection.local_filter(), limit);
             let (direction, default) = if backwards {
                 (Direction::Backwards, Cursor::End)
             } else {
                 (Direction::Forwards, Cursor::Start)
             };
+            if !names.is_empty() {
+                return print_scan(&client, names, range, direction, events).await;
+            }
             if !range.is_everything() {
                 let query = selection.query(Query {
                     direction,
-                    limit,
+                    limit: events.read_limit(),
                     ..range.query()
                 });
                 let reading = client.events().read(&query).await?;
                 super::warn_if_scavenged(&query, &reading);
                 return print(reading, events).await.map(|_| ());
             }
-            let source = selection.source(from.unwrap_or(default));
             let options = ReadOptions {
-                source,
+                source: selection.source(from.unwrap_or(default)),
                 direction,
-                count: limit.unwrap_or(u64::MAX),
+                count: events.read_limit().unwrap_or(u64::MAX),
             };
             print(client.read(options).await?, events).await.map(|_| ())
         }
@@ -140,16 +195,55 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             let subscription = match since {
                 None => client.subscribe(selection.source(from)).await?,
                 after => {
-                    client
-                        .events()
-                        .watch(selection.query(Query {
-                            after,
-                            ..Query::default()
-                        }))
-                        .await?
+                    let query = selection.query(Query {
+                        after,
+                        ..Query::default()
+                    });
+                    client.events().watch(query).await?
                 }
             };
-            follow(subscription, events, limit).await
+            follow(subscription, events.only(selection.local_filter(), limit)).await
         }
     }
+}
+
+/// Prints the events with these names. If the node fails, the scan resumes on another one.
+async fn print_scan(
+    client: &Client,
+    names: IndexedNames,
+    range: TimeRange,
+    direction: Direction,
+    mut events: Events,
+) -> Result<(), Failure> {
+    if let Some(name) = names.streams.iter().find(|name| name.starts_with('$')) {
+        return Err(Failure::usage(format!(
+            "{name} is a system stream or an index; read it with: annals stream read"
+        )));
+    }
+    let query = ScanQuery {
+        streams: names.streams,
+        categories: names.categories,
+        types: names.types,
+        correlations: names.correlations,
+        after: range.since,
+        until: range.until,
+        as_of: range.at,
+        direction,
+        limit: events.read_limit(),
+        ..ScanQuery::default()
+    };
+    let mut scanning = client.events().scan(&query).await?;
+    events.ensure_csv_header()?;
+    while let Some(page) = scanning.next().await? {
+        for event in scan::events(&page)? {
+            events.print(&Resolved {
+                event: Some(event),
+                link: None,
+            })?;
+            if events.is_full() {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
 }

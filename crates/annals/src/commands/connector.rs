@@ -16,8 +16,9 @@ use serde::Serialize;
 use self::delegate::Delegate;
 use crate::commands::At;
 use crate::consent::Consent;
+use crate::csv;
 use crate::failure::{Code, Failure};
-use crate::output::{self, Format, Time};
+use crate::output::{self, Format, Output, Time};
 
 /// Flags of `annals connector`.
 pub(crate) type Arguments = At<Command>;
@@ -267,6 +268,21 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 store(&client, definition.name, old, new, dry_run, format).await?;
             }
             return Ok(());
+        }
+        Command::Ls if connection.output == Output::Csv => {
+            let columns = [
+                "name",
+                "kind",
+                "state",
+                "position",
+                "lagEvents",
+                "lagSeconds",
+                "parked",
+                "worker",
+                "error",
+            ];
+            let all = connectors.list().await?;
+            return Ok(csv::records(&columns, all.into_iter().map(describe))?);
         }
         Command::Ls => return list(connectors.list().await?, false, format),
         Command::Status { name } => return list(vec![connectors.info(&name).await?], true, format),

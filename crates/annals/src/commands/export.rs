@@ -16,7 +16,7 @@ use crate::commands::{cut_of, last_position, warn_scavenged};
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::progress::Progress;
-use crate::when::when;
+use crate::when;
 
 /// Flags of `annals export`.
 #[derive(clap::Args)]
@@ -58,13 +58,13 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "POSITION")]
     after_position: Option<u64>,
 
-    /// Export only events after this point in time: a position, a timestamp with a time zone, or an
-    /// age such as 2h.
-    #[arg(long, value_name = "WHEN", value_parser = when, conflicts_with = "after_position")]
+    /// Export only events after this point in time: a position, a day in UTC, a timestamp with a
+    /// time zone, or an age such as 2h.
+    #[arg(long, value_name = "WHEN", value_parser = when::since, conflicts_with = "after_position")]
     since: Option<Place>,
 
     /// Export only events up to this point in time.
-    #[arg(long, value_name = "WHEN", value_parser = when, visible_alias = "at")]
+    #[arg(long, value_name = "WHEN", value_parser = when::at, visible_alias = "at")]
     until: Option<Place>,
 }
 

@@ -9,7 +9,7 @@ use crate::commands::{At, cut_of};
 use crate::complete;
 use crate::failure::Failure;
 use crate::output::{self, Format, Time};
-use crate::when::when;
+use crate::when;
 
 /// Flags of `annals log`.
 pub(crate) type Arguments = At<Command>;
@@ -23,7 +23,7 @@ Examples:
   annals log locate 2h --stream orders-1 -o json")]
     Locate {
         /// A position, a timestamp with a time zone, or an age such as 2h.
-        #[arg(value_name = "WHEN", value_parser = when)]
+        #[arg(value_name = "WHEN", value_parser = when::at)]
         at: Place,
         /// Also find the revision of this stream or index.
         #[arg(long, add = ArgValueCompleter::new(complete::streams))]

@@ -23,6 +23,7 @@ pub(crate) mod projection;
 pub(crate) mod psub;
 pub(crate) mod reference;
 pub(crate) mod scavenge;
+pub(crate) mod sql;
 pub(crate) mod stream;
 pub(crate) mod user;
 pub(crate) mod verify;
@@ -39,7 +40,7 @@ use annals_program::warn_of_ignored_options;
 use crate::contexts::Contexts;
 use crate::events::Events;
 use crate::failure::Failure;
-use crate::output::Format;
+use crate::output::{Format, Output};
 use crate::{Connection, DEFAULT_URL};
 
 /// Arguments of a command group that connects to a server.
@@ -96,8 +97,13 @@ impl Connection {
         }
     }
 
+    /// Returns the format for everything but rows. Commands that print rows use `output`.
     pub(crate) fn format(&self) -> Format {
-        self.output
+        match self.output {
+            Output::Json => Format::Json,
+            // `csv::check_supported` has rejected CSV for the commands that do not handle it.
+            Output::Table | Output::Csv => Format::Table,
+        }
     }
 }
 
@@ -202,31 +208,27 @@ async fn print(mut reading: Reading, mut events: Events) -> Result<u64, Failure>
              see: annals log locate {bound}"
         );
     }
-    let mut count = 0;
     while let Some(item) = reading.next().await? {
-        match item {
-            Item::Event(event) => events.print(&event)?,
-            Item::Confirmed | Item::CaughtUp | Item::Checkpoint(_) => continue,
+        if let Item::Event(event) = item
+            && !events.is_full()
+        {
+            events.print(&event)?;
         }
-        count += 1;
+        if events.is_full() {
+            break;
+        }
     }
-    Ok(count)
+    events.ensure_csv_header()?;
+    Ok(events.printed())
 }
 
-/// Prints what a subscription delivers, up to `limit` events.
-async fn follow(
-    mut subscription: Subscription,
-    mut events: Events,
-    limit: Option<u64>,
-) -> Result<(), Failure> {
-    let mut left = limit;
+/// Prints what a subscription delivers, until the limit of `events` is reached.
+async fn follow(mut subscription: Subscription, mut events: Events) -> Result<(), Failure> {
     let mut show_hint = std::io::stderr().is_terminal();
-    while left != Some(0) {
+    events.ensure_csv_header()?;
+    while !events.is_full() {
         match subscription.next().await? {
-            Item::Event(event) => {
-                events.print(&event)?;
-                left = left.map(|left| left - 1);
-            }
+            Item::Event(event) => events.print(&event)?,
             Item::CaughtUp if show_hint => {
                 eprintln!("waiting for events (press Ctrl-C to stop)");
                 show_hint = false;

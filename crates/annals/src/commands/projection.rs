@@ -2,6 +2,7 @@
 
 mod dry_run;
 mod failed;
+mod find;
 mod flags;
 mod folding;
 mod gaps;
@@ -15,6 +16,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use annals_client::printable::shell_name;
+use annals_client::select::type_name;
 use annals_client::{Client, Error, Lifetime, Lifetimes, ProjectionInfo, Projections};
 use annals_proto::annals::v1::DescribeReply;
 use anyhow::Context as _;
@@ -26,13 +28,15 @@ use tokio::io::AsyncReadExt as _;
 
 pub(crate) use self::dry_run::DryRunLine;
 pub(crate) use self::failed::{ListedFailure, RetriedEvents};
+pub(crate) use self::find::FoundLine;
 use self::flags::Command;
 pub(crate) use self::readers::ProjectionReaders;
 use self::readers::ReaderChange;
 pub(crate) use self::states::ListedState;
 use crate::commands::At;
+use crate::csv;
 use crate::failure::{Code, Failure};
-use crate::output::{self, Format, Time};
+use crate::output::{self, Format, Output, Time};
 
 /// How long a command waits for a projection to catch up or fail.
 const SETTLED_WITHIN: Duration = Duration::from_secs(5);
@@ -90,6 +94,23 @@ pub(crate) struct DescribedProjection {
     /// Why its rebuild is blocked, if it is. Only `projection show` prints it.
     #[serde(skip_serializing_if = "Option::is_none")]
     rebuild_fault: Option<String>,
+    /// The columns that it declares, if any. Only `projection show` prints them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    columns: Vec<DeclaredColumn>,
+    /// The columns of each of its indexes, if it has any. Only `projection show` prints them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    indexes: Vec<Vec<String>>,
+}
+
+/// A column of a projection's states.
+#[derive(Serialize, JsonSchema)]
+struct DeclaredColumn {
+    /// Name of the column.
+    name: String,
+    /// text, bigint, double, boolean or timestamptz.
+    r#type: &'static str,
+    /// JSON pointer to its value in a state.
+    pointer: String,
 }
 
 /// A version of a projection's script.
@@ -117,6 +138,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let client = arguments.connection.client()?;
     let projections = client.projections();
     let format = arguments.connection.format();
+    let output = arguments.connection.output;
     match arguments.command {
         Command::Test(command) => dry_run::run(command, &client, format).await?,
         Command::Create {
@@ -145,7 +167,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Ls { system } => {
             let mut found = projections.list(Lifetimes::All).await?;
             found.retain(|info| system || !info.name.starts_with('$'));
-            list(&found, format)?;
+            list(&found, output)?;
         }
         Command::Show { name } => {
             let info = projections.info(&name).await?;
@@ -177,8 +199,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             print(projections.result(&name, &partition).await?, format)?;
             warn_about_history_of(&projections, &name).await;
         }
-        Command::Partitions(listing) => states::list(&projections, listing, format).await?,
-        Command::Query(query_flags) => states::query(&projections, query_flags, format).await?,
+        Command::Partitions(listing) => states::list(&projections, listing, output).await?,
+        Command::Find(flags) => find::run(&client, flags, output).await?,
+        Command::Query(query_flags) => states::query(&projections, query_flags, output).await?,
         Command::Rebuild(flags) => rebuild::run(&projections, flags, format).await?,
         Command::Failed { name } => failed::list(&projections, &name, format).await?,
         Command::Retry(part) => failed::retry(&projections, part, format).await?,
@@ -484,8 +507,15 @@ fn print(state: Value, format: Format) -> std::io::Result<()> {
     }
 }
 
-fn list(all: &[ProjectionInfo], format: Format) -> std::io::Result<()> {
-    if format == Format::Json {
+fn list(all: &[ProjectionInfo], output: Output) -> std::io::Result<()> {
+    if output == Output::Csv {
+        let columns = [
+            "name", "mode", "status", "progress", "position", "reason", "warning",
+        ];
+        let records = all.iter().map(|info| described(info.clone(), None));
+        return csv::records(&columns, records);
+    }
+    if output == Output::Json {
         return all
             .iter()
             .try_for_each(|info| output::json(&described(info.clone(), None)));
@@ -532,8 +562,16 @@ fn show(
         lag_ms,
         rebuild,
         tail,
+        columns,
+        indexes,
         ..
     } = details.unwrap_or_default();
+    let columns = columns.into_iter().map(|column| DeclaredColumn {
+        r#type: type_name(column.r#type()),
+        name: column.name,
+        pointer: column.pointer,
+    });
+    let indexes = indexes.into_iter().map(|index| index.columns);
     let node = Some(node).filter(|node| *node > 0);
     let rebuild_fault = rebuild
         .as_ref()
@@ -543,6 +581,8 @@ fn show(
         return output::json(&DescribedProjection {
             node,
             rebuild_fault,
+            columns: columns.collect(),
+            indexes: indexes.collect(),
             ..described(info, script)
         });
     }
@@ -573,6 +613,15 @@ fn show(
             rebuild.position
         );
         output::lines(&text.replace('\n', "\n            "))?;
+    }
+    for column in columns {
+        output::line(&format!(
+            "column      {} {}, from {}",
+            column.name, column.r#type, column.pointer
+        ))?;
+    }
+    for index in indexes {
+        output::line(&format!("index       {}", index.join(", ")))?;
     }
     failed::advise(&info.reason);
     if !info.reason.is_empty() {
@@ -606,5 +655,7 @@ fn described(info: ProjectionInfo, script: Option<String>) -> DescribedProjectio
         script,
         node: None,
         rebuild_fault: None,
+        columns: Vec::new(),
+        indexes: Vec::new(),
     }
 }

@@ -16,11 +16,10 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::commands::{At, cursor};
-use crate::complete;
 use crate::consent::Consent;
 use crate::failure::{Code, Failure};
-use crate::output::{self, Format, Time};
-use crate::when::when;
+use crate::output::{self, Format, Output, Time};
+use crate::{complete, csv, when};
 
 /// Flags of `annals psub`.
 pub(crate) type Arguments = At<Command>;
@@ -62,7 +61,7 @@ Examples:
         from: Cursor,
         /// Deliver only events after this point in time: a position, a timestamp with a time zone,
         /// or an age such as 2h.
-        #[arg(long, value_name = "WHEN", value_parser = when, conflicts_with = "from")]
+        #[arg(long, value_name = "WHEN", value_parser = when::since, conflicts_with = "from")]
         since: Option<Place>,
         /// Consumer strategy: RoundRobin, DispatchToSingle, Pinned or PinnedByCorrelation.
         #[arg(long, default_value = "RoundRobin")]
@@ -260,7 +259,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let groups = client.groups();
     let format = arguments.connection.format();
     match arguments.command {
-        Command::Consume(consume) => consume::run(&client, consume, format).await?,
+        Command::Consume(consume) => {
+            consume::run(&client, consume, arguments.connection.output).await?
+        }
         Command::Consumers(consumers) => consumers::run(&client, consumers, format).await?,
         Command::Create {
             group_name,
@@ -293,7 +294,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             groups.create(&group_name.group(), &new).await?;
             print_change(&group_name, "created", format)?;
         }
-        Command::Ls { source } => list(&groups.list(source.as_deref()).await?, format)?,
+        Command::Ls { source } => list(
+            &groups.list(source.as_deref()).await?,
+            arguments.connection.output,
+        )?,
         Command::Info { group_name } => info(&groups.info(&group_name.group()).await?, format)?,
         Command::Delete {
             group_name,
@@ -463,8 +467,20 @@ fn print_parked(resolved: &Resolved, format: Format) -> std::io::Result<()> {
     ))
 }
 
-fn list(all: &[SubscriptionInfo], format: Format) -> std::io::Result<()> {
-    if format == Format::Json {
+fn list(all: &[SubscriptionInfo], output: Output) -> std::io::Result<()> {
+    if output == Output::Csv {
+        let columns = [
+            "source",
+            "group",
+            "status",
+            "inFlight",
+            "parked",
+            "checkpoint",
+            "newest",
+        ];
+        return csv::records(&columns, all.iter().map(described));
+    }
+    if output == Output::Json {
         return all
             .iter()
             .try_for_each(|info| output::json(&described(info)));

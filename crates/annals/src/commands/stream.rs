@@ -13,12 +13,12 @@ use serde_json::{Map, Value};
 
 use self::append::{Append, append};
 use crate::commands::{At, cursor, follow, print};
-use crate::complete;
 use crate::consent::Consent;
-use crate::events::{Events, Numbering};
+use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::{Code, Failure};
-use crate::output::{self, Format, Time};
-use crate::when::{TimeRange, when};
+use crate::output::{self, Format, Output, Time};
+use crate::when::{self, TimeRange};
+use crate::{complete, csv};
 
 /// Number of streams per request.
 const LIST_PAGE: u32 = 1_000;
@@ -43,6 +43,7 @@ Examples:
 Examples:
   annals stream read orders-1
   annals stream read orders-1 --at 2026-01-31T12:00:00Z
+  annals stream read account-7 --since 2024-01 --until 2024-01 --type Deposited -o csv
   annals stream read orders-1 --snapshot cart-3
   annals stream read '$ce-orders' --resolve-links --backwards --limit 10 -o json")]
     Read(Read),
@@ -59,9 +60,9 @@ Examples:
         /// Where to start: start, end, or after a revision.
         #[arg(long, value_parser = cursor, default_value = "end")]
         from: Cursor,
-        /// Start after this point in time: a position, a timestamp with a time zone, or an age such
-        /// as 2h.
-        #[arg(long, value_name = "WHEN", value_parser = when, conflicts_with = "from")]
+        /// Start after this point in time: a position, a day in UTC, a timestamp with a time zone,
+        /// or an age such as 2h.
+        #[arg(long, value_name = "WHEN", value_parser = when::since, conflicts_with = "from")]
         since: Option<Place>,
         /// Resolve links to the events they point to.
         #[arg(long)]
@@ -79,9 +80,9 @@ Examples:
         /// Name of the stream.
         #[arg(add = ArgValueCompleter::new(complete::streams))]
         stream: String,
-        /// A point in time: a position, a timestamp with a time zone, or an age such as 2h. Pass it
-        /// twice for a range, or once for all events since then.
-        #[arg(long, value_name = "WHEN", value_parser = when, required = true)]
+        /// A point in time: a position, a day in UTC, a timestamp with a time zone, or an age such
+        /// as 2h. Pass it twice for a range, or once for all events since then.
+        #[arg(long, value_name = "WHEN", value_parser = when::at, required = true)]
         at: Vec<Place>,
         /// Resolve links to the events they point to.
         #[arg(long)]
@@ -163,6 +164,9 @@ pub(crate) struct Read {
     from: Option<Cursor>,
     #[command(flatten)]
     range: TimeRange,
+    /// Print only events of this type. May be repeated. Implies --resolve-links.
+    #[arg(long = "type", value_name = "TYPE", conflicts_with = "snapshot")]
+    types: Vec<String>,
     /// Print the latest events first.
     #[arg(long)]
     backwards: bool,
@@ -297,9 +301,10 @@ fn parse_metadata(json: &str) -> Result<Metadata, Failure> {
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let client = arguments.connection.client()?;
     let format = arguments.connection.format();
+    let output = arguments.connection.output;
     match arguments.command {
         Command::Append(command) => append(&client, command, format).await,
-        Command::Read(command) => read(&client, command, format).await,
+        Command::Read(command) => read(&client, command, output).await,
         Command::Tail {
             stream,
             from,
@@ -327,24 +332,20 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                     client.events().watch(query).await?
                 }
             };
-            follow(
-                subscription,
-                Events::new(format, Numbering::Revision),
-                limit,
-            )
-            .await
+            let events = Events::new(output, Numbering::Revision);
+            follow(subscription, events.only(LocalFilter::default(), limit)).await
         }
         Command::Diff {
             stream,
             at,
             resolve_links,
-        } => diff(&client, stream, &at, resolve_links, format).await,
+        } => diff(&client, stream, &at, resolve_links, output).await,
         Command::Ls {
             prefix,
             after,
             limit,
             system,
-        } => ls(&client, &prefix, after, limit, system, format).await,
+        } => ls(&client, &prefix, after, limit, system, output).await,
         Command::Info { stream } => info(&client, &stream, format).await,
         Command::Delete {
             stream,
@@ -454,13 +455,19 @@ fn print_written(
     Ok(())
 }
 
-async fn read(client: &Client, command: Read, format: Format) -> Result<(), Failure> {
+async fn read(client: &Client, command: Read, output: Output) -> Result<(), Failure> {
     let (direction, default) = if command.backwards {
         (Direction::Backwards, Cursor::End)
     } else {
         (Direction::Forwards, Cursor::Start)
     };
-    let events = Events::new(format, Numbering::Revision);
+    // Without this, every entry of an index would have the type of a link.
+    let resolve_links = command.resolve_links || !command.types.is_empty();
+    let filter = LocalFilter {
+        types: command.types,
+        ..LocalFilter::default()
+    };
+    let events = Events::new(output, Numbering::Revision).only(filter, command.limit);
     if !command.range.is_everything() || command.hidden || command.snapshot.is_some() {
         if command.stream == "$all" {
             return Err(Failure::usage("to read all streams, use: annals all read"));
@@ -468,8 +475,8 @@ async fn read(client: &Client, command: Read, format: Format) -> Result<(), Fail
         let query = Query {
             stream: Some(command.stream),
             direction,
-            limit: command.limit,
-            resolve_links: command.resolve_links,
+            limit: events.read_limit(),
+            resolve_links,
             hidden: command.hidden,
             snapshot: command.snapshot,
             ..command.range.query()
@@ -479,12 +486,12 @@ async fn read(client: &Client, command: Read, format: Format) -> Result<(), Fail
     let source = Source::Stream {
         name: command.stream,
         from: command.from.unwrap_or(default),
-        resolve_links: command.resolve_links,
+        resolve_links,
     };
     let options = ReadOptions {
         source,
         direction,
-        count: command.limit.unwrap_or(u64::MAX),
+        count: events.read_limit().unwrap_or(u64::MAX),
     };
     print(client.read(options).await?, events).await.map(|_| ())
 }
@@ -494,7 +501,7 @@ async fn diff(
     stream: String,
     points: &[Place],
     resolve_links: bool,
-    format: Format,
+    output: Output,
 ) -> Result<(), Failure> {
     if stream == "$all" {
         return Err(Failure::usage(
@@ -527,12 +534,13 @@ async fn diff(
         resolve_links,
         ..Query::default()
     };
-    print_range(client, &query, Events::new(format, Numbering::Revision)).await
+    print_range(client, &query, Events::new(output, Numbering::Revision)).await
 }
 
 /// Prints a range of a stream. If the result is empty although the stream had events at that time,
 /// explains why on standard error.
 async fn print_range(client: &Client, query: &Query, events: Events) -> Result<(), Failure> {
+    let is_filtered = events.is_filtered();
     let printed = async {
         let reading = client.events().read(query).await?;
         super::warn_if_scavenged(query, &reading);
@@ -540,7 +548,7 @@ async fn print_range(client: &Client, query: &Query, events: Events) -> Result<(
     }
     .await;
     let is_empty = match &printed {
-        Ok(count) => *count == 0,
+        Ok(count) => *count == 0 && !is_filtered,
         Err(failure) => failure.is_not_found(),
     };
     if is_empty
@@ -564,8 +572,12 @@ async fn ls(
     mut after: String,
     limit: Option<u64>,
     system: bool,
-    format: Format,
+    output: Output,
 ) -> Result<(), Failure> {
+    const CSV_COLUMNS: [&str; 3] = ["stream", "lastRevision", "state"];
+    if output == Output::Csv {
+        csv::header(&CSV_COLUMNS)?;
+    }
     let mut left = limit.unwrap_or(u64::MAX);
     let mut rows = Vec::new();
     while left > 0 {
@@ -579,21 +591,20 @@ async fn ls(
         left -= streams.len() as u64;
         let full = streams.len() == page as usize;
         for stream in streams {
-            let state = state(&stream);
-            match format {
-                Format::Json => {
-                    output::json(&Listed {
-                        stream: stream.name,
-                        last_revision: stream.last_revision,
-                        state,
-                    })?;
-                }
-                Format::Table => rows.push(vec![
-                    stream.name,
-                    stream
+            let listed = Listed {
+                state: state(&stream),
+                stream: stream.name,
+                last_revision: stream.last_revision,
+            };
+            match output {
+                Output::Json => output::json(&listed)?,
+                Output::Csv => csv::record(&CSV_COLUMNS, &listed)?,
+                Output::Table => rows.push(vec![
+                    listed.stream,
+                    listed
                         .last_revision
                         .map_or_else(|| "-".to_owned(), |revision| revision.to_string()),
-                    state.to_owned(),
+                    listed.state.to_owned(),
                 ]),
             }
         }
@@ -601,7 +612,7 @@ async fn ls(
             break;
         }
     }
-    if format == Format::Table {
+    if output == Output::Table {
         output::table(&["STREAM", "LAST REVISION", "STATE"], rows)?;
     }
     Ok(())

@@ -9,10 +9,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::commands::At;
-use crate::complete;
 use crate::consent::Consent;
 use crate::failure::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Format, Output};
+use crate::{complete, csv};
 
 /// Flags of `annals user`.
 pub(crate) type Arguments = At<Command>;
@@ -145,9 +145,10 @@ pub(crate) struct ChangedUser {
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let users = arguments.connection.client()?.users();
     let format = arguments.connection.format();
+    let output = arguments.connection.output;
     match arguments.command {
-        Command::Ls => list(&users.list(None).await?, format)?,
-        Command::Show { login } => list(&users.list(Some(&login)).await?, format)?,
+        Command::Ls => list(&users.list(None).await?, output)?,
+        Command::Show { login } => list(&users.list(Some(&login)).await?, output)?,
         Command::Create {
             login,
             full_name,
@@ -236,16 +237,17 @@ fn print_change(login: &str, what: &str, format: Format) -> std::io::Result<()> 
     }
 }
 
-fn list(users: &[User], format: Format) -> std::io::Result<()> {
-    if format == Format::Json {
-        return users.iter().try_for_each(|user| {
-            output::json(&Account {
-                login: user.login.clone(),
-                full_name: user.full_name.clone(),
-                groups: user.groups.clone(),
-                disabled: user.disabled,
-            })
-        });
+fn list(users: &[User], output: Output) -> std::io::Result<()> {
+    let mut accounts = users.iter().map(|user| Account {
+        login: user.login.clone(),
+        full_name: user.full_name.clone(),
+        groups: user.groups.clone(),
+        disabled: user.disabled,
+    });
+    match output {
+        Output::Json => return accounts.try_for_each(|account| output::json(&account)),
+        Output::Csv => return csv::records(&["login", "fullName", "groups", "disabled"], accounts),
+        Output::Table => {}
     }
     let rows = users.iter().map(|user| {
         let state = if user.disabled { "disabled" } else { "enabled" };

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap_complete::engine::ArgValueCandidates;
 
 use super::dry_run::DryRun;
-use super::{failed, readers, rebuild, states};
+use super::{failed, find, readers, rebuild, states};
 use crate::complete;
 use crate::consent::Consent;
 
@@ -58,11 +58,14 @@ Examples:
         #[arg(long)]
         system: bool,
     },
-    /// Show the status and the script of a projection.
-    #[command(after_help = "\
+    /// Show the status, the columns, the indexes and the script of a projection.
+    #[command(
+        visible_alias = "describe",
+        after_help = "\
 Examples:
   annals projection show totals
-  annals projection show totals -o json")]
+  annals projection show totals -o json"
+    )]
     Show {
         /// Name of the projection.
         #[arg(add = ArgValueCandidates::new(complete::projections))]
@@ -119,6 +122,19 @@ Examples:
   annals projection partitions customers
   annals projection partitions customers --prefix a --limit 20 -o json")]
     Partitions(states::ListFlags),
+    /// Filter, sort and count states by the columns that the projection declares.
+    #[command(after_help = "\
+A condition is a column, or `partition`, followed by one of these:
+  =VALUE  !=VALUE  <VALUE  <=VALUE  >VALUE  >=VALUE  ^=PREFIX
+  in (VALUE, VALUE)    is null    is not null
+As in SQL, a missing value (NULL) meets only `is null`. It sorts after all other values, and
+so comes first in descending order. An order that no index has needs a --limit.
+
+Examples:
+  annals projection find flights --where status=Delayed --order -delay
+  annals projection find flights --where 'delay>=30' --where 'gate is null' --count
+  annals projection find flights --columns status,delay -o csv")]
+    Find(find::Flags),
     /// Run a script on the server, now or as of a point in time, and print the states. Stores
     /// nothing.
     #[command(after_help = "\

@@ -12,10 +12,9 @@ use serde_json::value::RawValue;
 
 use super::{problem, progress_bar, read, warn_about_history_of};
 use crate::commands::warn_incomplete;
-use crate::complete;
 use crate::failure::Failure;
-use crate::output::{self, Format};
-use crate::when::when;
+use crate::output::{self, Output};
+use crate::{complete, csv, when};
 
 #[derive(clap::Args)]
 pub(crate) struct ListFlags {
@@ -47,9 +46,9 @@ pub(crate) struct QueryFlags {
     /// Fold only this partition. Default: all.
     #[arg(long, value_name = "NAME")]
     partition: Option<String>,
-    /// Fold the log as of this point in time: a position, a timestamp with a time zone, or an age
-    /// such as 2h.
-    #[arg(long, value_name = "WHEN", value_parser = when)]
+    /// Fold the log as of this point in time: a position, a day in UTC, a timestamp with a time
+    /// zone, or an age such as 2h.
+    #[arg(long, value_name = "WHEN", value_parser = when::at)]
     at: Option<Place>,
 }
 
@@ -75,23 +74,24 @@ pub(crate) struct ListedState {
 pub(super) async fn list(
     projections: &Projections,
     listing: ListFlags,
-    format: Format,
+    output: Output,
 ) -> Result<(), Failure> {
     let mut after = None;
     let mut left = listing.limit.unwrap_or(u32::MAX);
     let mut rows = Vec::new();
+    start(output)?;
     while left > 0 {
         let page = projections
             .partitions(&listing.name, &listing.prefix, after, left)
             .await?;
         left = left.saturating_sub(u32::try_from(page.partitions.len()).unwrap_or(u32::MAX));
-        print(page.partitions, page.first_missing, format, &mut rows)?;
+        print(page.partitions, page.first_missing, output, &mut rows)?;
         after = page.next;
         if after.is_none() {
             break;
         }
     }
-    finish(rows, format)?;
+    finish(rows, output)?;
     warn_about_history_of(projections, &listing.name).await;
     Ok(())
 }
@@ -99,7 +99,7 @@ pub(super) async fn list(
 pub(super) async fn query(
     projections: &Projections,
     flags: QueryFlags,
-    format: Format,
+    output: Output,
 ) -> Result<(), Failure> {
     let (text, file) = match flags.file {
         Some(file) => (read(&file).await?, file),
@@ -114,6 +114,7 @@ pub(super) async fn query(
         .query(script, flags.partition.as_deref(), flags.at)
         .await
         .map_err(rejected)?;
+    start(output)?;
     let bar = progress_bar();
     let mut rows = Vec::new();
     let mut first_missing = 0;
@@ -124,21 +125,21 @@ pub(super) async fn query(
             bar.set_position(response.position);
         } else {
             bar.finish_and_clear();
-            print(response.partitions, first_missing, format, &mut rows)?;
+            print(response.partitions, first_missing, output, &mut rows)?;
         }
     }
-    finish(rows, format)?;
+    finish(rows, output)?;
     if first_missing > 0 {
         warn_incomplete(first_missing);
     }
     Ok(())
 }
 
-/// Prints states as JSON, or adds them to the rows of a table. `first_missing` is 0 if no event is missing.
+/// Prints states as JSON or CSV, or adds them to the rows of a table. `first_missing` is 0 if no event is missing.
 fn print(
     states: Vec<PartitionState>,
     first_missing: u64,
-    format: Format,
+    output: Output,
     rows: &mut Vec<Vec<String>>,
 ) -> Result<(), Failure> {
     let first_missing = Some(first_missing).filter(|first| *first > 0);
@@ -155,7 +156,17 @@ fn print(
     {
         let state = json(&state)?;
         let result = result.as_deref().map(json).transpose()?;
-        if format == Format::Json {
+        if output == Output::Csv {
+            let result = result.as_deref().map(RawValue::get);
+            csv::row([
+                Some(&*partition),
+                Some(&as_of.to_string()),
+                Some(state.get()),
+                result,
+            ])?;
+            continue;
+        }
+        if output == Output::Json {
             output::json(&ListedState {
                 partition,
                 as_of,
@@ -179,11 +190,18 @@ fn print(
     Ok(())
 }
 
-fn finish(rows: Vec<Vec<String>>, format: Format) -> std::io::Result<()> {
-    match (format, rows.iter().map(Vec::len).max()) {
-        (Format::Json, _) => Ok(()),
-        (Format::Table, None) => output::line("no states found"),
-        (Format::Table, Some(columns)) => {
+fn start(output: Output) -> std::io::Result<()> {
+    if output == Output::Csv {
+        csv::header(&["partition", "asOf", "state", "result"])?;
+    }
+    Ok(())
+}
+
+fn finish(rows: Vec<Vec<String>>, output: Output) -> std::io::Result<()> {
+    match (output, rows.iter().map(Vec::len).max()) {
+        (Output::Json | Output::Csv, _) => Ok(()),
+        (Output::Table, None) => output::line("no states found"),
+        (Output::Table, Some(columns)) => {
             output::table(&["PARTITION", "AS OF", "STATE", "RESULT"][..columns], rows)
         }
     }

@@ -14,7 +14,7 @@ use tokio::process::Command;
 use super::GroupName;
 use crate::events::{Events, Line, Numbering};
 use crate::failure::Failure;
-use crate::output::Format;
+use crate::output::Output;
 
 /// The exit code with which a program requests that an event be parked: `EX_DATAERR` in sysexits.h.
 const PARK: i32 = 65;
@@ -40,12 +40,12 @@ pub(crate) struct Arguments {
 pub(super) async fn run(
     client: &Client,
     arguments: Arguments,
-    format: Format,
+    output: Output,
 ) -> Result<(), Failure> {
     let groups = client.groups();
     let group = arguments.group_name.group();
     let mut consumer = groups.consume(&group, 1).await?;
-    let mut printed = Events::new(format, Numbering::Position);
+    let mut printed = Events::new(output, Numbering::Position);
     let mut stop = std::pin::pin!(Stop::new()?.wait(false));
     for _ in 0..arguments.limit.unwrap_or(u64::MAX) {
         let message = tokio::select! {
