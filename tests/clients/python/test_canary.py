@@ -426,9 +426,13 @@ def http_api_probes(scene: Scene) -> dict:
     for stream in (scene.secret, scene.mixed_index, f"$ce-{scene.word}vault"):
         paths += [f"/api/subscribe?stream={quote(stream)}&from=start", f"/api/streams/{quote(stream)}?text=canary"]
     paths += [f"/api/subscribe?prefix={scene.word}mixed&from={scene.secret_position}"]
+    for query in (f"stream={scene.secret}", f"category={scene.word}vault", f"correlation={scene.word}", "system=true"):
+        paths += [f"/api/events?{query}&text=canary&limit=50{end}" for end in ("", "&format=csv")]
+    paths += [f"/api/streams/{quote(scene.mixed_index)}?format=csv&since=2020-01&limit=50"]
     paths += [f"/api/events/{name}" for name in (scene.secret_id, scene.secret_position)]
     for name in (scene.projection, f"{scene.word}counter"):
         paths += [f"/api/projections/{name}/{end}" for end in ("state", f"state?partition={scene.secret}", "states")]
+        paths += [f"/api/projections/{name}/states?{end}" for end in ("order=partition", "count=true", "format=csv")]
         paths += [f"/api/projections/{name}/states?minPosition={scene.tail()}"]
     return calls("api", *([path] for path in paths))
 
@@ -476,6 +480,8 @@ def command_line_probes(scene: Scene) -> dict:
         f"stream meta get {scene.secret}",
         f"log locate {scene.tail()} --stream {vault_index}",
         f"export --prefix {scene.word}mixed --after-position {scene.secret_position}",
+        f"all read --category {scene.word}vault --category {scene.word}mixed -o csv",
+        f"projection find {scene.projection} -o csv",
         "psub ls",
         f"psub parked {scene.secret} known",
         "projection ls",

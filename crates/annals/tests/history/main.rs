@@ -6,6 +6,8 @@ mod import_gaps;
 mod import_times;
 mod incomplete;
 mod node;
+mod reports;
+mod resumed_scan;
 mod states;
 #[path = "../support/mod.rs"]
 mod support;
