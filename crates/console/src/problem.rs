@@ -111,9 +111,14 @@ impl From<Error> for HttpProblem {
             // The client's own message is about connection strings, which HTTP callers do not use.
             (Some(ErrorCode::Unauthenticated), _) => return HttpProblem::unauthenticated(),
             (Some(ErrorCode::LimitExceeded), _) => StatusCode::TOO_MANY_REQUESTS,
-            (Some(ErrorCode::InvalidRequest | ErrorCode::InvalidScript), _) => {
-                StatusCode::BAD_REQUEST
-            }
+            (
+                Some(
+                    ErrorCode::InvalidRequest
+                    | ErrorCode::InvalidScript
+                    | ErrorCode::OrderNeedsIndex,
+                ),
+                _,
+            ) => StatusCode::BAD_REQUEST,
             (Some(ErrorCode::DiskFull), _) => StatusCode::INSUFFICIENT_STORAGE,
             (_, Kind::NotFound) => StatusCode::NOT_FOUND,
             (_, Kind::Conflict) => StatusCode::CONFLICT,

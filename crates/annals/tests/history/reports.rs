@@ -142,7 +142,11 @@ fn january_has_the_same_events_on_the_command_line_and_in_the_api() {
         let command = format!("{command} --since 2024-01-01 --until 2024-01");
         let printed = |flags: &str| printed_numbers(&node, &format!("{command}{flags}"));
         assert_eq!(printed(""), expected, "{command}");
-        assert_eq!(printed(" --backwards --limit 1"), reversed[..1], "{command}");
+        assert_eq!(
+            printed(" --backwards --limit 1"),
+            reversed[..1],
+            "{command}"
+        );
 
         let path = format!("/api/{path}&since=2024-01-01&until=2024-01");
         for (direction, expected) in [("forwards", expected), ("backwards", &reversed)] {
@@ -210,7 +214,12 @@ async fn states_are_found_sorted_counted_and_paged() {
     let second = ran(&format!("--order delay --limit 2 -o json --after {token}")).exits(0);
     assert_eq!(second.err, "");
     let printed = [first.lines(), second.lines()].concat();
-    let served = all_pages(&node, &format!("{path}&order=delay&limit=2"), "after", "states");
+    let served = all_pages(
+        &node,
+        &format!("{path}&order=delay&limit=2"),
+        "after",
+        "states",
+    );
     for found in [printed, served] {
         let states: Vec<&Value> = found.iter().map(|row| &row["state"]).collect();
         assert_eq!(states, [&flights()[3], &flights()[0], &flights()[2]]);
@@ -240,7 +249,10 @@ async fn a_page_of_large_states_ends_early_and_loses_none() {
     assert!(get(node.running.port, path).json()["next"].is_string());
 
     let states = all_pages(&node, path, "after", "states");
-    let mut partitions: Vec<String> = states.iter().map(|row| row["partition"].to_string()).collect();
+    let mut partitions: Vec<String> = states
+        .iter()
+        .map(|row| row["partition"].to_string())
+        .collect();
     partitions.sort();
     partitions.dedup();
     assert_eq!((states.len(), partitions.len()), (14, 14));
@@ -249,7 +261,8 @@ async fn a_page_of_large_states_ends_early_and_loses_none() {
 #[test]
 fn what_is_not_available_is_rejected_before_anything_happens() {
     let node = node_with_history();
-    node.run(&words("stream delete card-1 --yes -o csv")).exits(2);
+    node.run(&words("stream delete card-1 --yes -o csv"))
+        .exits(2);
     assert_eq!(node.read("card-1").len(), 1);
 
     let ran = run(&["sql", "SELECT 1", "--server", &node.running.url()]).exits(5);
