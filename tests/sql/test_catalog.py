@@ -16,28 +16,30 @@ EVENT_COLUMNS = """position bigint PRIMARY KEY, stream text NOT NULL, category t
     type text NOT NULL, id uuid NOT NULL, created timestamptz NOT NULL, correlation_id text, data json, metadata json,
     bytes bytea"""
 
-STATE_COLUMNS = "partition text PRIMARY KEY, status text, delay bigint, state json, as_of bigint"
+STATE_COLUMNS = "partition text PRIMARY KEY, status text, delay bigint, state json NOT NULL, as_of bigint NOT NULL"
 
 TABLES = f"""
     CREATE SCHEMA projections;
     CREATE TABLE events ({EVENT_COLUMNS});
     CREATE TABLE system_events ({EVENT_COLUMNS});
-    CREATE TABLE streams (stream text PRIMARY KEY, category text, events bigint, last_revision bigint,
-        last_position bigint, last_created timestamptz);
+    CREATE TABLE streams (stream text PRIMARY KEY, category text, events bigint NOT NULL,
+        last_revision bigint NOT NULL, last_position bigint NOT NULL, last_created timestamptz NOT NULL);
     CREATE TABLE departures ({STATE_COLUMNS});
     CREATE TABLE projections.departures ({STATE_COLUMNS});
     CREATE INDEX ON departures (status, delay);
     CREATE INDEX ON projections.departures (status, delay);
-    COMMENT ON TABLE events IS '.';
-    COMMENT ON TABLE system_events IS '.';
-    COMMENT ON TABLE streams IS '.';
-    COMMENT ON TABLE departures IS '.';"""
+    """
 
 
 @pytest.fixture(scope="module")
 def ours(single, single_sql, postgres):
     single.annals("projection", "create", "departures", "--file", "-", stdin=SCRIPT)
     postgres.execute(TABLES)
+    for table in "events", "system_events":
+        for columns in "stream, revision", "category", "type", "correlation_id", "created":
+            postgres.execute(f"CREATE INDEX ON {table} ({columns})")
+    for table in "events", "system_events", "streams", "departures":
+        postgres.execute(f"COMMENT ON TABLE {table} IS 'described'")
     with single_sql.connect() as connection:
         yield connection
 

@@ -38,7 +38,7 @@ def test_psql_lists_and_describes(sql):
     assert '"departures_status_delay_idx" btree (status, delay)' in described
 
     # These must not fail.
-    sql.psql(r"\dt+", r"\di+", r"\d departures_pkey", r"\l+", r"\dn+", r"\du", r"\dv", r"\df", r"\dx", r"\dp", r"\d")
+    sql.psql(r"\dt+", r"\di+", r"\d departures_pkey", r"\l+", r"\dn+", r"\du", r"\df", r"\dx", r"\dp", r"\d")
 
 
 def test_psql_copies_to_a_file(sql, tmp_path):

@@ -120,6 +120,13 @@ def test_a_session_that_does_not_respond_is_killed(single_sql):
     assert single_sql.metric('annals_sql_sessions_killed_total{reason="timeout"}') == 1
 
 
+def test_an_operator_ends_a_session_with_sigint(single_sql):
+    with wire.Connection(single_sql.port) as connection:
+        connection.log_in()
+        os.kill(connection.pid, signal.SIGINT)
+        assert connection.until_ready() == [("E", "57P01")]
+
+
 def test_the_largest_session_is_ended_when_memory_is_short(single):
     growing = "SELECT count(*) FROM (SELECT DISTINCT repeat('x', 10000) || n FROM generate_series(1, 1000000) AS n) AS t"
     with single.start_sql("--memory-max", "150MiB") as server, server.connect() as small, server.connect() as large:

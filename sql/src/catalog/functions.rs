@@ -387,7 +387,7 @@ fn general_function(name: &str) -> Option<Signature> {
                 .trim_matches(|character| characters.contains(character))
                 .into())
         }),
-        "substr" => (vec![TEXT, INT, INT], 2, TEXT, |_, values| {
+        "substr" | "substring" => (vec![TEXT, INT, INT], 2, TEXT, |_, values| {
             let start = values[1].int();
             let end = values
                 .get(2)

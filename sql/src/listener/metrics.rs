@@ -54,6 +54,7 @@ labels! {
         Cancel = "cancel",
         Memory = "memory",
         Shutdown = "shutdown",
+        Operator = "operator",
         Crash = "crash",
     }
 }

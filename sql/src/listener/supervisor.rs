@@ -194,6 +194,7 @@ fn reason_of_exit(status: &ExitStatus) -> Option<KillReason> {
     match status.signal() {
         None if status.success() => None,
         Some(signal) if memory_signals.contains(&signal) => Some(KillReason::Memory),
+        Some(signal) if signal == Signal::INT.as_raw() => Some(KillReason::Operator),
         _ => Some(KillReason::Crash),
     }
 }
@@ -215,6 +216,10 @@ fn error_for(reason: KillReason) -> Error {
         KillReason::Shutdown => Error::new(
             "57P01",
             "terminating connection because annals-sql is shutting down",
+        ),
+        KillReason::Operator => Error::new(
+            "57P01",
+            "terminating connection due to administrator command",
         ),
         KillReason::Crash => Error::new("XX000", "the process of the session ended unexpectedly"),
     }
