@@ -1,0 +1,220 @@
+//! Values in Arrow arrays.
+//!
+//! Within a statement all integers are `Int64`; results have the width of their type. `numeric`,
+//! `uuid`, `json` and `jsonb` are strings in their text format.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BinaryBuilder, BooleanArray, Date32Array, Float64Array, Int64Array,
+    IntervalMonthDayNanoArray, ListArray, StringBuilder, Time64MicrosecondArray,
+    TimestampMicrosecondArray,
+};
+use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
+use datafusion::arrow::datatypes::{
+    DataType, Date32Type, Field, Float64Type, Int16Type, Int32Type, Int64Type,
+    IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, Time64MicrosecondType, TimeUnit,
+    TimestampMicrosecondType,
+};
+
+use super::{Interval, Numeric, Type, Value, Zone};
+use crate::engine::error::{Error, Result};
+
+/// The limit for the values of one column of one batch.
+const COLUMN_BYTES_MAX: usize = 256 << 20;
+
+impl Type {
+    /// Returns the Arrow type within a statement.
+    pub(crate) fn to_arrow(self) -> DataType {
+        match self {
+            Type::Bool => DataType::Boolean,
+            Type::Int2 | Type::Int4 | Type::Int8 => DataType::Int64,
+            Type::Float8 => DataType::Float64,
+            Type::Bytea => DataType::Binary,
+            Type::Date => DataType::Date32,
+            Type::Time => DataType::Time64(TimeUnit::Microsecond),
+            Type::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, None),
+            Type::Timestamptz => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
+            Type::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
+            Type::Array(element) => DataType::new_list(element.to_arrow(), true),
+            _ => DataType::Utf8,
+        }
+    }
+
+    /// Returns the Arrow type in a result.
+    pub(crate) fn to_result_arrow(self) -> DataType {
+        match self {
+            Type::Int2 => DataType::Int16,
+            Type::Int4 => DataType::Int32,
+            Type::Array(element) => DataType::new_list(element.to_result_arrow(), true),
+            _ => self.to_arrow(),
+        }
+    }
+}
+
+/// Returns one value of an array of this type.
+pub(crate) fn read(array: &dyn Array, row: usize, ty: Type) -> Value<'_> {
+    if array.is_null(row) {
+        return Value::Null;
+    }
+    match array.data_type() {
+        DataType::Utf8 => {
+            let text = array.as_string::<i32>().value(row);
+            match ty {
+                Type::Numeric => {
+                    Value::Numeric(Numeric::parse(text).expect("the array has printed numbers"))
+                }
+                Type::Json => Value::Json(text.into()),
+                Type::Jsonb => Value::Jsonb(text.into()),
+                _ => Value::text(text),
+            }
+        }
+        DataType::Boolean => Value::Bool(array.as_boolean().value(row)),
+        DataType::Int16 => Value::Int(array.as_primitive::<Int16Type>().value(row).into()),
+        DataType::Int32 => Value::Int(array.as_primitive::<Int32Type>().value(row).into()),
+        DataType::Int64 => Value::Int(array.as_primitive::<Int64Type>().value(row)),
+        DataType::Float64 => Value::Float(array.as_primitive::<Float64Type>().value(row)),
+        DataType::Binary => Value::Bytes(array.as_binary::<i32>().value(row).into()),
+        DataType::Date32 => Value::Date(array.as_primitive::<Date32Type>().value(row).into()),
+        DataType::Time64(_) => {
+            Value::Time(array.as_primitive::<Time64MicrosecondType>().value(row))
+        }
+        DataType::Timestamp(_, zone) => {
+            let micros = array.as_primitive::<TimestampMicrosecondType>().value(row);
+            if zone.is_some() {
+                Value::Timestamptz(micros)
+            } else {
+                Value::Timestamp(micros)
+            }
+        }
+        DataType::Interval(_) => {
+            let interval = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
+            Value::Interval(Interval {
+                months: interval.months.into(),
+                days: interval.days.into(),
+                micros: interval.nanoseconds / 1000,
+            })
+        }
+        DataType::List(_) => {
+            let element_type = if let Type::Array(element) = ty {
+                *element
+            } else {
+                Type::Unknown
+            };
+            let elements = array.as_list::<i32>().value(row);
+            let values =
+                (0..elements.len()).map(|index| read(&elements, index, element_type).into_owned());
+            Value::Array(values.collect())
+        }
+        other => unreachable!("no SQL type is represented as {other}"),
+    }
+}
+
+/// Appends the text format of one value of a result. Returns false, and appends nothing, for NULL.
+pub(crate) fn write_text(
+    array: &dyn Array,
+    row: usize,
+    zone: Zone,
+    out: &mut String,
+) -> Result<bool> {
+    let value = read(array, row, Type::Unknown);
+    value.write_text(zone, out)?;
+    Ok(!value.is_null())
+}
+
+/// Builds an array. It stops at the first error, and if the values get too large.
+pub(crate) fn collect<'a>(
+    ty: Type,
+    values: impl Iterator<Item = Result<Value<'a>>>,
+) -> Result<ArrayRef> {
+    let mut collected = Vec::with_capacity(values.size_hint().0);
+    let mut bytes = 0;
+    for value in values {
+        let value = value?;
+        bytes += value.size();
+        if bytes > COLUMN_BYTES_MAX {
+            return Err(Error::out_of_memory());
+        }
+        collected.push(value);
+    }
+    Ok(build(ty, &collected))
+}
+
+/// Builds an array of values that have this type.
+pub(crate) fn build(ty: Type, values: &[Value<'_>]) -> ArrayRef {
+    let present = values
+        .iter()
+        .map(|value| if value.is_null() { None } else { Some(value) });
+    let integers = present.clone().map(|value| value.map(Value::int));
+    match ty {
+        Type::Bool => Arc::new(
+            present
+                .map(|value| value.map(Value::is_true))
+                .collect::<BooleanArray>(),
+        ),
+        Type::Int2 | Type::Int4 | Type::Int8 => Arc::new(integers.collect::<Int64Array>()),
+        Type::Float8 => Arc::new(
+            present
+                .map(|value| value.map(Value::float))
+                .collect::<Float64Array>(),
+        ),
+        Type::Date => Arc::new(
+            integers
+                .map(|days| days.map(|days| days as i32))
+                .collect::<Date32Array>(),
+        ),
+        Type::Time => Arc::new(integers.collect::<Time64MicrosecondArray>()),
+        Type::Timestamp => Arc::new(integers.collect::<TimestampMicrosecondArray>()),
+        Type::Timestamptz => Arc::new(
+            integers
+                .collect::<TimestampMicrosecondArray>()
+                .with_timezone("UTC"),
+        ),
+        Type::Interval => {
+            let convert = |value: &Value<'_>| {
+                let Interval {
+                    months,
+                    days,
+                    micros,
+                } = value.interval();
+                IntervalMonthDayNano::new(months as i32, days as i32, micros * 1000)
+            };
+            Arc::new(
+                present
+                    .map(|value| value.map(convert))
+                    .collect::<IntervalMonthDayNanoArray>(),
+            )
+        }
+        Type::Bytea => {
+            let mut builder = BinaryBuilder::with_capacity(values.len(), 0);
+            builder.extend(present.map(|value| value.map(Value::bytes)));
+            Arc::new(builder.finish())
+        }
+        Type::Array(element_type) => {
+            let lists = present.map(|value| value.map(Value::elements).unwrap_or_default());
+            let elements: Vec<_> = lists.clone().flatten().map(Value::view).collect();
+            Arc::new(ListArray::new(
+                Arc::new(Field::new_list_field(element_type.to_arrow(), true)),
+                OffsetBuffer::from_lengths(lists.map(<[_]>::len)),
+                build(*element_type, &elements),
+                Some(
+                    values
+                        .iter()
+                        .map(|value| !value.is_null())
+                        .collect::<NullBuffer>(),
+                ),
+            ))
+        }
+        _ => {
+            let mut builder = StringBuilder::with_capacity(values.len(), 0);
+            for value in values {
+                match value {
+                    Value::Null => builder.append_null(),
+                    Value::Numeric(number) => builder.append_value(number.to_string()),
+                    text => builder.append_value(text.str()),
+                }
+            }
+            Arc::new(builder.finish())
+        }
+    }
+}

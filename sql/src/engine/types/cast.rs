@@ -1,0 +1,250 @@
+//! The casts that are supported, and the parsing of each type's text format.
+
+use super::datetime::{self, DAY};
+use super::json::{self, Kind};
+use super::{Interval, Numeric, Type, Value, Zone};
+use crate::engine::error::{Error, Result, code, excerpt};
+
+/// True if an explicit cast between these types is supported.
+pub(crate) fn exists(source: Type, target: Type) -> bool {
+    match (source, target) {
+        (Type::Text, _) | (_, Type::Text) => true,
+        (Type::Array(source), Type::Array(target)) => exists(*source, *target),
+        (Type::Bool, Type::Int4)
+        | (Type::Int4 | Type::Jsonb, Type::Bool)
+        | (Type::Json, Type::Jsonb)
+        | (Type::Jsonb, Type::Json)
+        | (Type::Timestamp | Type::Timestamptz, Type::Date | Type::Time | Type::Timestamp) => true,
+        _ if target.is_number() && (source.is_number() || source == Type::Jsonb) => true,
+        _ => source.widens_to(target),
+    }
+}
+
+/// Converts a value. The cast must [exist](exists).
+pub(crate) fn apply(value: Value<'_>, target: Type, zone: Zone) -> Result<Value<'_>> {
+    Ok(match (value, target) {
+        (Value::Null, _) => Value::Null,
+        (Value::Text(text) | Value::Json(text) | Value::Jsonb(text), Type::Text) => {
+            Value::Text(text)
+        }
+        (Value::Bool(flag), Type::Text) => Value::text(flag.to_string()),
+        (other, Type::Text) => Value::text(other.to_text(zone)?),
+        (Value::Text(text), _) => parse(&text, target, zone)?,
+
+        (Value::Bool(flag), Type::Int4) => Value::Int(flag.into()),
+        (Value::Int(number), Type::Bool) => Value::Bool(number != 0),
+        (Value::Int(number), Type::Numeric) => Value::Numeric(number.into()),
+        (Value::Int(number), Type::Float8) => Value::Float(number as f64),
+        (Value::Int(number), _) => integer(Some(number), target)?,
+        (Value::Numeric(number), Type::Float8) => parse_float(&number.to_string())?,
+        (Value::Numeric(number), _) if target.is_integer() => integer(number.to_int(), target)?,
+        (Value::Float(number), Type::Numeric) => Value::Numeric(Numeric::from_float(number)?),
+        (Value::Float(number), _) if target.is_integer() => {
+            let rounded = if number.is_nan() {
+                i128::MAX
+            } else {
+                number.round_ties_even() as i128
+            };
+            integer(rounded.try_into().ok(), target)?
+        }
+
+        (Value::Json(text), Type::Jsonb) => json::normalize(&text)?,
+        (Value::Jsonb(text), Type::Json) => Value::Json(text),
+        (Value::Jsonb(text), _) if target != Type::Jsonb => match (Kind::of(&text), target) {
+            (Kind::Boolean, Type::Bool) => Value::Bool(text == "true"),
+            (Kind::Number, _) if target.is_number() => {
+                apply(Value::Numeric(Numeric::parse(&text)?), target, zone)?
+            }
+            (kind, _) => {
+                let message = format!("cannot cast jsonb {} to type {target}", kind.name());
+                return Err(Error::new(code::INVALID_PARAMETER, message));
+            }
+        },
+
+        (Value::Date(days), _) => from_local(days * DAY, target, zone)?,
+        (Value::Timestamp(micros), _) => from_local(micros, target, zone)?,
+        (Value::Timestamptz(micros), _) if target != Type::Timestamptz => {
+            from_local(zone.to_local(micros), target, zone)?
+        }
+
+        (Value::Array(elements), Type::Array(target)) => {
+            let converted = elements
+                .iter()
+                .map(|element| apply(element.clone(), *target, zone));
+            Value::Array(converted.collect::<Result<_>>()?)
+        }
+        (unchanged, _) => unchanged,
+    })
+}
+
+/// Converts a wall-clock time to a date or time type.
+fn from_local(local: i64, target: Type, zone: Zone) -> Result<Value<'static>> {
+    let local = datetime::checked(local)?;
+    Ok(match target {
+        Type::Date => Value::Date(local.div_euclid(DAY)),
+        Type::Time => Value::Time(local.rem_euclid(DAY)),
+        Type::Timestamp => Value::Timestamp(local),
+        _ => Value::Timestamptz(datetime::checked(zone.to_utc(local))?),
+    })
+}
+
+/// Checks that the result of checked arithmetic exists and fits into an integer type.
+pub(crate) fn integer(number: Option<i64>, ty: Type) -> Result<Value<'static>> {
+    match (number, ty) {
+        (Some(number), Type::Int2) if i16::try_from(number).is_ok() => Ok(Value::Int(number)),
+        (Some(number), Type::Int4) if i32::try_from(number).is_ok() => Ok(Value::Int(number)),
+        (Some(number), Type::Int8) => Ok(Value::Int(number)),
+        _ => Err(Error::new(code::OUT_OF_RANGE, format!("{ty} out of range"))),
+    }
+}
+
+pub(crate) fn invalid_input(ty: Type, text: &str) -> Error {
+    Error::new(
+        code::INVALID_TEXT,
+        format!("invalid input syntax for type {ty}: \"{}\"", excerpt(text)),
+    )
+}
+
+/// Parses the text format of a type.
+pub(crate) fn parse(text: &str, ty: Type, zone: Zone) -> Result<Value<'static>> {
+    use std::num::IntErrorKind::{NegOverflow, PosOverflow};
+
+    let invalid = || invalid_input(ty, text);
+    Ok(match ty {
+        Type::Text | Type::Unknown | Type::Any => Value::text(text.to_owned()),
+        Type::Bool => Value::Bool(parse_bool(text).ok_or_else(invalid)?),
+        Type::Int2 | Type::Int4 | Type::Int8 => match text.trim_ascii().parse() {
+            Ok(number) => integer(Some(number), ty)?,
+            Err(error) if matches!(error.kind(), PosOverflow | NegOverflow) => integer(None, ty)?,
+            Err(_) => return Err(invalid()),
+        },
+        Type::Numeric => Value::Numeric(Numeric::parse(text)?),
+        Type::Float8 => parse_float(text)?,
+        Type::Bytea => Value::Bytes(parse_bytes(text).ok_or_else(invalid)?.into()),
+        Type::Uuid if text.starts_with("urn:") => return Err(invalid()),
+        Type::Uuid => Value::text(
+            uuid::Uuid::try_parse(text)
+                .map_err(|_| invalid())?
+                .to_string(),
+        ),
+        Type::Json | Type::Jsonb if !json::is_valid(text) => return Err(invalid()),
+        Type::Json => Value::Json(text.to_owned().into()),
+        Type::Jsonb => json::normalize(text)?,
+        Type::Time => Value::Time(datetime::parse_time(text)?),
+        // The day of `24:00` is the one that is written, although the timestamp is on the next one.
+        Type::Date => {
+            datetime::parse(text, ty)?;
+            let date = text
+                .trim_ascii()
+                .split([' ', 'T', 't'])
+                .next()
+                .unwrap_or_default();
+            from_local(datetime::parse(date, ty)?.0, ty, zone)?
+        }
+        Type::Timestamp | Type::Timestamptz => {
+            let (local, written_zone) = datetime::parse(text, ty)?;
+            from_local(local, ty, written_zone.unwrap_or(zone))?
+        }
+        Type::Interval => Value::Interval(Interval::parse(text)?),
+        Type::Array(element_type) => {
+            let mut elements = Vec::new();
+            for element in split_array(text).ok_or_else(invalid)? {
+                elements.push(match element {
+                    Some(text) => parse(&text, *element_type, zone)?,
+                    None => Value::Null,
+                });
+            }
+            Value::Array(elements.into())
+        }
+        Type::AnyArray => return Err(invalid()),
+    })
+}
+
+pub(crate) fn parse_bool(text: &str) -> Option<bool> {
+    let text = text.trim_ascii().to_ascii_lowercase();
+    match text.as_str() {
+        "" => None,
+        "1" | "on" => Some(true),
+        "0" | "of" | "off" => Some(false),
+        start if "true".starts_with(start) || "yes".starts_with(start) => Some(true),
+        start if "false".starts_with(start) || "no".starts_with(start) => Some(false),
+        _ => None,
+    }
+}
+
+fn parse_float(text: &str) -> Result<Value<'static>> {
+    let number: f64 = text
+        .trim_ascii()
+        .parse()
+        .map_err(|_| invalid_input(Type::Float8, text))?;
+    let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
+    let has_digits = mantissa.contains(|digit| matches!(digit, '1'..='9'));
+    if has_digits && (number == 0.0 || number.is_infinite()) {
+        let message = format!(
+            "\"{}\" is out of range for type double precision",
+            excerpt(text)
+        );
+        return Err(Error::new(code::OUT_OF_RANGE, message));
+    }
+    Ok(Value::Float(number))
+}
+
+/// Parses the hex format, or text without backslashes.
+fn parse_bytes(text: &str) -> Option<Vec<u8>> {
+    let Some(hex) = text.strip_prefix("\\x") else {
+        return if text.contains('\\') {
+            None
+        } else {
+            Some(text.into())
+        };
+    };
+    let digit = |byte: u8| char::from(byte).to_digit(16);
+    let pairs = hex.as_bytes().chunks(2);
+    pairs
+        .map(|pair| Some((digit(pair[0])? * 16 + digit(*pair.get(1)?)?) as u8))
+        .collect()
+}
+
+/// Splits `{a,"b c",NULL}` into its elements.
+fn split_array(text: &str) -> Option<Vec<Option<String>>> {
+    let mut rest = text
+        .trim_ascii()
+        .strip_prefix('{')?
+        .strip_suffix('}')?
+        .trim_ascii();
+    let mut elements = Vec::new();
+    if rest.is_empty() {
+        return Some(elements);
+    }
+    loop {
+        if let Some(quoted) = rest.strip_prefix('"') {
+            let mut element = String::new();
+            let mut characters = quoted.chars();
+            loop {
+                match characters.next()? {
+                    '"' => break,
+                    '\\' => element.push(characters.next()?),
+                    other => element.push(other),
+                }
+            }
+            elements.push(Some(element));
+            rest = characters.as_str().trim_ascii_start();
+        } else {
+            let (element, after) = rest.split_at(rest.find(',').unwrap_or(rest.len()));
+            let element = element.trim_ascii();
+            if element.is_empty() || element.contains(['{', '}', '"', '\\']) {
+                return None;
+            }
+            elements.push(if element.eq_ignore_ascii_case("null") {
+                None
+            } else {
+                Some(element.to_owned())
+            });
+            rest = after;
+        }
+        if rest.is_empty() {
+            return Some(elements);
+        }
+        rest = rest.strip_prefix(',')?.trim_ascii_start();
+    }
+}

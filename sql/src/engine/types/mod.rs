@@ -1,0 +1,212 @@
+//! The data types of PostgreSQL that statements can use, their values, and their text formats.
+
+pub(crate) mod arrays;
+pub(crate) mod cast;
+pub(crate) mod datetime;
+mod interval;
+pub(crate) mod json;
+mod numeric;
+mod text;
+mod value;
+mod zone;
+
+use std::fmt;
+
+use postgres_types::Type as WireType;
+
+pub(crate) use self::interval::Interval;
+pub(crate) use self::numeric::{Numeric, Rounding};
+pub(crate) use self::value::Value;
+pub(crate) use self::zone::Zone;
+
+/// The type of an expression.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Type {
+    /// A string literal, `NULL` or a parameter, until its context gives it a type.
+    Unknown,
+    Bool,
+    Int2,
+    Int4,
+    Int8,
+    Numeric,
+    Float8,
+    Text,
+    Bytea,
+    Uuid,
+    Json,
+    Jsonb,
+    Date,
+    Time,
+    Timestamp,
+    Timestamptz,
+    Interval,
+    /// An array of one dimension.
+    Array(&'static Type),
+    /// Only for parameters of functions: any type.
+    Any,
+    /// Only for parameters of functions: any array.
+    AnyArray,
+}
+
+/// Each type that can be an element, with its names on the wire: alone, and in an array.
+static ELEMENTS: [(Type, WireType, WireType); 16] = [
+    (Type::Bool, WireType::BOOL, WireType::BOOL_ARRAY),
+    (Type::Int2, WireType::INT2, WireType::INT2_ARRAY),
+    (Type::Int4, WireType::INT4, WireType::INT4_ARRAY),
+    (Type::Int8, WireType::INT8, WireType::INT8_ARRAY),
+    (Type::Numeric, WireType::NUMERIC, WireType::NUMERIC_ARRAY),
+    (Type::Float8, WireType::FLOAT8, WireType::FLOAT8_ARRAY),
+    (Type::Text, WireType::TEXT, WireType::TEXT_ARRAY),
+    (Type::Bytea, WireType::BYTEA, WireType::BYTEA_ARRAY),
+    (Type::Uuid, WireType::UUID, WireType::UUID_ARRAY),
+    (Type::Json, WireType::JSON, WireType::JSON_ARRAY),
+    (Type::Jsonb, WireType::JSONB, WireType::JSONB_ARRAY),
+    (Type::Date, WireType::DATE, WireType::DATE_ARRAY),
+    (Type::Time, WireType::TIME, WireType::TIME_ARRAY),
+    (
+        Type::Timestamp,
+        WireType::TIMESTAMP,
+        WireType::TIMESTAMP_ARRAY,
+    ),
+    (
+        Type::Timestamptz,
+        WireType::TIMESTAMPTZ,
+        WireType::TIMESTAMPTZ_ARRAY,
+    ),
+    (Type::Interval, WireType::INTERVAL, WireType::INTERVAL_ARRAY),
+];
+
+impl Type {
+    /// Returns the type of arrays of this type. There are no arrays of arrays.
+    pub(crate) fn array(self) -> super::error::Result<Type> {
+        match ELEMENTS.iter().find(|(element, ..)| *element == self) {
+            Some((element, ..)) => Ok(Type::Array(element)),
+            None => Err(super::Error::unsupported(format!("an array of {self}"))),
+        }
+    }
+
+    /// Returns the type as clients know it.
+    pub(crate) fn to_wire(self) -> WireType {
+        for (element, alone, array) in &ELEMENTS {
+            if self == *element {
+                return alone.clone();
+            }
+            if self == Type::Array(element) {
+                return array.clone();
+            }
+        }
+        WireType::TEXT
+    }
+
+    /// Returns the type for a parameter that a client has declared.
+    pub(crate) fn from_wire(wire: &WireType) -> Option<Type> {
+        match *wire {
+            WireType::UNKNOWN => return Some(Type::Unknown),
+            WireType::VARCHAR | WireType::NAME => return Some(Type::Text),
+            WireType::VARCHAR_ARRAY | WireType::NAME_ARRAY => {
+                return Some(Type::Array(&Type::Text));
+            }
+            _ => {}
+        }
+        for (element, alone, array) in &ELEMENTS {
+            if wire == alone {
+                return Some(*element);
+            }
+            if wire == array {
+                return Some(Type::Array(element));
+            }
+        }
+        None
+    }
+
+    /// Returns the type with a name in PostgreSQL's catalog, such as `int4`.
+    pub(crate) fn from_name(name: &str) -> Option<Type> {
+        let name = if name == "varchar" { "text" } else { name };
+        ELEMENTS
+            .iter()
+            .find(|(_, wire, _)| wire.name() == name)
+            .map(|(ty, ..)| *ty)
+    }
+
+    pub(crate) fn is_integer(self) -> bool {
+        matches!(self, Type::Int2 | Type::Int4 | Type::Int8)
+    }
+
+    pub(crate) fn is_number(self) -> bool {
+        self.is_integer() || matches!(self, Type::Numeric | Type::Float8)
+    }
+
+    /// True for the type of a category that wins among overloads.
+    pub(crate) fn is_preferred(self) -> bool {
+        matches!(
+            self,
+            Type::Bool | Type::Float8 | Type::Text | Type::Timestamptz | Type::Interval
+        )
+    }
+
+    /// True if values can be compared, sorted and grouped.
+    pub(crate) fn is_comparable(self) -> bool {
+        !matches!(self, Type::Json | Type::Array(Type::Json))
+    }
+
+    /// True if Arrow would compare values differently than PostgreSQL: `1.0` equals `1.00`, and
+    /// `1 day` equals `24 hours`. Operators then compare [`Value::key`].
+    pub(crate) fn needs_key(self) -> bool {
+        matches!(
+            self,
+            Type::Numeric | Type::Float8 | Type::Interval | Type::Jsonb | Type::Array(_)
+        )
+    }
+
+    /// True if PostgreSQL converts this type to the other one without a cast.
+    pub(crate) fn widens_to(self, target: Type) -> bool {
+        const CHAINS: [&[Type]; 2] = [
+            &[
+                Type::Int2,
+                Type::Int4,
+                Type::Int8,
+                Type::Numeric,
+                Type::Float8,
+            ],
+            &[Type::Date, Type::Timestamp, Type::Timestamptz],
+        ];
+        match (self, target) {
+            (Type::Unknown, _) | (_, Type::Any) | (Type::Array(_), Type::AnyArray) => true,
+            (Type::Array(source), Type::Array(target)) => source.widens_to(*target),
+            _ if self == target => true,
+            _ => CHAINS.iter().any(|chain| {
+                chain
+                    .iter()
+                    .skip_while(|ty| **ty != self)
+                    .any(|ty| *ty == target)
+            }),
+        }
+    }
+}
+
+impl fmt::Display for Type {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Type::Unknown => "unknown",
+            Type::Bool => "boolean",
+            Type::Int2 => "smallint",
+            Type::Int4 => "integer",
+            Type::Int8 => "bigint",
+            Type::Numeric => "numeric",
+            Type::Float8 => "double precision",
+            Type::Text => "text",
+            Type::Bytea => "bytea",
+            Type::Uuid => "uuid",
+            Type::Json => "json",
+            Type::Jsonb => "jsonb",
+            Type::Date => "date",
+            Type::Time => "time without time zone",
+            Type::Timestamp => "timestamp without time zone",
+            Type::Timestamptz => "timestamp with time zone",
+            Type::Interval => "interval",
+            Type::Array(element) => return write!(f, "{element}[]"),
+            Type::Any => "any",
+            Type::AnyArray => "anyarray",
+        })
+    }
+}
