@@ -1,0 +1,167 @@
+//! `to_char` for timestamps.
+//!
+//! PostgreSQL copies letters that are no pattern. Since we know only some of its patterns, every
+//! other letter outside of double quotes is rejected.
+
+use chrono::{Datelike, Month, Timelike};
+
+use super::time::zone_of;
+use super::{Arguments, Registry};
+use crate::engine::error::{Error, Result, excerpt};
+use crate::engine::types::Type::{self, Text, Timestamp, Timestamptz};
+use crate::engine::types::{Value, datetime};
+
+const DAYS: [&str; 7] = [
+    "Monday",
+    "Tuesday",
+    "Wednesday",
+    "Thursday",
+    "Friday",
+    "Saturday",
+    "Sunday",
+];
+/// The width to which the names of months and days are padded.
+const NAME_WIDTH: usize = 9;
+/// Patterns of PostgreSQL that would otherwise be read as two shorter ones.
+const UNSUPPORTED: [&str; 5] = ["SSSS", "IDDD", "IYYYY", "TZH", "TZM"];
+
+pub(super) fn register(r: &mut Registry) {
+    r.scalar("to_char", &[Timestamp, Text], Text, to_char);
+    r.scalar("to_char", &[Timestamptz, Text], Text, to_char);
+    for ty in [Type::Float8, Type::Interval] {
+        r.reject(
+            "to_char",
+            &[ty, Text],
+            "Use round() or extract(), and cast the result to text.",
+        );
+    }
+}
+
+/// What a pattern prints.
+enum Piece {
+    /// A number, padded with zeros to this width.
+    Number(u32, usize),
+    /// A fraction of a second, whose zeros `FM` keeps.
+    Fraction(u32, usize),
+    /// A name in the case of the pattern, padded with spaces to this width.
+    Name(&'static str, usize),
+    Verbatim(Option<String>),
+}
+
+fn to_char(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let mut rest = arguments[1].str();
+    if rest.is_empty() {
+        return Ok(Value::Null);
+    }
+    let pieces = pieces(arguments)?;
+    let mut out = String::new();
+    while let Some(first) = rest.chars().next() {
+        let unsupported = || {
+            Error::unsupported(format!("the to_char pattern at \"{}\"", excerpt(rest)))
+                .with_hint("Put literal letters in double quotes, as in YYYY-MM-DD\"T\"HH24:MI.")
+        };
+        if first == '"' {
+            let (quoted, after) = rest[1..]
+                .split_once('"')
+                .filter(|(quoted, _)| !quoted.contains('\\'))
+                .ok_or_else(unsupported)?;
+            out.push_str(quoted);
+            rest = after;
+            continue;
+        }
+        if !first.is_ascii_alphabetic() && first != '\\' {
+            out.push(first);
+            rest = &rest[first.len_utf8()..];
+            continue;
+        }
+
+        let unfilled = rest.strip_prefix("FM").or_else(|| rest.strip_prefix("fm"));
+        let text = unfilled.unwrap_or(rest);
+        let starts_with = |pattern: &str| {
+            text.get(..pattern.len())
+                .is_some_and(|start| start.eq_ignore_ascii_case(pattern))
+        };
+        if UNSUPPORTED.into_iter().any(starts_with) {
+            return Err(unsupported());
+        }
+        let (pattern, piece) = pieces
+            .iter()
+            .find(|(pattern, _)| starts_with(pattern))
+            .ok_or_else(unsupported)?;
+        let (written, after) = text.split_at(pattern.len());
+        out.push_str(&print(piece, pattern, written, unfilled.is_none()).ok_or_else(unsupported)?);
+        rest = after;
+    }
+    Ok(Value::text(out))
+}
+
+/// Prints a piece. `None` if PostgreSQL does not know the pattern in the case in which it is written.
+fn print(piece: &Piece, pattern: &str, written: &str, is_padded: bool) -> Option<String> {
+    let is_upper = written == pattern.to_ascii_uppercase();
+    let is_lower = written == pattern.to_ascii_lowercase();
+    if written != pattern && !is_upper && !is_lower {
+        return None;
+    }
+    let padded = |width: &usize| if is_padded { *width } else { 0 };
+    Some(match piece {
+        Piece::Number(number, width) => format!("{number:0width$}", width = padded(width)),
+        Piece::Fraction(number, width) => format!("{number:0width$}", width = *width),
+        Piece::Name(name, width) => {
+            let name = format!("{name:width$}", width = padded(width));
+            match (is_upper, is_lower) {
+                (true, _) => name.to_ascii_uppercase(),
+                (_, true) => name.to_ascii_lowercase(),
+                _ => name,
+            }
+        }
+        Piece::Verbatim(text) if is_upper && is_padded => text.clone()?,
+        Piece::Verbatim(_) => return None,
+    })
+}
+
+/// Returns each pattern with its piece. A pattern comes before those that it starts with.
+fn pieces(arguments: &Arguments<'_>) -> Result<Vec<(&'static str, Piece)>> {
+    use Piece::{Fraction, Name, Number, Verbatim};
+
+    let instant = arguments[0].int();
+    let zone = zone_of(&arguments[0], arguments);
+    let time = datetime::civil(zone.to_local(instant))?;
+    let month = Month::try_from(time.month() as u8)
+        .expect("a date has a valid month")
+        .name();
+    let day = DAYS[time.weekday().num_days_from_monday() as usize];
+    let (is_afternoon, hour12) = time.hour12();
+    let meridiem = if is_afternoon { "PM" } else { "AM" };
+    let mut offset = datetime::format_offset(zone.offset_at(instant));
+    offset.truncate("+00:00".len());
+
+    Ok(vec![
+        ("YYYY", Number(time.year() as u32, 4)),
+        ("YY", Number(time.year() as u32 % 100, 2)),
+        ("IYYY", Number(time.iso_week().year() as u32, 4)),
+        ("Q", Number(time.month0() / 3 + 1, 1)),
+        ("Month", Name(month, NAME_WIDTH)),
+        ("Mon", Name(&month[..3], 0)),
+        ("MM", Number(time.month(), 2)),
+        ("IW", Number(time.iso_week().week(), 2)),
+        ("WW", Number(time.ordinal0() / 7 + 1, 2)),
+        ("W", Number(time.day0() / 7 + 1, 1)),
+        ("Day", Name(day, NAME_WIDTH)),
+        ("Dy", Name(&day[..3], 0)),
+        ("DDD", Number(time.ordinal(), 3)),
+        ("DD", Number(time.day(), 2)),
+        ("D", Number(time.weekday().number_from_sunday(), 1)),
+        ("ID", Number(time.weekday().number_from_monday(), 1)),
+        ("HH24", Number(time.hour(), 2)),
+        ("HH12", Number(hour12, 2)),
+        ("HH", Number(hour12, 2)),
+        ("MI", Number(time.minute(), 2)),
+        ("SS", Number(time.second(), 2)),
+        ("MS", Fraction(time.nanosecond() / 1_000_000, 3)),
+        ("US", Fraction(time.nanosecond() / 1000, 6)),
+        ("AM", Name(meridiem, 0)),
+        ("PM", Name(meridiem, 0)),
+        ("OF", Verbatim(Some(offset))),
+        ("TZ", Verbatim(zone.abbreviation_at(instant))),
+    ])
+}

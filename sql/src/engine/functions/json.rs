@@ -1,0 +1,309 @@
+//! Functions and operators of `json` and `jsonb`.
+//!
+//! Both types are text, and a part of a normalized text is normalized, so they share their code.
+
+use super::{Arguments, Body, Registry, RowSet, invalid_parameter};
+use crate::engine::error::{Error, Result, code};
+use crate::engine::types::Type::{self, Any, Bool, Int4, Json, Jsonb, Text};
+use crate::engine::types::json::{self, Kind};
+use crate::engine::types::{Value, Zone};
+
+const TEXTS: Type = Type::Array(&Text);
+
+pub(super) fn register(r: &mut Registry) {
+    for ty in [Json, Jsonb] {
+        let name = |for_json, for_jsonb| if ty == Json { for_json } else { for_jsonb };
+        for (result, by_key, by_path) in [(ty, "->", "#>"), (Text, "->>", "#>>")] {
+            r.scalar(by_key, &[ty, Text], result, |a| {
+                part(json::field(a[0].str(), a[1].str()), a.ty)
+            });
+            r.scalar(by_key, &[ty, Int4], result, |a| {
+                part(element(&a[0], a[1].int()), a.ty)
+            });
+            r.scalar(by_path, &[ty, TEXTS], result, |a| {
+                part(follow(a[0].str(), a[1].elements()), a.ty)
+            });
+        }
+        for (result, name) in [
+            (ty, name("json_extract_path", "jsonb_extract_path")),
+            (
+                Text,
+                name("json_extract_path_text", "jsonb_extract_path_text"),
+            ),
+        ] {
+            r.scalar(name, &[ty, Text], result, |a| {
+                part(follow(a[0].str(), &a[1..]), a.ty)
+            })
+            .variadic();
+        }
+        r.scalar(name("json_typeof", "jsonb_typeof"), &[ty], Text, |a| {
+            Ok(Value::text(Kind::of(a[0].str()).name()))
+        });
+        r.scalar(
+            name("json_array_length", "jsonb_array_length"),
+            &[ty],
+            Int4,
+            |a| {
+                Ok(Value::Int(
+                    json::elements(expect(a, Kind::Array)?).count() as i64
+                ))
+            },
+        );
+
+        r.scalar(name("to_json", "to_jsonb"), &[Any], ty, |a| {
+            let mut out = String::new();
+            a[0].write_json(a.context.zone(), &mut out)?;
+            finish(out, a.ty)
+        });
+        for parameters in [&[][..], &[Any]] {
+            let array = r.scalar(
+                name("json_build_array", "jsonb_build_array"),
+                parameters,
+                ty,
+                |a| array(a.iter(), a.ty, a.context.zone()),
+            );
+            array.accepting_nulls().is_variadic = !parameters.is_empty();
+            let object = r.scalar(
+                name("json_build_object", "jsonb_build_object"),
+                parameters,
+                ty,
+                build_object,
+            );
+            object.accepting_nulls().is_variadic = !parameters.is_empty();
+        }
+        r.set(
+            name("json_object_keys", "jsonb_object_keys"),
+            &[ty],
+            Text,
+            |a| {
+                rows(
+                    json::members(expect(a, Kind::Object)?)
+                        .map(|(key, _)| Ok(vec![json::to_text(key)?])),
+                )
+            },
+        );
+    }
+
+    r.add(
+        "json_array_elements",
+        &[Json],
+        Json,
+        Body::Set(elements, &[("value", Json)]),
+    );
+    r.add(
+        "jsonb_array_elements",
+        &[Jsonb],
+        Jsonb,
+        Body::Set(elements, &[("value", Jsonb)]),
+    );
+    r.add(
+        "json_array_elements_text",
+        &[Json],
+        Text,
+        Body::Set(elements, &[("value", Text)]),
+    );
+    r.add(
+        "jsonb_array_elements_text",
+        &[Jsonb],
+        Text,
+        Body::Set(elements, &[("value", Text)]),
+    );
+    r.add(
+        "json_each",
+        &[Json],
+        Json,
+        Body::Set(each, &[("key", Text), ("value", Json)]),
+    );
+    r.add(
+        "jsonb_each",
+        &[Jsonb],
+        Jsonb,
+        Body::Set(each, &[("key", Text), ("value", Jsonb)]),
+    );
+    r.add(
+        "json_each_text",
+        &[Json],
+        Text,
+        Body::Set(each, &[("key", Text), ("value", Text)]),
+    );
+    r.add(
+        "jsonb_each_text",
+        &[Jsonb],
+        Text,
+        Body::Set(each, &[("key", Text), ("value", Text)]),
+    );
+
+    r.scalar("@>", &[Jsonb, Jsonb], Bool, |a| {
+        Ok(Value::Bool(json::contains(a[0].str(), a[1].str())))
+    });
+    r.scalar("<@", &[Jsonb, Jsonb], Bool, |a| {
+        Ok(Value::Bool(json::contains(a[1].str(), a[0].str())))
+    });
+    r.scalar("?", &[Jsonb, Text], Bool, |a| {
+        Ok(Value::Bool(has_key(a[0].str(), &a[1])))
+    });
+    r.scalar("?|", &[Jsonb, TEXTS], Bool, |a| {
+        Ok(Value::Bool(keys(a).any(|key| has_key(a[0].str(), key))))
+    });
+    r.scalar("?&", &[Jsonb, TEXTS], Bool, |a| {
+        Ok(Value::Bool(keys(a).all(|key| has_key(a[0].str(), key))))
+    });
+    r.reject("||", &[Jsonb, Jsonb], "Use jsonb_build_object().");
+}
+
+/// Converts a part of a JSON value to `json`, `jsonb` or text.
+fn part(part: Option<&str>, ty: Type) -> Result<Value<'static>> {
+    match (part, ty) {
+        (None, _) => Ok(Value::Null),
+        (Some(part), Json) => Ok(Value::Json(part.trim_ascii().to_owned().into())),
+        (Some(part), Jsonb) => Ok(Value::Jsonb(part.to_owned().into())),
+        (Some(part), _) => json::to_text(part),
+    }
+}
+
+fn element<'a>(value: &'a Value<'_>, index: i64) -> Option<&'a str> {
+    // PostgreSQL stores a scalar `jsonb` as an array of one element, and this operator shows it.
+    if matches!(value, Value::Jsonb(_))
+        && Kind::of(value.str()).is_scalar()
+        && matches!(index, -1 | 0)
+    {
+        return Some(value.str());
+    }
+    json::element(value.str(), index)
+}
+
+fn follow<'a>(mut json: &'a str, path: &[Value<'_>]) -> Option<&'a str> {
+    for step in path {
+        json = match Kind::of(json) {
+            _ if step.is_null() => return None,
+            Kind::Array => json::element(
+                json,
+                step.str().trim_ascii_start().parse::<i32>().ok()?.into(),
+            )?,
+            _ => json::field(json, step.str())?,
+        };
+    }
+    Some(json)
+}
+
+/// Returns the first argument, which must be of this kind.
+fn expect<'a>(arguments: &'a Arguments<'_>, kind: Kind) -> Result<&'a str> {
+    let found = Kind::of(arguments[0].str());
+    if found != kind {
+        return Err(invalid_parameter(format!(
+            "the function needs a JSON {}, but got a JSON {}",
+            kind.name(),
+            found.name()
+        )));
+    }
+    Ok(arguments[0].str())
+}
+
+fn rows(rows: impl Iterator<Item = Result<Vec<Value<'static>>>>) -> Result<RowSet> {
+    let mut collected = Vec::new();
+    for row in rows {
+        Value::check_size(collected.len() * size_of::<Value<'_>>())?;
+        collected.push(row?);
+    }
+    Ok(Box::new(collected.into_iter()))
+}
+
+fn elements(arguments: &Arguments<'_>) -> Result<RowSet> {
+    let elements = json::elements(expect(arguments, Kind::Array)?);
+    rows(elements.map(|element| Ok(vec![part(Some(element), arguments.ty)?])))
+}
+
+fn each(arguments: &Arguments<'_>) -> Result<RowSet> {
+    let members = json::members(expect(arguments, Kind::Object)?);
+    rows(
+        members.map(|(key, value)| Ok(vec![json::to_text(key)?, part(Some(value), arguments.ty)?])),
+    )
+}
+
+fn keys<'a>(arguments: &'a Arguments<'_>) -> impl Iterator<Item = &'a Value<'static>> + use<'a> {
+    arguments[1].elements().iter().filter(|key| !key.is_null())
+}
+
+fn has_key(jsonb: &str, key: &Value<'_>) -> bool {
+    let mut quoted = String::new();
+    json::quote(key.str(), &mut quoted);
+    jsonb == quoted
+        || json::members(jsonb).any(|(key, _)| key == quoted)
+        || json::elements(jsonb).any(|element| element == quoted)
+}
+
+fn finish(json: String, ty: Type) -> Result<Value<'static>> {
+    if ty == Jsonb {
+        json::normalize(&json)
+    } else {
+        Ok(Value::Json(json.into()))
+    }
+}
+
+/// Builds an array of type `json` or `jsonb`.
+pub(crate) fn array<'a, 'b: 'a>(
+    values: impl Iterator<Item = &'a Value<'b>>,
+    ty: Type,
+    zone: Zone,
+) -> Result<Value<'static>> {
+    let mut out = String::from("[");
+    for (index, value) in values.enumerate() {
+        out.push_str(if index > 0 { ", " } else { "" });
+        value.write_json(zone, &mut out)?;
+    }
+    out.push(']');
+    finish(out, ty)
+}
+
+/// Builds an object from rows that start with a key and a value. `padding` follows the opening
+/// brace and precedes the closing one.
+pub(crate) fn object<'a, 'b: 'a>(
+    pairs: impl Iterator<Item = &'a [Value<'b>]>,
+    padding: &str,
+    ty: Type,
+    zone: Zone,
+) -> Result<Value<'static>> {
+    let mut out = format!("{{{padding}");
+    for (index, pair) in pairs.enumerate() {
+        out.push_str(if index > 0 { ", " } else { "" });
+        let mut key = String::new();
+        match &pair[0] {
+            Value::Null => {
+                return Err(Error::new(
+                    code::NULL_NOT_ALLOWED,
+                    "the key of a JSON object must not be null",
+                ));
+            }
+            Value::Json(_) | Value::Jsonb(_) | Value::Array(_) | Value::Float(_) => {
+                return Err(invalid_parameter(
+                    "the key of a JSON object must not be JSON, an array or a float",
+                ));
+            }
+            scalar => scalar.write_json(zone, &mut key)?,
+        }
+        if key.starts_with('"') {
+            out.push_str(&key)
+        } else {
+            json::quote(&key, &mut out)
+        }
+        out.push_str(" : ");
+        pair[1].write_json(zone, &mut out)?;
+    }
+    out.push_str(padding);
+    out.push('}');
+    finish(out, ty)
+}
+
+fn build_object(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    if !arguments.len().is_multiple_of(2) {
+        return Err(invalid_parameter(
+            "argument list must have even number of elements",
+        ));
+    }
+    object(
+        arguments.chunks(2),
+        "",
+        arguments.ty,
+        arguments.context.zone(),
+    )
+}

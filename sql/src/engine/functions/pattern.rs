@@ -1,0 +1,481 @@
+//! `LIKE` and POSIX regular expressions.
+//!
+//! A regular expression is translated for the `regex-automata` library, construct by construct, and
+//! rejected if it has any other construct. The library prefers the first alternative, whereas
+//! PostgreSQL prefers the longest. So the end of a match comes from a second search for the longest
+//! one, and groups are reported only for patterns where both rules agree.
+
+use std::cell::RefCell;
+use std::fmt::Write as _;
+use std::iter::Peekable;
+use std::ops::Range;
+use std::rc::Rc;
+use std::str::Chars;
+
+use regex_automata::meta::Regex;
+use regex_automata::{Anchored, Input, MatchKind};
+
+use super::{Arguments, Registry};
+use crate::engine::error::{Error, Result, code, excerpt};
+use crate::engine::types::Type::{self, Bool, Text};
+use crate::engine::types::Value;
+
+/// The number of compiled expressions that each thread keeps.
+const CACHED_MAX: usize = 16;
+/// The characters of `\s` in the collation `C`.
+const SPACE: &str = r"\t-\r ";
+
+pub(super) fn register(r: &mut Registry) {
+    r.scalar("~~", &[Text, Text], Bool, |a| {
+        like(a[0].str(), a[1].str(), false).map(Value::Bool)
+    });
+    r.scalar("~~*", &[Text, Text], Bool, |a| {
+        like(a[0].str(), a[1].str(), true).map(Value::Bool)
+    });
+    r.scalar("!~~", &[Text, Text], Bool, |a| {
+        Ok(Value::Bool(!like(a[0].str(), a[1].str(), false)?))
+    });
+    r.scalar("!~~*", &[Text, Text], Bool, |a| {
+        Ok(Value::Bool(!like(a[0].str(), a[1].str(), true)?))
+    });
+    r.scalar("like_escape", &[Text, Text], Text, like_escape);
+
+    r.scalar("~", &[Text, Text], Bool, |a| {
+        is_match(a, false).map(Value::Bool)
+    });
+    r.scalar("~*", &[Text, Text], Bool, |a| {
+        is_match(a, true).map(Value::Bool)
+    });
+    r.scalar("!~", &[Text, Text], Bool, |a| {
+        Ok(Value::Bool(!is_match(a, false)?))
+    });
+    r.scalar("!~*", &[Text, Text], Bool, |a| {
+        Ok(Value::Bool(!is_match(a, true)?))
+    });
+    r.scalar("substring", &[Text, Text], Text, |a| {
+        match first_match(a)? {
+            Value::Null => Ok(Value::Null),
+            groups => Ok(groups.elements()[0].clone()),
+        }
+    });
+    r.scalar(
+        "regexp_match",
+        &[Text, Text],
+        Type::Array(&Text),
+        first_match,
+    );
+    r.scalar(
+        "regexp_match",
+        &[Text, Text, Text],
+        Type::Array(&Text),
+        first_match,
+    );
+    r.scalar("regexp_replace", &[Text, Text, Text], Text, replace);
+    r.scalar("regexp_replace", &[Text, Text, Text, Text], Text, replace);
+}
+
+/// Returns the text that every match of a `LIKE` pattern starts with, and the rest of the pattern.
+pub(crate) fn like_prefix(pattern: &str) -> (String, &str) {
+    let mut prefix = String::new();
+    let mut characters = pattern.chars();
+    loop {
+        let rest = characters.as_str();
+        let literal = match characters.next() {
+            Some('%' | '_') => None,
+            Some('\\') => characters.next(),
+            other => other,
+        };
+        match literal {
+            Some(literal) => prefix.push(literal),
+            None => return (prefix, rest),
+        }
+    }
+}
+
+fn like(text: &str, pattern: &str, ignores_case: bool) -> Result<bool> {
+    let mut text = text.chars();
+    let mut pattern = pattern.chars();
+    // After a mismatch, the latest `%` takes one more character. Earlier ones need no retry.
+    let mut retry: Option<(Chars<'_>, Chars<'_>)> = None;
+    loop {
+        let matches = match pattern.next() {
+            None if text.as_str().is_empty() => return Ok(true),
+            None => false,
+            Some('%') if pattern.as_str().is_empty() => return Ok(true),
+            Some('%') => {
+                retry = Some((text.clone(), pattern.clone()));
+                true
+            }
+            Some('_') => text.next().is_some(),
+            Some(mut wanted) => {
+                if wanted == '\\' {
+                    let message = "LIKE pattern must not end with escape character";
+                    wanted = pattern
+                        .next()
+                        .ok_or_else(|| Error::new(code::INVALID_ESCAPE, message))?;
+                }
+                text.next().is_some_and(|next| {
+                    next == wanted || (ignores_case && next.eq_ignore_ascii_case(&wanted))
+                })
+            }
+        };
+        if !matches {
+            let Some((retry_text, retry_pattern)) = &mut retry else {
+                return Ok(false);
+            };
+            if retry_text.next().is_none() {
+                return Ok(false);
+            }
+            text = retry_text.clone();
+            pattern = retry_pattern.clone();
+        }
+    }
+}
+
+/// Converts a pattern with another escape character, or none, to one with the backslash.
+fn like_escape(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let mut escapes = arguments[1].str().chars();
+    let escape = escapes.next();
+    if escapes.next().is_some() {
+        return Err(Error::new(code::INVALID_ESCAPE, "invalid escape string"));
+    }
+    let mut converted = String::new();
+    let mut characters = arguments[0].str().chars();
+    while let Some(character) = characters.next() {
+        if Some(character) == escape {
+            converted.push('\\');
+            converted.extend(characters.next());
+        } else if character == '\\' {
+            converted.push_str("\\\\");
+        } else {
+            converted.push(character);
+        }
+    }
+    Ok(Value::text(converted))
+}
+
+/// A compiled regular expression.
+struct Pattern {
+    source: String,
+    ignores_case: bool,
+    first: Regex,
+    longest: Regex,
+    /// True if it has a non-greedy quantifier, which changes the length that PostgreSQL prefers.
+    is_lazy: bool,
+    /// True if it has an alternative or a repeated group, so that groups might match differently.
+    has_choices: bool,
+}
+
+impl Pattern {
+    fn get(source: &str, ignores_case: bool) -> Result<Rc<Pattern>> {
+        thread_local! {
+            static CACHE: RefCell<Vec<Rc<Pattern>>> = const { RefCell::new(Vec::new()) };
+        }
+        CACHE.with_borrow_mut(|cache| {
+            if let Some(cached) = cache
+                .iter()
+                .find(|cached| cached.source == source && cached.ignores_case == ignores_case)
+            {
+                return Ok(Rc::clone(cached));
+            }
+            let pattern = Rc::new(Pattern::compile(source, ignores_case).ok_or_else(|| {
+                let message = format!(
+                    "invalid or unsupported regular expression: \"{}\"",
+                    excerpt(source)
+                );
+                Error::new(code::INVALID_REGULAR_EXPRESSION, message).with_hint(
+                    "Back references, lookaround and embedded options are not supported.",
+                )
+            })?);
+            cache.truncate(CACHED_MAX - 1);
+            cache.insert(0, Rc::clone(&pattern));
+            Ok(pattern)
+        })
+    }
+
+    fn compile(source: &str, ignores_case: bool) -> Option<Pattern> {
+        let mut out = String::from("(?s)");
+        let mut is_lazy = false;
+        let mut has_choices = false;
+        let mut can_repeat = false;
+        let mut characters = source.chars().peekable();
+
+        while let Some(character) = characters.next() {
+            let follows_atom = std::mem::replace(&mut can_repeat, true);
+            match character {
+                '*' | '+' | '?' | '{' => {
+                    if !follows_atom {
+                        return None;
+                    }
+                    has_choices |= out.ends_with(')');
+                    out.push(character);
+                    if character == '{' {
+                        translate_bounds(&mut characters, &mut out)?;
+                    }
+                    is_lazy |= characters.next_if_eq(&'?').is_some();
+                    can_repeat = false;
+                }
+                '(' | '|' | '^' | '$' => {
+                    out.push(character);
+                    has_choices |= character == '|';
+                    if character == '(' && characters.next_if_eq(&'?').is_some() {
+                        characters.next_if_eq(&':')?;
+                        out.push_str("?:");
+                    }
+                    can_repeat = false;
+                }
+                ')' | '.' => out.push(character),
+                '[' => translate_class(&mut characters, ignores_case, &mut out)?,
+                '\\' if characters.next_if_eq(&'y').is_some() => {
+                    out.push_str(r"(?-u:\b)");
+                    can_repeat = false;
+                }
+                _ => {
+                    out.push('[');
+                    if let Some(literal) = translate_member(character, &mut characters, &mut out)? {
+                        write_range(literal, literal, ignores_case, &mut out);
+                    }
+                    out.push(']');
+                }
+            }
+        }
+
+        let longest = Regex::builder()
+            .configure(Regex::config().match_kind(MatchKind::All))
+            .build(&out);
+        Some(Pattern {
+            source: source.to_owned(),
+            ignores_case,
+            first: Regex::new(&out).ok()?,
+            longest: longest.ok()?,
+            is_lazy,
+            has_choices,
+        })
+    }
+
+    /// Returns the longest of the matches that start first, at or after an offset.
+    fn find(&self, text: &str, offset: usize) -> Result<Option<Range<usize>>> {
+        if self.is_lazy {
+            return Err(Error::unsupported(
+                "extracting or replacing with a non-greedy quantifier",
+            ));
+        }
+        let Some(first) = self.first.search(&Input::new(text).range(offset..)) else {
+            return Ok(None);
+        };
+        let longest = self.longest.search_half(
+            &Input::new(text)
+                .range(first.start()..)
+                .anchored(Anchored::Yes),
+        );
+        Ok(longest.map(|end| first.start()..end.offset()))
+    }
+
+    /// Returns the text of a group within a match. Group 0 is the match.
+    fn group<'a>(
+        &self,
+        text: &'a str,
+        found: &Range<usize>,
+        group: usize,
+    ) -> Result<Option<&'a str>> {
+        if group == 0 {
+            return Ok(Some(&text[found.clone()]));
+        }
+        let mut captures = self.first.create_captures();
+        self.first.search_captures(
+            &Input::new(text)
+                .range(found.clone())
+                .anchored(Anchored::Yes),
+            &mut captures,
+        );
+        if self.has_choices
+            || captures.get_match().map(|whole| whole.range()).as_ref() != Some(found)
+        {
+            return Err(Error::unsupported(
+                "extracting a group from a pattern with alternatives or repeated groups",
+            ));
+        }
+        Ok(captures.get_group(group).map(|span| &text[span.range()]))
+    }
+}
+
+/// Translates the rest of `{m}`, `{m,}` or `{m,n}`.
+fn translate_bounds(characters: &mut Peekable<Chars<'_>>, out: &mut String) -> Option<()> {
+    let mut bounds = String::new();
+    while let Some(next) = characters.next_if(|next| matches!(next, '0'..='9' | ',')) {
+        bounds.push(next);
+    }
+    characters.next_if_eq(&'}')?;
+    for bound in bounds.strip_suffix(',').unwrap_or(&bounds).split(',') {
+        bound.parse::<u8>().ok()?;
+    }
+    write!(out, "{bounds}}}").ok()
+}
+
+/// Translates the rest of a bracket expression.
+fn translate_class(
+    characters: &mut Peekable<Chars<'_>>,
+    ignores_case: bool,
+    out: &mut String,
+) -> Option<()> {
+    out.push('[');
+    out.extend(characters.next_if_eq(&'^'));
+    let mut is_first = true;
+    loop {
+        let character = characters.next()?;
+        if character == ']' && !is_first {
+            out.push(']');
+            return Some(());
+        }
+        if character == '-' && !is_first && characters.peek() != Some(&']') {
+            return None;
+        }
+        is_first = false;
+
+        if character == '['
+            && characters
+                .peek()
+                .is_some_and(|next| matches!(next, ':' | '.' | '='))
+        {
+            let name: String = characters
+                .by_ref()
+                .take_while(|next| *next != ']')
+                .collect();
+            let name = match name.as_str() {
+                ":upper:" | ":lower:" if ignores_case => ":alpha:",
+                ":alnum:" | ":alpha:" | ":digit:" | ":lower:" | ":punct:" | ":space:"
+                | ":upper:" | ":xdigit:" => &name,
+                _ => return None,
+            };
+            let _ = write!(out, "[{name}]");
+        } else if let Some(start) = translate_member(character, characters, out)? {
+            let mut ahead = characters.clone();
+            let end = match (ahead.next(), ahead.next()) {
+                (Some('-'), Some('\\' | '[')) => return None,
+                (Some('-'), Some(end)) if end != ']' => characters.nth(1)?,
+                _ => start,
+            };
+            write_range(start, end, ignores_case, out);
+        }
+    }
+}
+
+/// Reads a character or an escape. Writes a class such as `\d`, or returns the literal character.
+fn translate_member(
+    character: char,
+    characters: &mut Peekable<Chars<'_>>,
+    out: &mut String,
+) -> Option<Option<char>> {
+    if character != '\\' {
+        return Some(Some(character));
+    }
+    let escaped = characters.next()?;
+    let class = match escaped {
+        'd' | 'D' => "0-9",
+        'w' | 'W' => "0-9A-Za-z_",
+        's' | 'S' => SPACE,
+        'n' => return Some(Some('\n')),
+        'r' => return Some(Some('\r')),
+        't' => return Some(Some('\t')),
+        _ if escaped.is_alphanumeric() => return None,
+        _ => return Some(Some(escaped)),
+    };
+    let negation = if escaped.is_ascii_uppercase() {
+        "^"
+    } else {
+        ""
+    };
+    let _ = write!(out, "[{negation}{class}]");
+    Some(None)
+}
+
+fn write_range(start: char, end: char, ignores_case: bool, out: &mut String) {
+    let _ = write!(
+        out,
+        r"\x{{{:x}}}-\x{{{:x}}}",
+        u32::from(start),
+        u32::from(end)
+    );
+    if ignores_case {
+        for letter in (start..=end.min('z')).filter(char::is_ascii_alphabetic) {
+            out.extend([letter.to_ascii_lowercase(), letter.to_ascii_uppercase()]);
+        }
+    }
+}
+
+fn is_match(arguments: &Arguments<'_>, ignores_case: bool) -> Result<bool> {
+    Ok(Pattern::get(arguments[1].str(), ignores_case)?
+        .first
+        .is_match(arguments[0].str()))
+}
+
+fn flags<'a>(flags: Option<&'a Value<'_>>, supported: &str) -> Result<&'a str> {
+    let flags = flags.map_or("", Value::str);
+    match flags.chars().find(|flag| !supported.contains(*flag)) {
+        Some(flag) => Err(Error::unsupported(format!(
+            "the regular expression option \"{flag}\""
+        ))),
+        None => Ok(flags),
+    }
+}
+
+/// Returns an array of the groups of the first match, or of the match if the pattern has none.
+fn first_match(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let text = arguments[0].str();
+    let pattern = Pattern::get(
+        arguments[1].str(),
+        flags(arguments.get(2), "i")?.contains('i'),
+    )?;
+    let Some(found) = pattern.find(text, 0)? else {
+        return Ok(Value::Null);
+    };
+    let count = pattern.first.captures_len();
+    let mut groups = Vec::new();
+    for group in usize::from(count > 1)..count {
+        let matched = pattern.group(text, &found, group)?;
+        groups.push(matched.map_or(Value::Null, |matched| Value::text(matched.to_owned())));
+    }
+    Ok(Value::Array(groups.into()))
+}
+
+fn replace(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let text = arguments[0].str();
+    let flags = flags(arguments.get(3), "gi")?;
+    let pattern = Pattern::get(arguments[1].str(), flags.contains('i'))?;
+
+    let mut out = String::new();
+    let mut copied = 0;
+    let mut offset = 0;
+    while offset <= text.len() {
+        let Some(found) = pattern.find(text, offset)? else {
+            break;
+        };
+        out.push_str(&text[copied..found.start]);
+        let mut replacement = arguments[2].str().chars().peekable();
+        while let Some(character) = replacement.next() {
+            let escaped = replacement
+                .next_if(|next| character == '\\' && matches!(next, '1'..='9' | '&' | '\\'));
+            match escaped {
+                None | Some('\\') => out.push(character),
+                Some(group) => {
+                    let group = group.to_digit(10).unwrap_or(0) as usize;
+                    out.push_str(pattern.group(text, &found, group)?.unwrap_or_default());
+                }
+            }
+            Value::check_size(out.len())?;
+        }
+        copied = found.end;
+        if !flags.contains('g') {
+            break;
+        }
+        // After an empty match the search continues at the next character.
+        let skipped = if found.is_empty() {
+            text[found.end..].chars().next().map_or(1, char::len_utf8)
+        } else {
+            0
+        };
+        offset = found.end + skipped;
+    }
+    out.push_str(&text[copied..]);
+    Ok(Value::text(out))
+}
