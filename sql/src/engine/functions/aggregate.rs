@@ -1,0 +1,534 @@
+//! Aggregate functions.
+//!
+//! Counts, sums and extremes keep one running value. All others, and all calls with `DISTINCT` or
+//! `ORDER BY`, keep their input rows until the end.
+
+use std::cmp::Ordering;
+use std::collections::HashSet;
+
+use super::{Body, Registry, json, math};
+use crate::engine::error::{Error, Result, code};
+use crate::engine::plan::Direction;
+use crate::engine::types::Type::{
+    self, Any, AnyArray, Bool, Float8, Int2, Int4, Int8, Json, Jsonb, Text,
+};
+use crate::engine::types::{Numeric, Value, Zone, cast};
+
+/// The algorithm of an aggregate function.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fold {
+    Count,
+    Sum,
+    Average,
+    /// Keeps the value that compares like this with all others.
+    Extreme(Ordering),
+    /// The first value, even if it is NULL.
+    First,
+    /// Like `First`, but a second row is an error.
+    Only,
+    Spread {
+        is_sample: bool,
+        is_root: bool,
+    },
+    Strings,
+    Array,
+    JsonArray,
+    JsonObject,
+    /// The arguments of these are the sorted value and, for percentiles, the fraction.
+    PercentileContinuous,
+    PercentileDiscrete,
+    Mode,
+}
+
+pub(super) fn register(r: &mut Registry) {
+    let mut add = |name, parameters: &[Type], result, fold| {
+        r.add(name, parameters, result, Body::Aggregate(fold));
+    };
+    let numeric = Type::Numeric;
+
+    add("count", &[Any], Int8, Fold::Count);
+    for (ty, sum, exact) in [
+        (Int2, Int8, numeric),
+        (Int4, Int8, numeric),
+        (Int8, numeric, numeric),
+        (numeric, numeric, numeric),
+        (Float8, Float8, Float8),
+    ] {
+        add("sum", &[ty], sum, Fold::Sum);
+        add("avg", &[ty], exact, Fold::Average);
+        for (name, is_sample, is_root) in [
+            ("variance", true, false),
+            ("var_samp", true, false),
+            ("var_pop", false, false),
+            ("stddev", true, true),
+            ("stddev_samp", true, true),
+            ("stddev_pop", false, true),
+        ] {
+            add(name, &[ty], exact, Fold::Spread { is_sample, is_root });
+        }
+    }
+    add("sum", &[Type::Interval], Type::Interval, Fold::Sum);
+    add("avg", &[Type::Interval], Type::Interval, Fold::Average);
+
+    let times = [
+        Type::Date,
+        Type::Time,
+        Type::Timestamp,
+        Type::Timestamptz,
+        Type::Interval,
+    ];
+    for ty in [Int2, Int4, Int8, numeric, Float8, Text]
+        .into_iter()
+        .chain(times)
+    {
+        add("min", &[ty], ty, Fold::Extreme(Ordering::Less));
+        add("max", &[ty], ty, Fold::Extreme(Ordering::Greater));
+    }
+    add("bool_and", &[Bool], Bool, Fold::Extreme(Ordering::Less));
+    add("every", &[Bool], Bool, Fold::Extreme(Ordering::Less));
+    add("bool_or", &[Bool], Bool, Fold::Extreme(Ordering::Greater));
+
+    add("string_agg", &[Text, Text], Text, Fold::Strings);
+    add("array_agg", &[Any], AnyArray, Fold::Array);
+    add("json_agg", &[Any], Json, Fold::JsonArray);
+    add("jsonb_agg", &[Any], Jsonb, Fold::JsonArray);
+    add("json_object_agg", &[Any, Any], Json, Fold::JsonObject);
+    add("jsonb_object_agg", &[Any, Any], Jsonb, Fold::JsonObject);
+
+    for ty in [Float8, Type::Interval] {
+        add(
+            "percentile_cont",
+            &[ty, Float8],
+            ty,
+            Fold::PercentileContinuous,
+        );
+    }
+    add(
+        "percentile_disc",
+        &[Any, Float8],
+        Any,
+        Fold::PercentileDiscrete,
+    );
+    add("mode", &[Any], Any, Fold::Mode);
+}
+
+impl Fold {
+    /// True if it is called with `WITHIN GROUP`.
+    pub(crate) fn is_ordered_set(self) -> bool {
+        matches!(
+            self,
+            Fold::PercentileContinuous | Fold::PercentileDiscrete | Fold::Mode
+        )
+    }
+
+    fn keeps_nulls(self) -> bool {
+        matches!(
+            self,
+            Fold::First | Fold::Only | Fold::Array | Fold::JsonArray | Fold::JsonObject
+        )
+    }
+
+    fn has_running_value(self) -> bool {
+        matches!(
+            self,
+            Fold::Count | Fold::Sum | Fold::Average | Fold::Extreme(_) | Fold::First | Fold::Only
+        )
+    }
+}
+
+/// One use of an aggregate function. Its input rows have the arguments, then the sort keys.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Aggregate {
+    pub(crate) name: &'static str,
+    pub(crate) fold: Fold,
+    pub(crate) is_distinct: bool,
+    pub(crate) order: Vec<Direction>,
+    /// The types of an input row.
+    pub(crate) inputs: Vec<Type>,
+    pub(crate) result: Type,
+}
+
+impl Aggregate {
+    fn keeps_rows(&self) -> bool {
+        self.is_distinct || !self.order.is_empty() || !self.fold.has_running_value()
+    }
+
+    fn argument_count(&self) -> usize {
+        self.inputs.len() - self.order.len()
+    }
+}
+
+/// The state of an aggregate for one group.
+#[derive(Debug, Default)]
+pub(crate) struct Accumulator {
+    /// The number of rows in the running value.
+    count: i64,
+    /// The running value as one row, or all input rows.
+    rows: Vec<Vec<Value<'static>>>,
+    /// The keys of the rows, for `DISTINCT`.
+    seen: HashSet<Vec<u8>>,
+    bytes: usize,
+}
+
+impl Accumulator {
+    pub(crate) fn size(&self) -> usize {
+        let running = if self.count > 0 {
+            self.rows[0][0].size()
+        } else {
+            0
+        };
+        size_of::<Self>() + self.bytes + running
+    }
+
+    pub(crate) fn add(&mut self, aggregate: &Aggregate, row: &[Value<'_>]) -> Result<()> {
+        if row[0].is_null() && !aggregate.fold.keeps_nulls() {
+            return Ok(());
+        }
+        if !aggregate.keeps_rows() {
+            return self.combine(aggregate.fold, &row[0], 1);
+        }
+        if aggregate.is_distinct {
+            let key = row_key(&row[..aggregate.argument_count()]);
+            let key_bytes = size_of::<Vec<u8>>() + key.len();
+            if !self.seen.insert(key) {
+                return Ok(());
+            }
+            self.bytes += key_bytes;
+        }
+        self.bytes += size_of::<Vec<Value<'_>>>() + row.iter().map(Value::size).sum::<usize>();
+        self.rows.push(row.iter().map(Value::to_static).collect());
+        Ok(())
+    }
+
+    /// Adds a value that stands for a number of rows to the running value.
+    fn combine(&mut self, fold: Fold, value: &Value<'_>, count: i64) -> Result<()> {
+        self.count += count;
+        let Some(row) = self.rows.first_mut() else {
+            self.rows.push(vec![if fold == Fold::Count {
+                Value::Null
+            } else {
+                value.to_static()
+            }]);
+            return Ok(());
+        };
+        match fold {
+            Fold::Sum | Fold::Average => row[0] = add(&row[0], value)?,
+            // Of equal values such as 1.0 and 1.00, PostgreSQL keeps the later one.
+            Fold::Extreme(wanted) if row[0].compare(value) != wanted => row[0] = value.to_static(),
+            Fold::Only => {
+                let message = "more than one row returned by a subquery used as an expression";
+                return Err(Error::new(code::CARDINALITY_VIOLATION, message));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Serializes the state, so that it can be spilled to a file.
+    pub(crate) fn save(&self) -> Result<String> {
+        let mut rows = Vec::new();
+        for row in &self.rows {
+            let texts = row.iter().map(|value| match value {
+                Value::Null => Ok(None),
+                _ => value.to_text(Zone::default()).map(Some),
+            });
+            rows.push(texts.collect::<Result<Vec<_>>>()?);
+        }
+        serde_json::to_string(&(self.count, rows)).map_err(Error::internal)
+    }
+
+    /// Adds a state that was saved.
+    pub(crate) fn merge(&mut self, aggregate: &Aggregate, saved: &str) -> Result<()> {
+        let (count, rows): (i64, Vec<Vec<Option<String>>>) =
+            serde_json::from_str(saved).map_err(Error::internal)?;
+        let is_running_sum = count > 0 && matches!(aggregate.fold, Fold::Sum | Fold::Average);
+        for texts in rows {
+            let mut row = Vec::new();
+            for (text, ty) in texts.iter().zip(&aggregate.inputs) {
+                let ty = if is_running_sum && ty.is_integer() {
+                    Type::Numeric
+                } else {
+                    *ty
+                };
+                row.push(match text {
+                    Some(text) => cast::parse(text, ty, Zone::default())?,
+                    None => Value::Null,
+                });
+            }
+            if count > 0 {
+                self.combine(aggregate.fold, &row[0], count)?;
+            } else {
+                self.add(aggregate, &row)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the result for the rows so far.
+    pub(crate) fn result(&self, aggregate: &Aggregate, zone: Zone) -> Result<Value<'static>> {
+        if !aggregate.keeps_rows() {
+            return self.running_result(aggregate);
+        }
+
+        // PostgreSQL finds distinct values by sorting, and so returns them sorted.
+        let arguments = aggregate.argument_count();
+        let mut rows: Vec<&[Value<'static>]> = self.rows.iter().map(Vec::as_slice).collect();
+        if aggregate.is_distinct {
+            rows.sort_by_cached_key(|row| row_key(&row[..arguments]));
+        }
+        rows.sort_by(|left, right| {
+            Direction::compare_rows(&aggregate.order, &left[arguments..], &right[arguments..])
+        });
+
+        if !aggregate.fold.has_running_value() {
+            return if rows.is_empty() {
+                Ok(Value::Null)
+            } else {
+                fold_rows(aggregate, &rows, zone)
+            };
+        }
+        let mut running = Accumulator::default();
+        for row in rows {
+            running.combine(aggregate.fold, &row[0], 1)?;
+        }
+        running.running_result(aggregate)
+    }
+
+    fn running_result(&self, aggregate: &Aggregate) -> Result<Value<'static>> {
+        let value = self.rows.first().map_or(Value::Null, |row| row[0].clone());
+        Ok(match (aggregate.fold, value) {
+            (Fold::Count, _) => Value::Int(self.count),
+            (_, Value::Null) => Value::Null,
+            (Fold::Sum, sum) => cast::apply(sum, aggregate.result, Zone::default())?,
+            (Fold::Average, Value::Float(sum)) => Value::Float(sum / self.count as f64),
+            (Fold::Average, Value::Interval(sum)) => {
+                Value::Interval(sum.scale(|field| field / self.count as f64)?)
+            }
+            (Fold::Average, sum) => Value::Numeric(to_numeric(&sum).divide(&self.count.into())?),
+            (_, value) => value,
+        })
+    }
+}
+
+fn row_key(row: &[Value<'_>]) -> Vec<u8> {
+    let mut key = Vec::new();
+    for value in row {
+        value.write_key(&mut key);
+    }
+    key
+}
+
+fn to_numeric(number: &Value<'_>) -> Numeric {
+    match number {
+        Value::Int(number) => Numeric::from(*number),
+        other => other.numeric().clone(),
+    }
+}
+
+/// Adds two values. A sum of integers continues as a numeric when it overflows.
+fn add(left: &Value<'_>, right: &Value<'_>) -> Result<Value<'static>> {
+    match (left, right) {
+        (Value::Int(left), Value::Int(right)) if left.checked_add(*right).is_some() => {
+            Ok(Value::Int(left + right))
+        }
+        (Value::Float(_), _) => {
+            math::finite(&[left.view(), right.view()], left.float() + right.float())
+        }
+        (Value::Interval(left), _) => left.add(right.interval()).map(Value::Interval),
+        _ => to_numeric(left).add(&to_numeric(right)).map(Value::Numeric),
+    }
+}
+
+/// Computes a function that needs all rows. There is at least one, and they are sorted.
+fn fold_rows(
+    aggregate: &Aggregate,
+    rows: &[&[Value<'static>]],
+    zone: Zone,
+) -> Result<Value<'static>> {
+    let values = rows.iter().map(|row| &row[0]);
+    match aggregate.fold {
+        Fold::Array => {
+            Value::check_size(values.clone().map(Value::size).sum())?;
+            Ok(Value::Array(values.cloned().collect()))
+        }
+        Fold::JsonArray => json::array(values, aggregate.result, zone),
+        Fold::JsonObject => json::object(rows.iter().copied(), " ", aggregate.result, zone),
+        Fold::Strings => {
+            let mut joined = String::new();
+            for (index, row) in rows.iter().enumerate() {
+                joined.push_str(if index == 0 || row[1].is_null() {
+                    ""
+                } else {
+                    row[1].str()
+                });
+                joined.push_str(row[0].str());
+                Value::check_size(joined.len())?;
+            }
+            Ok(Value::text(joined))
+        }
+        Fold::Spread {
+            is_sample: true, ..
+        } if rows.len() == 1 => Ok(Value::Null),
+        Fold::Spread { is_sample, is_root } if aggregate.result == Float8 => {
+            let variance = squared_deviations(values.map(Value::float))
+                / (rows.len() - usize::from(is_sample)) as f64;
+            if variance.is_infinite() {
+                return Err(Error::new(
+                    code::OUT_OF_RANGE,
+                    "value out of range: overflow",
+                ));
+            }
+            Ok(Value::Float(if is_root {
+                variance.sqrt()
+            } else {
+                variance
+            }))
+        }
+        Fold::Spread { is_sample, is_root } => {
+            let variance = exact_variance(values.map(to_numeric), is_sample)?;
+            Ok(Value::Numeric(if is_root {
+                variance.sqrt_keeping_scale()?
+            } else {
+                variance
+            }))
+        }
+        Fold::Mode => {
+            // Of several longest runs, the first one wins.
+            let runs = rows.chunk_by(|left, right| left[0].compare(&right[0]).is_eq());
+            Ok(runs
+                .rev()
+                .max_by_key(|run| run.len())
+                .map_or(Value::Null, |run| run[0][0].clone()))
+        }
+        _ => percentile(aggregate.fold, rows),
+    }
+}
+
+/// The algorithm of Youngs and Cramer, which PostgreSQL uses too.
+fn squared_deviations(values: impl Iterator<Item = f64>) -> f64 {
+    let mut count = 0.0;
+    let mut sum = 0.0;
+    let mut squares = 0.0;
+    for value in values {
+        if !value.is_finite() {
+            return f64::NAN;
+        }
+        count += 1.0;
+        sum += value;
+        if count > 1.0 {
+            let deviation = value * count - sum;
+            squares += deviation * deviation / (count * (count - 1.0));
+        }
+    }
+    squares
+}
+
+fn exact_variance(
+    values: impl ExactSizeIterator<Item = Numeric>,
+    is_sample: bool,
+) -> Result<Numeric> {
+    let count = values.len() as i64;
+    let mut sum = Numeric::from(0);
+    let mut squares = Numeric::from(0);
+    for value in values {
+        sum = sum.add(&value)?;
+        squares = squares.add(&value.multiply(&value)?)?;
+    }
+    let numerator = squares
+        .multiply(&count.into())?
+        .subtract(&sum.multiply(&sum)?)?;
+    if numerator.signum() == 0 {
+        return Ok(Numeric::from(0));
+    }
+    numerator.divide(&Numeric::from(count * (count - i64::from(is_sample))))
+}
+
+fn percentile(fold: Fold, rows: &[&[Value<'static>]]) -> Result<Value<'static>> {
+    if rows[0][1].is_null() {
+        return Ok(Value::Null);
+    }
+    let fraction = rows[0][1].float();
+    if !(0.0..=1.0).contains(&fraction) {
+        return Err(Error::new(
+            code::OUT_OF_RANGE,
+            format!("percentile value {fraction} is not between 0 and 1"),
+        ));
+    }
+    if fold == Fold::PercentileDiscrete {
+        let rank = (fraction * rows.len() as f64).ceil() as usize;
+        return Ok(rows[rank.saturating_sub(1)][0].clone());
+    }
+
+    let place = fraction * (rows.len() - 1) as f64;
+    let below = &rows[place.floor() as usize][0];
+    let above = &rows[place.ceil() as usize][0];
+    match below {
+        _ if place.fract() == 0.0 => Ok(below.clone()),
+        Value::Interval(below) => {
+            let part = above
+                .interval()
+                .add(below.negate()?)?
+                .scale(|field| field * place.fract())?;
+            part.add(*below).map(Value::Interval)
+        }
+        _ => Ok(Value::Float(
+            below.float() + place.fract() * (above.float() - below.float()),
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_spilled_state_gives_the_same_result() -> Result<()> {
+        let values = [
+            Value::Int(i64::MAX),
+            Value::Null,
+            Value::Int(7),
+            Value::Int(i64::MAX),
+            Value::Int(-2),
+        ];
+        let cases = [
+            (Fold::Count, false, Int8, "4"),
+            (Fold::Count, true, Int8, "3"),
+            (Fold::Sum, false, Type::Numeric, "18446744073709551619"),
+            (Fold::Average, false, Type::Numeric, "4611686018427387905"),
+            (Fold::Extreme(Ordering::Less), false, Int8, "-2"),
+            (
+                Fold::Array,
+                true,
+                Type::Array(&Int8),
+                "{-2,7,9223372036854775807,NULL}",
+            ),
+        ];
+        for (fold, is_distinct, result, expected) in cases {
+            let aggregate = Aggregate {
+                name: "",
+                fold,
+                is_distinct,
+                order: Vec::new(),
+                inputs: vec![Int8],
+                result,
+            };
+            for split in 0..=values.len() {
+                let mut merged = Accumulator::default();
+                for part in [&values[..split], &values[split..]] {
+                    let mut accumulator = Accumulator::default();
+                    for value in part {
+                        accumulator.add(&aggregate, std::slice::from_ref(value))?;
+                    }
+                    merged.merge(&aggregate, &accumulator.save()?)?;
+                }
+                let zone = Zone::default();
+                assert_eq!(
+                    merged.result(&aggregate, zone)?.to_text(zone)?,
+                    expected,
+                    "{fold:?} at {split}"
+                );
+            }
+        }
+        Ok(())
+    }
+}
