@@ -1,0 +1,319 @@
+//! The plan of a statement: a tree of relational operators over typed expressions.
+//!
+//! Every column of a statement has its own [`ColumnId`], and keeps it in all operators above the one
+//! that defines it. So an expression means the same wherever its columns are available, and can be
+//! moved without renaming.
+
+mod evaluate;
+mod explain;
+mod expr;
+mod optimize;
+
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
+
+pub(crate) use self::evaluate::Row;
+pub(crate) use self::explain::Explainer;
+pub(crate) use self::expr::{Comparison, Correlated, Expr, Modifier, Op, WindowUse};
+pub(crate) use self::optimize::Optimizer;
+use super::tables::Scan;
+use super::types::{Type, Value};
+
+/// An index into [`Program::columns`].
+pub(crate) type ColumnId = usize;
+pub(crate) type ColumnSet = BTreeSet<ColumnId>;
+
+/// A statement whose names and types are resolved.
+#[derive(Debug)]
+pub(crate) struct Program {
+    /// The name and the type of each column. Names are only for `EXPLAIN`.
+    pub(crate) columns: Vec<(String, Type)>,
+    /// What runs before the main query, in this order. A step uses only earlier ones.
+    pub(crate) steps: Vec<Step>,
+    pub(crate) query: Plan,
+    /// The columns of the result, with their names.
+    pub(crate) outputs: Vec<(String, ColumnId)>,
+}
+
+/// A query that runs once, and whose result is kept in memory.
+#[derive(Clone, Debug)]
+pub(crate) struct Step {
+    pub(crate) kind: StepKind,
+    pub(crate) plan: Plan,
+    pub(crate) outputs: Vec<ColumnId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StepKind {
+    /// A subquery that returns one value, for [`Op::Step`].
+    Value,
+    /// A `WITH` query, for [`Node::Stored`], with the number of its uses. With one use it is inlined.
+    Table { uses: usize },
+    /// The rows of the previous iteration of a [`Node::Recursive`]. It has no plan of its own.
+    WorkTable { uses: usize },
+}
+
+/// An operator and its inputs.
+#[derive(Clone, Debug)]
+pub(crate) struct Plan {
+    pub(crate) node: Node,
+    pub(crate) inputs: Vec<Plan>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Node {
+    Scan(Box<Scan>),
+    Values {
+        columns: Vec<ColumnId>,
+        rows: Vec<Vec<Expr>>,
+    },
+    /// The rows of a step.
+    Stored {
+        step: usize,
+        columns: Vec<ColumnId>,
+    },
+    /// Keeps the rows that satisfy all conditions. Each is evaluated only if the earlier ones hold.
+    Filter(Vec<Expr>),
+    /// Adds columns.
+    Compute(Vec<(ColumnId, Expr)>),
+    Join {
+        kind: JoinKind,
+        conditions: Vec<Expr>,
+    },
+    /// Adds to each row of the first input aggregates over the rows of the second that match it.
+    /// Only if the second input is a function call may it use the columns of the first.
+    GroupJoin {
+        conditions: Vec<Expr>,
+        aggregates: Vec<(ColumnId, Expr)>,
+    },
+    /// Without keys it returns exactly one row.
+    Aggregate {
+        keys: Vec<(ColumnId, Expr)>,
+        aggregates: Vec<(ColumnId, Expr)>,
+    },
+    /// Adds the results of window functions that have the same partitions and order.
+    Window(Vec<(ColumnId, Expr)>),
+    /// Repeats each row for the rows of set-returning functions, which run side by side.
+    Expand {
+        calls: Vec<(Vec<ColumnId>, Expr)>,
+        ordinality: Option<ColumnId>,
+        keeps_empty: bool,
+    },
+    Sort(Vec<(Expr, Direction)>),
+    /// NULL means no offset, or no limit.
+    Limit {
+        offset: Expr,
+        count: Expr,
+    },
+    /// The rows of all inputs. `sources` has the columns to take from each.
+    Union {
+        columns: Vec<ColumnId>,
+        sources: Vec<Vec<ColumnId>>,
+    },
+    /// Like a union of two inputs. The second runs until it adds no rows, and reads those of the
+    /// previous iteration from `work_table`.
+    Recursive {
+        columns: Vec<ColumnId>,
+        sources: Vec<Vec<ColumnId>>,
+        work_table: usize,
+        is_distinct: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JoinKind {
+    Inner,
+    Left,
+    Right,
+    Full,
+}
+
+/// The direction of a sort key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Direction {
+    pub(crate) descending: bool,
+    pub(crate) nulls_first: bool,
+}
+
+impl Direction {
+    pub(crate) fn compare(self, left: &Value<'_>, right: &Value<'_>) -> Ordering {
+        let is_reversed = if left.is_null() || right.is_null() {
+            self.nulls_first
+        } else {
+            self.descending
+        };
+        if is_reversed {
+            right.compare(left)
+        } else {
+            left.compare(right)
+        }
+    }
+
+    pub(crate) fn compare_rows(
+        order: &[Direction],
+        left: &[Value<'_>],
+        right: &[Value<'_>],
+    ) -> Ordering {
+        let mut orderings = order
+            .iter()
+            .zip(left)
+            .zip(right)
+            .map(|((direction, left), right)| direction.compare(left, right));
+        orderings
+            .find(|ordering| ordering.is_ne())
+            .unwrap_or(Ordering::Equal)
+    }
+}
+
+impl Plan {
+    pub(crate) fn leaf(node: Node) -> Plan {
+        Plan {
+            node,
+            inputs: Vec::new(),
+        }
+    }
+
+    /// Returns a plan for one row without columns.
+    pub(crate) fn unit() -> Plan {
+        Plan::leaf(Node::Values {
+            columns: Vec::new(),
+            rows: vec![Vec::new()],
+        })
+    }
+
+    /// Makes this plan the input of an operator, unless that would do nothing.
+    pub(crate) fn then(self, node: Node) -> Plan {
+        match &node {
+            Node::Filter(conditions) if conditions.is_empty() => self,
+            Node::Compute(columns) if columns.is_empty() => self,
+            Node::Sort(keys) if keys.is_empty() => self,
+            _ => Plan {
+                node,
+                inputs: vec![self],
+            },
+        }
+    }
+
+    pub(crate) fn with(self, other: Plan, node: Node) -> Plan {
+        Plan {
+            node,
+            inputs: vec![self, other],
+        }
+    }
+
+    /// Returns the first input.
+    pub(crate) fn into_input(mut self) -> Plan {
+        self.inputs.swap_remove(0)
+    }
+
+    /// Returns the columns of the rows that the plan returns.
+    pub(crate) fn outputs(&self) -> ColumnSet {
+        let mut outputs: ColumnSet = self.node.defined().into_iter().collect();
+        if !matches!(
+            self.node,
+            Node::Aggregate { .. } | Node::Union { .. } | Node::Recursive { .. }
+        ) {
+            let visible = if matches!(self.node, Node::GroupJoin { .. }) {
+                &self.inputs[..1]
+            } else {
+                &self.inputs[..]
+            };
+            outputs.extend(visible.iter().flat_map(Plan::outputs));
+        }
+        outputs
+    }
+
+    /// Returns the columns that the plan uses but does not define: those of an outer query.
+    pub(crate) fn free_columns(&self) -> ColumnSet {
+        let mut used = ColumnSet::new();
+        let mut defined = ColumnSet::new();
+        let mut pending = vec![self];
+        while let Some(plan) = pending.pop() {
+            used.extend(plan.node.expressions().into_iter().flat_map(Expr::columns));
+            defined.extend(plan.node.defined());
+            pending.extend(&plan.inputs);
+        }
+        &used - &defined
+    }
+
+    /// True if the plan is nothing but a function in `FROM`.
+    pub(crate) fn is_function_call(&self) -> bool {
+        matches!(self.node, Node::Expand { .. })
+            && matches!(&self.inputs[0].node, Node::Values { columns, .. } if columns.is_empty())
+    }
+
+    pub(crate) fn any(&self, test: &impl Fn(&Node) -> bool) -> bool {
+        test(&self.node) || self.inputs.iter().any(|input| input.any(test))
+    }
+}
+
+/// Lists the expressions of a node, by shared or by exclusive reference.
+macro_rules! expressions {
+    ($node:expr, $iter:ident) => {
+        match $node {
+            Node::Scan(scan) => scan.as_of.$iter().collect(),
+            Node::Values { rows, .. } => rows.$iter().flatten().collect(),
+            Node::Filter(conditions) | Node::Join { conditions, .. } => {
+                conditions.$iter().collect()
+            }
+            Node::Compute(columns) | Node::Window(columns) => {
+                columns.$iter().map(|(_, expr)| expr).collect()
+            }
+            Node::GroupJoin {
+                conditions,
+                aggregates,
+            } => conditions
+                .$iter()
+                .chain(aggregates.$iter().map(|(_, expr)| expr))
+                .collect(),
+            Node::Aggregate { keys, aggregates } => keys
+                .$iter()
+                .chain(aggregates)
+                .map(|(_, expr)| expr)
+                .collect(),
+            Node::Expand { calls, .. } => calls.$iter().map(|(_, expr)| expr).collect(),
+            Node::Sort(keys) => keys.$iter().map(|(expr, _)| expr).collect(),
+            Node::Limit { offset, count } => vec![offset, count],
+            Node::Stored { .. } | Node::Union { .. } | Node::Recursive { .. } => Vec::new(),
+        }
+    };
+}
+
+impl Node {
+    pub(crate) fn expressions(&self) -> Vec<&Expr> {
+        expressions!(self, iter)
+    }
+
+    pub(crate) fn expressions_mut(&mut self) -> Vec<&mut Expr> {
+        expressions!(self, iter_mut)
+    }
+
+    /// Returns the columns that this operator adds.
+    pub(crate) fn defined(&self) -> Vec<ColumnId> {
+        match self {
+            Node::Scan(scan) => scan.columns.clone(),
+            Node::Values { columns, .. }
+            | Node::Stored { columns, .. }
+            | Node::Union { columns, .. }
+            | Node::Recursive { columns, .. } => columns.clone(),
+            Node::Compute(columns)
+            | Node::Window(columns)
+            | Node::GroupJoin {
+                aggregates: columns,
+                ..
+            } => columns.iter().map(|(id, _)| *id).collect(),
+            Node::Aggregate { keys, aggregates } => {
+                keys.iter().chain(aggregates).map(|(id, _)| *id).collect()
+            }
+            Node::Expand {
+                calls, ordinality, ..
+            } => calls
+                .iter()
+                .flat_map(|(ids, _)| ids)
+                .chain(ordinality)
+                .copied()
+                .collect(),
+            Node::Filter(_) | Node::Join { .. } | Node::Sort(_) | Node::Limit { .. } => Vec::new(),
+        }
+    }
+}
