@@ -1,0 +1,397 @@
+//! The tables `events` and `system_events`, over `Events.Scan`.
+
+use std::collections::BTreeSet;
+
+use annals_client::scan::{Field, Revisions, ScanPage, ScanQuery, Values};
+use annals_client::{Direction as ReadDirection, Place};
+use datafusion::arrow::array::ArrayRef;
+use futures::{StreamExt, stream};
+
+use super::predicate::{Predicate, Test};
+use super::snapshot::end_of_microsecond;
+use super::{Definition, Kind, Pages, Pushed, Snapshot, bigint, owned_columns, timestamp};
+use crate::engine::error::{Error, Result, excerpt};
+use crate::engine::plan::{Comparison, Direction};
+use crate::engine::types::{Type, Value, arrays, json};
+
+/// Each column, with the field that it is made from.
+const COLUMNS: [(&str, Type, Field); 11] = [
+    ("position", Type::Int8, Field::Position),
+    ("stream", Type::Text, Field::Stream),
+    ("category", Type::Text, Field::Category),
+    ("revision", Type::Int8, Field::Revision),
+    ("type", Type::Text, Field::Type),
+    ("id", Type::Uuid, Field::Id),
+    ("created", Type::Timestamptz, Field::Created),
+    ("correlation_id", Type::Text, Field::Correlation),
+    ("data", Type::Json, Field::Data),
+    ("metadata", Type::Json, Field::Metadata),
+    ("bytes", Type::Bytea, Field::Data),
+];
+/// The fields for which a request has a list of names.
+const LISTED: [Field; 4] = [
+    Field::Stream,
+    Field::Category,
+    Field::Type,
+    Field::Correlation,
+];
+/// The node's limit for the names of all lists.
+const NAMES_MAX: usize = 1000;
+
+pub(super) fn definition(name: &str, kind: Kind) -> Definition {
+    let indexes = [
+        &["stream", "revision"][..],
+        &["category"],
+        &["type"],
+        &["correlation_id"],
+        &["created"],
+    ];
+    let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+    Definition {
+        name: name.to_owned(),
+        kind,
+        columns: owned_columns(&COLUMNS.map(|(name, ty, _)| (name, ty))),
+        nullable: owned(&["category", "correlation_id", "data", "metadata", "bytes"]),
+        indexes: indexes.map(owned).to_vec(),
+        comment: match kind {
+            Kind::SystemEvents => "The events of the streams whose name starts with $",
+            _ => "The events of all streams that you may read",
+        },
+    }
+}
+
+/// The integers from `min` to `max`, both included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Bounds {
+    min: i64,
+    max: i64,
+}
+
+impl Bounds {
+    /// Positions, revisions and times are never negative.
+    const ALL: Bounds = Bounds {
+        min: 0,
+        max: i64::MAX,
+    };
+
+    fn restrict(&mut self, test: &Test) -> Pushed {
+        let mut pushed = Pushed::Exact;
+        let (min, max) = match test {
+            Test::Compare(Comparison::Less, value) => (0, value.int().saturating_sub(1)),
+            Test::Compare(Comparison::LessOrEqual, value) => (0, value.int()),
+            Test::Compare(Comparison::Greater, value) => (value.int().saturating_add(1), i64::MAX),
+            Test::Compare(Comparison::GreaterOrEqual, value) => (value.int(), i64::MAX),
+            Test::In(values) => {
+                if values.len() > 1 {
+                    pushed = Pushed::Inexact;
+                }
+                let numbers = values.iter().map(Value::int);
+                (
+                    numbers.clone().min().unwrap_or(0),
+                    numbers.max().unwrap_or(-1),
+                )
+            }
+            _ => return Pushed::Nothing,
+        };
+        self.min = self.min.max(min);
+        self.max = self.max.min(max);
+        pushed
+    }
+
+    fn is_empty(self) -> bool {
+        self.min > self.max
+    }
+}
+
+/// What a node is asked for.
+#[derive(Clone, Debug)]
+pub(super) struct EventScan {
+    is_system: bool,
+    /// The names that each of the [`LISTED`] fields must have one of.
+    names: [Option<BTreeSet<String>>; 4],
+    stream_prefix: String,
+    positions: Bounds,
+    /// In microseconds. At each end, either this or `positions` is bounded, as in the request.
+    times: Bounds,
+    revisions: Bounds,
+    direction: Option<ReadDirection>,
+    limit: Option<u64>,
+}
+
+impl EventScan {
+    pub(super) fn new(is_system: bool) -> Self {
+        EventScan {
+            is_system,
+            names: Default::default(),
+            stream_prefix: String::new(),
+            positions: Bounds::ALL,
+            times: Bounds::ALL,
+            revisions: Bounds::ALL,
+            direction: None,
+            limit: None,
+        }
+    }
+
+    pub(super) fn push(&mut self, predicate: &Predicate) -> Pushed {
+        let (_, _, field) = COLUMNS[predicate.column];
+        predicate.offer(|test| {
+            let mut narrowed = self.clone();
+            let pushed = narrowed.restrict(field, test);
+            if !narrowed.fits_request() {
+                return Pushed::Nothing;
+            }
+            *self = narrowed;
+            pushed
+        })
+    }
+
+    fn restrict(&mut self, field: Field, test: &Test) -> Pushed {
+        match (field, test) {
+            (Field::Position, _) => self.positions.restrict(test),
+            (Field::Created, _) => self.times.restrict(test),
+            (Field::Revision, _) => self.revisions.restrict(test),
+            (Field::Stream, Test::Prefix(prefix)) if prefix.starts_with(&self.stream_prefix) => {
+                self.stream_prefix.clone_from(prefix);
+                Pushed::Exact
+            }
+            (_, Test::In(values)) => {
+                let Some(list) = LISTED.iter().position(|listed| *listed == field) else {
+                    return Pushed::Nothing;
+                };
+                // To the node the empty name matches nothing, but the type of an event may be empty.
+                let names: BTreeSet<_> = values.iter().map(|name| name.str().to_owned()).collect();
+                if names.contains("") {
+                    return Pushed::Nothing;
+                }
+                self.names[list] = Some(
+                    self.names[list]
+                        .as_ref()
+                        .map_or_else(|| names.clone(), |earlier| earlier & &names),
+                );
+                Pushed::Exact
+            }
+            _ => Pushed::Nothing,
+        }
+    }
+
+    fn fits_request(&self) -> bool {
+        let names: usize = self.names.iter().flatten().map(BTreeSet::len).sum();
+        let has_one_start = self.positions.min == 0 || self.times.min == 0;
+        let has_one_end = self.positions.max == i64::MAX || self.times.max == i64::MAX;
+        names <= NAMES_MAX && has_one_start && has_one_end
+    }
+
+    /// Takes an order if that of the log satisfies it. Along the log, positions increase, times
+    /// never decrease, and the revisions of one stream increase.
+    pub(super) fn push_order_and_limit(
+        &mut self,
+        order: &[(usize, Direction)],
+        limit: Option<u64>,
+    ) -> bool {
+        let is_one_stream = self.names[0]
+            .as_ref()
+            .is_some_and(|streams| streams.len() == 1);
+        let descending = order.first().map(|(_, direction)| direction.descending);
+        for (column, direction) in order {
+            match COLUMNS[*column].2 {
+                _ if Some(direction.descending) != descending => return false,
+                Field::Position => break,
+                Field::Revision if is_one_stream => break,
+                Field::Created => {}
+                _ => return false,
+            }
+        }
+        self.direction = descending.map(|descending| {
+            if descending {
+                ReadDirection::Backwards
+            } else {
+                ReadDirection::Forwards
+            }
+        });
+        self.limit = limit;
+        true
+    }
+
+    /// Returns the request, or `None` if no event can match.
+    fn query(&self, as_of: u64) -> Option<ScanQuery> {
+        let has_empty_list = self.names.iter().flatten().any(BTreeSet::is_empty);
+        if has_empty_list
+            || [self.positions, self.times, self.revisions]
+                .iter()
+                .any(|bounds| bounds.is_empty())
+        {
+            return None;
+        }
+        let after = match (self.positions.min, self.times.min) {
+            (0, 0) => None,
+            (position, 0) => Some(Place::Position(position as u64 - 1)),
+            (_, time) => Some(end_of_microsecond(time as u64 - 1)),
+        };
+        let until = match (self.positions.max, self.times.max) {
+            (i64::MAX, i64::MAX) => None,
+            (position, i64::MAX) => Some(Place::Position(position as u64)),
+            (_, time) => Some(end_of_microsecond(time as u64)),
+        };
+        let revisions = Revisions {
+            min: self.revisions.min as u64,
+            max: Some(self.revisions.max as u64),
+        };
+        let [streams, categories, types, correlations] = self
+            .names
+            .clone()
+            .map(|names| names.into_iter().flatten().collect());
+        Some(ScanQuery {
+            streams,
+            categories,
+            types,
+            correlations,
+            stream_prefix: self.stream_prefix.clone(),
+            after,
+            until,
+            revisions: if self.revisions == Bounds::ALL {
+                None
+            } else {
+                Some(revisions)
+            },
+            as_of: Some(Place::Position(as_of)),
+            direction: self.direction.unwrap_or(ReadDirection::Forwards),
+            limit: self.limit,
+            system: self.is_system,
+            fields: Vec::new(),
+            explain: false,
+            hidden: false,
+        })
+    }
+
+    pub(super) async fn read(
+        &self,
+        snapshot: &Snapshot,
+        as_of: u64,
+        indexes: Vec<usize>,
+    ) -> Result<Pages> {
+        let Some(mut query) = self.query(as_of) else {
+            return Ok(stream::empty().boxed());
+        };
+        let fields: BTreeSet<_> = indexes.iter().map(|index| COLUMNS[*index].2).collect();
+        query.fields = fields.into_iter().collect();
+
+        // The client resumes on another node if this one fails, and never ends a scan early.
+        let scanning = snapshot.client().events().scan(&query).await?;
+        let pages = stream::try_unfold((scanning, indexes), |(mut scanning, indexes)| async move {
+            let Some(page) = scanning.next().await? else {
+                return Ok::<_, Error>(None);
+            };
+            let arrays = indexes.iter().map(|index| column(&page, *index)).collect();
+            Ok(Some(((page.rows as usize, arrays), (scanning, indexes))))
+        });
+        Ok(pages.boxed())
+    }
+
+    pub(super) async fn explain(&self, snapshot: &Snapshot, as_of: u64) -> Result<Vec<String>> {
+        let Some(query) = self.query(as_of) else {
+            return Ok(vec![
+                "reads: nothing, because no event can match".to_owned(),
+            ]);
+        };
+        let scanning = snapshot
+            .client()
+            .events()
+            .scan(&ScanQuery {
+                explain: true,
+                ..query
+            })
+            .await?;
+        let mut lines = Vec::new();
+        if let Some(direction) = self.direction {
+            lines.push(format!(
+                "order: position{}",
+                if direction == ReadDirection::Backwards {
+                    " DESC"
+                } else {
+                    ""
+                }
+            ));
+        }
+        lines.extend(self.limit.map(|limit| format!("limit: {limit}")));
+        lines.push(format!("as of: {as_of}"));
+        // The node reports its choice only to callers who may read the whole log.
+        match scanning.plan() {
+            Some(plan) if plan.lists.is_empty() => {
+                lines.push("reads: nothing, because no event matches".to_owned())
+            }
+            Some(plan) => lines.push(format!(
+                "reads: {} ({} entries)",
+                excerpt(&plan.lists.join(", ")),
+                plan.entries
+            )),
+            None => {}
+        }
+        Ok(lines)
+    }
+}
+
+/// Converts one column of a page. The client has checked its length.
+fn column(page: &ScanPage, index: usize) -> ArrayRef {
+    let (_, ty, field) = COLUMNS[index];
+    let values: Vec<Value<'_>> = match field {
+        Field::Position => page.positions.iter().copied().map(bigint).collect(),
+        Field::Revision => page.revisions.iter().copied().map(bigint).collect(),
+        Field::Created => page.created.iter().copied().map(timestamp).collect(),
+        Field::Id => page
+            .ids
+            .as_chunks()
+            .0
+            .iter()
+            .map(|id| Value::text(uuid::Uuid::from_bytes(*id).to_string()))
+            .collect(),
+        Field::Stream => split(&page.streams).map(text).collect(),
+        Field::Type => split(&page.types).map(text).collect(),
+        Field::Category => split(&page.categories).map(optional_text).collect(),
+        Field::Correlation => split(&page.correlations).map(optional_text).collect(),
+        Field::Metadata => split(&page.metadata).map(as_json).collect(),
+        Field::Data if ty == Type::Json => split(&page.data).map(as_json).collect(),
+        Field::Data => split(&page.data)
+            .map(|data| {
+                if as_json(data).is_null() {
+                    Value::Bytes(data.into())
+                } else {
+                    Value::Null
+                }
+            })
+            .collect(),
+        Field::IsJson | Field::Unspecified => unreachable!("no column has this field"),
+    };
+    arrays::build(ty, &values)
+}
+
+fn text(bytes: &[u8]) -> Value<'_> {
+    Value::Text(String::from_utf8_lossy(bytes))
+}
+
+fn optional_text(bytes: &[u8]) -> Value<'_> {
+    if bytes.is_empty() {
+        Value::Null
+    } else {
+        text(bytes)
+    }
+}
+
+fn split(column: &Option<Values>) -> impl Iterator<Item = &[u8]> {
+    column.iter().flat_map(|column| {
+        let mut rest = &column.bytes[..];
+        column.lengths.iter().map(move |length| {
+            let (value, after) = rest.split_at(*length as usize);
+            rest = after;
+            value
+        })
+    })
+}
+
+/// Returns the bytes as `json`, or NULL if they are not valid JSON. The server does not validate
+/// the content type that a writer declares, so that is ignored.
+pub(super) fn as_json(bytes: &[u8]) -> Value<'_> {
+    match std::str::from_utf8(bytes) {
+        Ok(text) if json::is_valid(text) => Value::Json(text.into()),
+        _ => Value::Null,
+    }
+}

@@ -1,0 +1,246 @@
+//! The tables, and what their scans ask a node to do.
+//!
+//! A scan reports a condition as *exact* only if the node evaluates all of it. Otherwise the plan
+//! keeps the condition, and the scan gets no limit. It declares only orders that the node guarantees.
+
+mod events;
+mod predicate;
+mod snapshot;
+mod states;
+mod streams;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use datafusion::arrow::array::ArrayRef;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+
+use self::events::EventScan;
+use self::predicate::Predicate;
+pub(crate) use self::snapshot::{Connections, Snapshot, Warnings, fetch_projections, fix_position};
+use self::states::StateScan;
+use self::streams::StreamScan;
+use super::Settings;
+use super::error::{Error, Result};
+use super::plan::{ColumnId, Direction, Expr, Row};
+use super::settings::PointInTime;
+use super::types::{Type, Value, Zone};
+
+/// Some rows of a table: their number, and an array for each requested column.
+pub(crate) type Page = (usize, Vec<ArrayRef>);
+pub(crate) type Pages = BoxStream<'static, Result<Page>>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Events,
+    SystemEvents,
+    Streams,
+    Projection,
+}
+
+/// The name and the columns of a table.
+#[derive(Debug)]
+pub(crate) struct Definition {
+    pub(crate) name: String,
+    kind: Kind,
+    pub(crate) columns: Vec<(String, Type)>,
+    /// The names of the columns that may be NULL.
+    pub(crate) nullable: Vec<String>,
+    pub(crate) indexes: Vec<Vec<String>>,
+    pub(crate) comment: &'static str,
+}
+
+impl Definition {
+    pub(crate) const BUILTIN: [&str; 3] = ["events", "streams", "system_events"];
+
+    pub(crate) fn builtin(name: &str) -> Option<Arc<Definition>> {
+        let definition = match name {
+            "events" => events::definition(name, Kind::Events),
+            "system_events" => events::definition(name, Kind::SystemEvents),
+            "streams" => streams::definition(),
+            _ => return None,
+        };
+        Some(Arc::new(definition))
+    }
+
+    /// Returns the column that identifies a row.
+    pub(crate) fn primary_key(&self) -> &str {
+        &self.columns[0].0
+    }
+}
+
+/// How much of a condition a node evaluates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pushed {
+    Nothing,
+    /// The node may return rows that do not satisfy it.
+    Inexact,
+    Exact,
+}
+
+#[derive(Clone, Debug)]
+enum Request {
+    Events(EventScan),
+    States(StateScan),
+    Streams(StreamScan),
+}
+
+/// One use of a table.
+#[derive(Clone, Debug)]
+pub(crate) struct Scan {
+    pub(crate) table: Arc<Definition>,
+    /// The column for each of the table's.
+    pub(crate) columns: Vec<ColumnId>,
+    pub(crate) as_of: Option<Expr>,
+    request: Request,
+    /// The conditions that the node evaluates completely, and those that only narrow its search.
+    pub(crate) exact: Vec<Expr>,
+    pub(crate) inexact: Vec<Expr>,
+    /// The number of rows that the node has returned.
+    received: Arc<AtomicU64>,
+}
+
+impl Scan {
+    pub(crate) fn new(
+        table: Arc<Definition>,
+        columns: Vec<ColumnId>,
+        as_of: Option<Expr>,
+        settings: &Settings,
+    ) -> Result<Scan> {
+        let is_past = as_of.is_some() || settings.as_of.is_some();
+        let request = match table.kind {
+            Kind::Events => Request::Events(EventScan::new(false)),
+            Kind::SystemEvents => Request::Events(EventScan::new(true)),
+            Kind::Projection => Request::States(StateScan::new(Arc::clone(&table), is_past)),
+            Kind::Streams if is_past => {
+                return Err(
+                    Error::unsupported("reading the table streams as of a point in time")
+                        .with_hint("Group the table events by stream, or RESET annals.as_of."),
+                );
+            }
+            Kind::Streams => Request::Streams(StreamScan::default()),
+        };
+        Ok(Scan {
+            table,
+            columns,
+            as_of,
+            request,
+            exact: Vec::new(),
+            inexact: Vec::new(),
+            received: Arc::default(),
+        })
+    }
+
+    /// Offers a condition. Returns true if every row of the scan now satisfies it.
+    pub(crate) fn push_condition(&mut self, condition: &Expr, zone: Zone) -> bool {
+        let Some(predicate) = Predicate::recognize(condition, &self.columns, zone) else {
+            return false;
+        };
+        let pushed = match &mut self.request {
+            Request::Events(scan) => scan.push(&predicate),
+            Request::States(scan) => scan.push(&predicate),
+            Request::Streams(scan) => scan.push(&predicate),
+        };
+        let is_exact = pushed == Pushed::Exact && predicate.is_equivalent;
+        if is_exact {
+            self.exact.push(condition.clone());
+        } else if pushed != Pushed::Nothing {
+            self.inexact.push(condition.clone());
+        }
+        is_exact
+    }
+
+    /// Offers an order, which may be empty, and a limit that applies to that order. Returns true if
+    /// the rows now have the order.
+    pub(crate) fn push_order_and_limit(
+        &mut self,
+        keys: &[(Expr, Direction)],
+        limit: Option<u64>,
+    ) -> bool {
+        let index_of = |key: &Expr| {
+            self.columns
+                .iter()
+                .position(|id| key.as_column() == Some(*id))
+        };
+        let order: Option<Vec<_>> = keys
+            .iter()
+            .map(|(key, direction)| Some((index_of(key)?, *direction)))
+            .collect();
+        match (&mut self.request, order) {
+            (Request::Events(scan), Some(order)) => scan.push_order_and_limit(&order, limit),
+            (Request::States(scan), Some(order)) => scan.push_order_and_limit(&order, limit),
+            _ => false,
+        }
+    }
+
+    /// Guesses the number of rows, to choose the side of a join that is kept in memory.
+    pub(crate) fn guess_rows(&self) -> u64 {
+        let all = if matches!(self.request, Request::Events(_)) {
+            1_000_000
+        } else {
+            50_000
+        };
+        all >> (2 * self.exact.len()).min(16)
+    }
+
+    pub(crate) fn received(&self) -> u64 {
+        self.received.load(Ordering::Relaxed)
+    }
+
+    /// Returns the columns with these indexes. It calls the node when the first page is needed.
+    pub(crate) fn read(&self, snapshot: Arc<Snapshot>, indexes: Vec<usize>) -> Pages {
+        let scan = self.clone();
+        let opened = stream::once(async move {
+            let position = scan.position(&snapshot).await?;
+            match scan.request {
+                Request::Events(request) => request.read(&snapshot, position, indexes).await,
+                Request::States(request) => request.read(snapshot, position, indexes).await,
+                Request::Streams(request) => Ok(request.read(&snapshot, indexes)),
+            }
+        });
+        let received = Arc::clone(&self.received);
+        let count = move |(rows, _): &Page| _ = received.fetch_add(*rows as u64, Ordering::Relaxed);
+        opened.try_flatten().inspect_ok(count).boxed()
+    }
+
+    /// Asks the node how it would find the rows.
+    pub(crate) async fn explain(&self, snapshot: &Snapshot) -> Result<Vec<String>> {
+        let position = self.position(snapshot).await?;
+        match &self.request {
+            Request::Events(request) => request.explain(snapshot, position).await,
+            Request::States(request) => request.explain(snapshot, position).await,
+            Request::Streams(_) => Ok(vec!["reads: the list of streams".to_owned()]),
+        }
+    }
+
+    /// Returns the position as of which the table is read.
+    async fn position(&self, snapshot: &Snapshot) -> Result<u64> {
+        let Some(as_of) = &self.as_of else {
+            return Ok(snapshot.position);
+        };
+        let point = match as_of.evaluate(&Row::empty(&snapshot.context))? {
+            Value::Timestamptz(micros) => PointInTime::Time(micros),
+            Value::Null => return Err(PointInTime::invalid("NULL")),
+            other => PointInTime::parse(&other.to_text(snapshot.context.zone())?)?,
+        };
+        snapshot.resolve(point).await
+    }
+}
+
+/// Converts a position, a revision or a count. The log cannot reach 2^63.
+fn bigint(number: u64) -> Value<'static> {
+    Value::Int(number.try_into().unwrap_or(i64::MAX))
+}
+
+/// Converts the 100 ns ticks of the log.
+fn timestamp(ticks: u64) -> Value<'static> {
+    Value::Timestamptz((ticks / 10) as i64)
+}
+
+fn owned_columns(columns: &[(&str, Type)]) -> Vec<(String, Type)> {
+    columns
+        .iter()
+        .map(|(name, ty)| ((*name).to_owned(), *ty))
+        .collect()
+}

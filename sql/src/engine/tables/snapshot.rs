@@ -1,0 +1,159 @@
+//! The position of a statement, and its connection to a node.
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use annals_client::scan::ScanQuery;
+use annals_client::{Client, Place};
+use parking_lot::Mutex;
+
+use super::{Definition, states};
+use crate::engine::error::{Error, Result, Warning, code};
+use crate::engine::functions::Context;
+use crate::engine::settings::{Consistency, PointInTime, Settings};
+
+/// The connections of a session.
+///
+/// The unread pages of a suspended cursor fill its connection's window, and would block other
+/// requests. So statements share no connection, and each reads one scan at a time.
+pub(crate) struct Connections {
+    template: Client,
+    all: Mutex<Vec<Arc<Client>>>,
+}
+
+impl Connections {
+    pub(crate) fn new(template: Client) -> Self {
+        Connections {
+            template,
+            all: Mutex::default(),
+        }
+    }
+
+    /// Returns a connection that nothing else uses until the last reference to it is dropped.
+    pub(crate) fn lease(&self) -> Arc<Client> {
+        let mut all = self.all.lock();
+        if let Some(idle) = all
+            .iter()
+            .find(|connection| Arc::strong_count(connection) == 1)
+        {
+            return Arc::clone(idle);
+        }
+        let connection = Arc::new(self.template.with_own_connection());
+        all.push(Arc::clone(&connection));
+        connection
+    }
+}
+
+/// The warnings of a statement. Each is reported once.
+#[derive(Debug, Default)]
+pub(crate) struct Warnings {
+    /// Each message, and true if it has been taken.
+    all: Mutex<Vec<(String, bool)>>,
+}
+
+impl Warnings {
+    pub(crate) fn add(&self, message: String) {
+        let mut all = self.all.lock();
+        if all.iter().all(|(known, _)| *known != message) {
+            all.push((message, false));
+        }
+    }
+
+    pub(crate) fn take(&self) -> Vec<Warning> {
+        let mut new = Vec::new();
+        for (message, is_taken) in self.all.lock().iter_mut() {
+            if !std::mem::replace(is_taken, true) {
+                new.push(Warning {
+                    code: code::WARNING,
+                    message: message.clone(),
+                });
+            }
+        }
+        new
+    }
+}
+
+/// The view of the log that all scans of a statement share.
+pub(crate) struct Snapshot {
+    pub(crate) connection: Arc<Client>,
+    /// The position that the statement or its transaction has fixed.
+    pub(crate) latest: u64,
+    /// The position of tables without `AS OF`: `latest`, or that of `annals.as_of`.
+    pub(crate) position: u64,
+    pub(crate) context: Context,
+    pub(crate) warnings: Arc<Warnings>,
+}
+
+impl Snapshot {
+    /// Returns a client whose requests wait until the node has the statement's position.
+    pub(super) fn client(&self) -> Client {
+        self.connection.at_least(self.latest)
+    }
+
+    /// Returns the position of a point in time. A time in the future means the statement's position.
+    pub(crate) async fn resolve(&self, point: PointInTime) -> Result<u64> {
+        match point {
+            PointInTime::Time(..0) => Ok(0),
+            PointInTime::Time(micros) => {
+                let position =
+                    probe(&self.client(), Some(end_of_microsecond(micros as u64))).await?;
+                Ok(position.min(self.latest))
+            }
+            PointInTime::Position(position) => {
+                // The node would wait for a position that does not exist yet.
+                if position > self.latest {
+                    let end = probe(&self.connection.linearizable(), None).await?;
+                    if position > end {
+                        let message = format!(
+                            "position {position} does not exist yet; the log ends at position {end}"
+                        );
+                        return Err(Error::new(code::INVALID_PARAMETER, message));
+                    }
+                }
+                probe(&self.client(), Some(Place::Position(position))).await
+            }
+        }
+    }
+}
+
+/// Returns the place after the last of the ten ticks of a microsecond.
+pub(super) fn end_of_microsecond(micros: u64) -> Place {
+    Place::Time(UNIX_EPOCH + Duration::from_micros(micros) + Duration::from_nanos(900))
+}
+
+/// Returns the position that a scan would have, without reading events.
+async fn probe(client: &Client, as_of: Option<Place>) -> Result<u64> {
+    let query = ScanQuery {
+        as_of,
+        limit: Some(0),
+        fields: Vec::new(),
+        ..ScanQuery::default()
+    };
+    let mut scanning = client.events().scan(&query).await?;
+    while scanning.next().await?.is_some() {}
+    Ok(scanning.as_of())
+}
+
+/// Returns the end of the log, with the consistency that the settings ask for.
+pub(crate) async fn fix_position(connection: &Client, settings: &Settings) -> Result<u64> {
+    let mut client = match settings.consistency {
+        Consistency::Linearizable => connection.linearizable(),
+        Consistency::Local => connection.clone(),
+    };
+    if let Some(position) = settings.min_position {
+        client = client.at_least(position);
+    }
+    probe(&client, None).await
+}
+
+/// Returns the projections whose states the caller may read, as of at least a position.
+pub(crate) async fn fetch_projections(
+    connection: &Client,
+    position: u64,
+) -> Result<Vec<Arc<Definition>>> {
+    let tables = connection.at_least(position).projections().tables().await?;
+    Ok(tables
+        .into_iter()
+        .map(|table| Arc::new(states::definition(table)))
+        .collect())
+}

@@ -1,0 +1,474 @@
+//! The table of a projection: its live states by `Projections.Select`, or its past states by
+//! `Projections.Query`, which folds the events again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use annals_client::select::{self, ColumnType, Condition, Operator, Order, Selecting, StateQuery};
+use annals_client::{Kind as ErrorKind, Place};
+use futures::{StreamExt, stream};
+
+use super::events::as_json;
+use super::predicate::{Predicate, Test};
+use super::{Definition, Kind, Page, Pages, Pushed, Snapshot, bigint};
+use crate::engine::error::{Error, Result, code};
+use crate::engine::plan::{Comparison, Direction};
+use crate::engine::settings::Consistency;
+use crate::engine::types::{Type, Value, arrays};
+
+/// How long a statement waits for a projection to reach its position.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// The node's limits for one request.
+const CONDITIONS_MAX: usize = 64;
+const VALUES_MAX: usize = 1000;
+const VALUE_BYTES_MAX: usize = 200_000;
+const ORDER_MAX: usize = 8;
+const SORTED_ROWS_MAX: u64 = 10_000;
+/// The largest page that is made from a count.
+const COUNTED_ROWS_MAX: usize = 8192;
+
+/// The index of the column `partition`. The declared columns follow, then `state` and `as_of`.
+const PARTITION: usize = 0;
+
+pub(super) fn definition(table: select::Table) -> Definition {
+    let declared = declared_columns(&table.columns);
+    let nullable = declared.iter().map(|(name, _)| name.clone()).collect();
+    let mut columns = vec![("partition".to_owned(), Type::Text)];
+    columns.extend(declared);
+    columns.extend([
+        ("state".to_owned(), Type::Json),
+        ("as_of".to_owned(), Type::Int8),
+    ]);
+    Definition {
+        name: table.name,
+        kind: Kind::Projection,
+        columns,
+        nullable,
+        indexes: table
+            .indexes
+            .into_iter()
+            .map(|index| index.columns)
+            .collect(),
+        comment: "The states of a projection",
+    }
+}
+
+/// Leaves out columns of a type that only a newer node knows.
+fn declared_columns(columns: &[select::Column]) -> Vec<(String, Type)> {
+    let convert = |column: &select::Column| {
+        let ty = match column.r#type() {
+            ColumnType::Text => Type::Text,
+            ColumnType::Bigint => Type::Int8,
+            ColumnType::Double => Type::Float8,
+            ColumnType::Boolean => Type::Bool,
+            ColumnType::Timestamptz => Type::Timestamptz,
+            ColumnType::Unspecified => return None,
+        };
+        Some((column.name.clone(), ty))
+    };
+    columns.iter().filter_map(convert).collect()
+}
+
+/// What a node is asked for.
+#[derive(Clone, Debug)]
+pub(super) struct StateScan {
+    table: Arc<Definition>,
+    is_past: bool,
+    query: StateQuery,
+    /// The only partition whose past state is needed.
+    partition: Option<String>,
+}
+
+impl StateScan {
+    pub(super) fn new(table: Arc<Definition>, is_past: bool) -> Self {
+        StateScan {
+            table,
+            is_past,
+            query: StateQuery::default(),
+            partition: None,
+        }
+    }
+
+    fn state_column(&self) -> usize {
+        self.table.columns.len() - 2
+    }
+
+    pub(super) fn push(&mut self, predicate: &Predicate) -> Pushed {
+        predicate.offer(|test| match test {
+            Test::In(names)
+                if self.is_past && predicate.column == PARTITION && names.len() == 1 =>
+            {
+                self.partition = Some(names[0].str().to_owned());
+                Pushed::Inexact
+            }
+            _ if self.is_past || predicate.column >= self.state_column() => Pushed::Nothing,
+            _ => self
+                .push_live(predicate.column, test)
+                .unwrap_or(Pushed::Nothing),
+        })
+    }
+
+    fn push_live(&mut self, column: usize, test: &Test) -> Option<Pushed> {
+        let (operator, values) = match test {
+            Test::In(values) if values.len() == 1 => (Operator::Equal, values.clone()),
+            Test::In(values) => (Operator::In, values.clone()),
+            Test::Compare(comparison, value) => (operator(*comparison), vec![value.clone()]),
+            Test::Prefix(prefix) => (Operator::Prefix, vec![Value::text(prefix.clone())]),
+            Test::IsNull => (Operator::IsNull, Vec::new()),
+            Test::IsNotNull => (Operator::IsNotNull, Vec::new()),
+        };
+        let values: Vec<_> = values.iter().map(to_node).collect::<Option<_>>()?;
+
+        let all_values = self
+            .query
+            .conditions
+            .iter()
+            .flat_map(|condition| &condition.values)
+            .chain(&values);
+        let bytes: usize = all_values
+            .clone()
+            .map(|value| {
+                if let select::Value::Text(text) = value {
+                    text.len()
+                } else {
+                    0
+                }
+            })
+            .sum();
+        if self.query.conditions.len() == CONDITIONS_MAX
+            || all_values.count() > VALUES_MAX
+            || bytes > VALUE_BYTES_MAX
+        {
+            return None;
+        }
+        self.query.conditions.push(Condition {
+            column: self.table.columns[column].0.clone(),
+            operator,
+            values,
+        });
+        Some(Pushed::Exact)
+    }
+
+    /// Takes the orders that the node accepts with or without an index.
+    pub(super) fn push_order_and_limit(
+        &mut self,
+        order: &[(usize, Direction)],
+        limit: Option<u64>,
+    ) -> bool {
+        let is_node_order = |(place, (column, direction)): (usize, &(usize, Direction))| {
+            let is_repeated = order[..place].iter().any(|(earlier, _)| earlier == column);
+            let has_null_greatest =
+                *column == PARTITION || direction.nulls_first == direction.descending;
+            *column < self.state_column() && has_null_greatest && !is_repeated
+        };
+        let is_stored_order = matches!(order, [] | [(PARTITION, _)]);
+        let is_short =
+            limit.is_some_and(|limit| limit <= SORTED_ROWS_MAX) && order.len() <= ORDER_MAX;
+        if self.is_past
+            || !order.iter().enumerate().all(is_node_order)
+            || !(is_stored_order || is_short)
+        {
+            return false;
+        }
+        let convert = |(column, direction): &(usize, Direction)| Order {
+            column: self.table.columns[*column].0.clone(),
+            descending: direction.descending,
+        };
+        self.query.order = order.iter().map(convert).collect();
+        self.query.limit = limit;
+        true
+    }
+
+    pub(super) async fn read(
+        mut self,
+        snapshot: Arc<Snapshot>,
+        position: u64,
+        indexes: Vec<usize>,
+    ) -> Result<Pages> {
+        if self.is_past {
+            return self.read_past(snapshot, position, indexes).await;
+        }
+        let declared = indexes
+            .iter()
+            .filter(|index| (PARTITION + 1..self.state_column()).contains(index));
+        self.query.columns = Some(
+            declared
+                .map(|index| self.table.columns[*index].0.clone())
+                .collect(),
+        );
+        self.query.with_state = indexes.contains(&self.state_column());
+        self.query.count_only = indexes.is_empty() && self.query.order.is_empty();
+
+        let selecting = self.select(&snapshot).await?;
+        self.warn(&snapshot, selecting.summary());
+        let pages = stream::try_unfold(
+            (self, selecting, indexes, 0),
+            |(scan, mut selecting, indexes, mut counted)| async move {
+                // A count becomes pages without columns.
+                let mut rows = Vec::new();
+                if !scan.query.count_only || counted == selecting.count() {
+                    let Some(next) = selecting.next().await? else {
+                        return Ok::<_, Error>(None);
+                    };
+                    rows = next;
+                }
+                let mut page = scan.page(&selecting.summary().columns, &rows, &indexes)?;
+                if scan.query.count_only {
+                    page.0 = COUNTED_ROWS_MAX.min((selecting.count() - counted) as usize);
+                    counted += page.0 as u64;
+                }
+                Ok(Some((page, (scan, selecting, indexes, counted))))
+            },
+        );
+        Ok(pages.boxed())
+    }
+
+    /// Starts the select, once the projection has reached the position that the settings require.
+    async fn select(&self, snapshot: &Snapshot) -> Result<Selecting> {
+        let name = &self.table.name;
+        let settings = &snapshot.context.settings;
+        let position = match settings.consistency {
+            Consistency::Linearizable => Some(snapshot.position),
+            Consistency::Local => settings.min_position,
+        };
+        let query = StateQuery {
+            allow_stalled: settings.min_position.is_none(),
+            ..self.query.clone()
+        };
+        let Some(position) = position else {
+            return Ok(snapshot
+                .connection
+                .projections()
+                .select(name, &query)
+                .await?);
+        };
+
+        let projections = snapshot.connection.at_least(position).projections();
+        let mut selecting = std::pin::pin!(projections.select(name, &query));
+        let timeout = match tokio::time::timeout(WAIT_MAX, &mut selecting).await {
+            Ok(Err(error)) if error.kind() == ErrorKind::Unavailable => Some(error),
+            Ok(outcome) => return Ok(outcome?),
+            Err(_) => None,
+        };
+
+        // The node may be slow for another reason than the projection.
+        let reached = snapshot
+            .connection
+            .projections()
+            .describe(name)
+            .await?
+            .position;
+        if reached < position {
+            let message = format!(
+                "projection \"{name}\" is at position {reached}, and did not reach position {position} in time"
+            );
+            return Err(
+                Error::new(code::NOT_IN_PREREQUISITE_STATE, message).with_hint(
+                    "Try again, or SET annals.consistency = local to read the states as they are.",
+                ),
+            );
+        }
+        match timeout {
+            Some(error) => Err(error.into()),
+            None => Ok(selecting.await?),
+        }
+    }
+
+    fn warn(&self, snapshot: &Snapshot, summary: &select::Summary) {
+        let name = &self.table.name;
+        if !summary.running {
+            snapshot.warnings.add(format!(
+                "projection \"{name}\" is not running; its states are as of position {}",
+                summary.as_of
+            ));
+        }
+        if summary.failed_partitions > 0 {
+            snapshot.warnings.add(format!(
+                "projection \"{name}\" has {} failed partitions, whose states are out of date",
+                summary.failed_partitions
+            ));
+        } else if summary.running && !summary.stalled.is_empty() {
+            snapshot.warnings.add(format!(
+                "projection \"{name}\" is out of date: {}",
+                summary.stalled
+            ));
+        }
+        self.warn_of_missing_events(snapshot, summary.first_missing.unwrap_or(0));
+    }
+
+    fn warn_of_missing_events(&self, snapshot: &Snapshot, first_missing: u64) {
+        if first_missing > 0 {
+            snapshot.warnings.add(format!(
+                "the states of projection \"{}\" lack events that were deleted, truncated or have expired; the first is at position {first_missing}",
+                self.table.name
+            ));
+        }
+    }
+
+    async fn read_past(
+        self,
+        snapshot: Arc<Snapshot>,
+        position: u64,
+        indexes: Vec<usize>,
+    ) -> Result<Pages> {
+        let projections = snapshot.connection.projections();
+        let replies = projections.query_columns(
+            &self.table.name,
+            self.partition.as_deref(),
+            Some(Place::Position(position)),
+        );
+        let replies = replies.await.map_err(past_error)?;
+        let pages = stream::try_unfold(
+            (self, snapshot, replies, indexes, 0),
+            |(scan, snapshot, mut replies, indexes, first_missing)| async move {
+                let Some(reply) = replies.next().await.map_err(past_error)? else {
+                    return Ok::<_, Error>(None);
+                };
+                if first_missing == 0 {
+                    scan.warn_of_missing_events(&snapshot, reply.first_missing);
+                }
+                let rows = reply.partitions.into_iter().map(|state| select::Row {
+                    partition: state.partition,
+                    values: state.values.into_iter().map(Into::into).collect(),
+                    state: state.state,
+                    as_of: reply.as_of,
+                });
+                let page = scan.page(&reply.columns, &rows.collect::<Vec<_>>(), &indexes)?;
+                Ok(Some((
+                    page,
+                    (scan, snapshot, replies, indexes, reply.first_missing),
+                )))
+            },
+        );
+        Ok(pages.boxed())
+    }
+
+    /// Converts rows whose values belong to `sent`.
+    fn page(
+        &self,
+        sent: &[select::Column],
+        rows: &[select::Row],
+        indexes: &[usize],
+    ) -> Result<Page> {
+        let mut arrays = Vec::new();
+        for index in indexes.iter().copied() {
+            let (name, ty) = &self.table.columns[index];
+            let values: Vec<_> = match index {
+                PARTITION => rows
+                    .iter()
+                    .map(|row| Value::text(row.partition.as_str()))
+                    .collect(),
+                _ if index == self.state_column() => {
+                    rows.iter().map(|row| as_json(&row.state)).collect()
+                }
+                _ if index > self.state_column() => {
+                    rows.iter().map(|row| bigint(row.as_of)).collect()
+                }
+                _ => {
+                    let is_same = |column: &select::Column| {
+                        declared_columns(std::slice::from_ref(column)) == [(name.clone(), *ty)]
+                    };
+                    let place = sent.iter().position(is_same).ok_or_else(|| {
+                        let message = format!(
+                            "the columns of projection \"{}\" changed during the statement",
+                            self.table.name
+                        );
+                        Error::new(code::SERIALIZATION_FAILURE, message)
+                    })?;
+                    rows.iter()
+                        .map(|row| from_node(&row.values[place]))
+                        .collect()
+                }
+            };
+            arrays.push(arrays::build(*ty, &values));
+        }
+        Ok((rows.len(), arrays))
+    }
+
+    pub(super) async fn explain(&self, snapshot: &Snapshot, position: u64) -> Result<Vec<String>> {
+        if self.is_past {
+            return Ok(vec![
+                format!("as of: {position}"),
+                "reads: the events of the projection, and folds them again".to_owned(),
+            ]);
+        }
+        let query = StateQuery {
+            explain: true,
+            ..self.query.clone()
+        };
+        let selecting = snapshot
+            .connection
+            .projections()
+            .select(&self.table.name, &query)
+            .await?;
+        let summary = selecting.summary();
+
+        let mut lines = Vec::new();
+        if !query.order.is_empty() {
+            let keys: Vec<_> = query
+                .order
+                .iter()
+                .map(|key| key.column.clone() + if key.descending { " DESC" } else { "" })
+                .collect();
+            lines.push(format!(
+                "order: {}{}",
+                keys.join(", "),
+                if summary.sorts {
+                    " (sorted by the node)"
+                } else {
+                    ""
+                }
+            ));
+        }
+        lines.extend(query.limit.map(|limit| format!("limit: {limit}")));
+        lines.push(match summary.index.as_str() {
+            "" => "reads: the states, by partition".to_owned(),
+            index => format!("reads: index ({index})"),
+        });
+        Ok(lines)
+    }
+}
+
+fn past_error(error: annals_client::Error) -> Error {
+    let error = Error::from(error);
+    match error.code {
+        code::INSUFFICIENT_RESOURCES => error.with_hint(
+            "Past states are folded from the events, within the limits of a projection query. A condition partition = '...' may need fewer.",
+        ),
+        _ => error,
+    }
+}
+
+fn operator(comparison: Comparison) -> Operator {
+    match comparison {
+        Comparison::Equal => Operator::Equal,
+        Comparison::NotEqual => Operator::NotEqual,
+        Comparison::Less => Operator::Less,
+        Comparison::LessOrEqual => Operator::LessOrEqual,
+        Comparison::Greater => Operator::Greater,
+        Comparison::GreaterOrEqual => Operator::GreaterOrEqual,
+    }
+}
+
+fn to_node(value: &Value<'_>) -> Option<select::Value> {
+    Some(match value {
+        Value::Text(text) => select::Value::Text(text.to_string()),
+        Value::Int(number) => select::Value::BigInt(*number),
+        // Adding zero turns -0 into 0.
+        Value::Float(number) if number.is_finite() => select::Value::Double(number + 0.0),
+        Value::Bool(flag) => select::Value::Boolean(*flag),
+        Value::Timestamptz(micros) => select::Value::Timestamp(*micros),
+        _ => return None,
+    })
+}
+
+fn from_node(value: &select::Value) -> Value<'_> {
+    match value {
+        select::Value::Null => Value::Null,
+        select::Value::Text(text) | select::Value::Literal(text) => Value::text(text.as_str()),
+        select::Value::BigInt(number) => Value::Int(*number),
+        select::Value::Double(number) => Value::Float(*number),
+        select::Value::Boolean(flag) => Value::Bool(*flag),
+        select::Value::Timestamp(micros) => Value::Timestamptz(*micros),
+    }
+}

@@ -1,0 +1,107 @@
+//! The table `streams`, over `Events.Search`. It shows the present, page by page.
+
+use annals_proto::annals::v1::SearchRequest;
+use annals_proto::annals::v1::search_reply::Match;
+use futures::{StreamExt, stream};
+
+use super::predicate::{Predicate, Test};
+use super::{Definition, Kind, Page, Pages, Pushed, Snapshot, bigint, owned_columns, timestamp};
+use crate::engine::error::Error;
+use crate::engine::types::{Type, Value, arrays};
+
+const COLUMNS: [(&str, Type); 6] = [
+    ("stream", Type::Text),
+    ("category", Type::Text),
+    ("events", Type::Int8),
+    ("last_revision", Type::Int8),
+    ("last_position", Type::Int8),
+    ("last_created", Type::Timestamptz),
+];
+const STREAM: usize = 0;
+const CATEGORY: usize = 1;
+const PAGE_ROWS: u32 = 1000;
+
+pub(super) fn definition() -> Definition {
+    Definition {
+        name: "streams".to_owned(),
+        kind: Kind::Streams,
+        columns: owned_columns(&COLUMNS),
+        nullable: vec!["category".to_owned()],
+        indexes: Vec::new(),
+        comment: "The streams that have an event which you may read",
+    }
+}
+
+/// What a node is asked for.
+#[derive(Clone, Debug, Default)]
+pub(super) struct StreamScan {
+    prefix: String,
+}
+
+impl StreamScan {
+    pub(super) fn push(&mut self, predicate: &Predicate) -> Pushed {
+        predicate.offer(|test| {
+            self.prefix = match (predicate.column, test) {
+                (STREAM, Test::Prefix(prefix)) => prefix.clone(),
+                (STREAM, Test::In(names)) if names.len() == 1 => names[0].str().to_owned(),
+                (CATEGORY, Test::In(names)) if names.len() == 1 => format!("{}-", names[0].str()),
+                _ => return Pushed::Nothing,
+            };
+            Pushed::Inexact
+        })
+    }
+
+    pub(super) fn read(self, snapshot: &Snapshot, indexes: Vec<usize>) -> Pages {
+        // Such a prefix would find system streams, which are not in this table.
+        if self.prefix.starts_with('$') {
+            return stream::empty().boxed();
+        }
+        let events = snapshot.client().events();
+        let first = SearchRequest {
+            prefix: self.prefix,
+            limit: PAGE_ROWS,
+            ..SearchRequest::default()
+        };
+        let pages = stream::try_unfold(
+            (events, Some(first), indexes),
+            |(events, request, indexes)| async move {
+                let Some(request) = request else {
+                    return Ok::<_, Error>(None);
+                };
+                let reply = events.search(&request).await?;
+                let next = reply.next.map(|after| SearchRequest { after, ..request });
+                Ok(Some((
+                    page(&reply.matches, &indexes),
+                    (events, next, indexes),
+                )))
+            },
+        );
+        pages.boxed()
+    }
+}
+
+fn page(matches: &[Match], indexes: &[usize]) -> Page {
+    let rows: Vec<_> = matches.iter().filter_map(row).collect();
+    let column = |index: &usize| {
+        let values: Vec<_> = rows.iter().map(|row| row[*index].view()).collect();
+        arrays::build(COLUMNS[*index].1, &values)
+    };
+    (rows.len(), indexes.iter().map(column).collect())
+}
+
+/// Returns `None` for a stream that has no event in the table `events`.
+fn row(found: &Match) -> Option<[Value<'_>; 6]> {
+    let last = found.last.as_ref().filter(|_| !found.tombstoned)?;
+    let category = match found.name.split_once('-') {
+        Some((category, _)) if !category.is_empty() => Value::text(category),
+        _ => Value::Null,
+    };
+    Some([
+        Value::text(found.name.as_str()),
+        category,
+        bigint(found.events),
+        bigint(last.revision),
+        bigint(last.position),
+        timestamp(last.created),
+    ])
+}
