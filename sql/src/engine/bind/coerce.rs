@@ -1,0 +1,147 @@
+//! Implicit and explicit conversions between types.
+
+use super::Binder;
+use crate::engine::error::{Error, Result, code};
+use crate::engine::functions;
+use crate::engine::plan::{Comparison, Expr, Modifier, Op};
+use crate::engine::types::{Type, Value, cast};
+
+/// Returns the type to which all of these convert implicitly, or two types that have none.
+fn widest(types: impl IntoIterator<Item = Type>) -> Result<Type, (Type, Type)> {
+    let mut widest = Type::Unknown;
+    for ty in types {
+        if widest.widens_to(ty) {
+            widest = ty;
+        } else if !ty.widens_to(widest) {
+            return Err((widest, ty));
+        }
+    }
+    Ok(if widest == Type::Unknown {
+        Type::Text
+    } else {
+        widest
+    })
+}
+
+/// Returns the type of a construct that combines values, such as `CASE` or `UNION`.
+pub(crate) fn common_type(construct: &str, types: impl IntoIterator<Item = Type>) -> Result<Type> {
+    widest(types).map_err(|(left, right)| {
+        Error::new(
+            code::DATATYPE_MISMATCH,
+            format!("{construct} types {left} and {right} cannot be matched"),
+        )
+    })
+}
+
+/// Returns the type in which values are compared.
+pub(crate) fn comparison_type(
+    comparison: Comparison,
+    types: impl IntoIterator<Item = Type>,
+) -> Result<Type> {
+    match widest(types) {
+        Ok(ty) if ty.is_comparable() => Ok(ty),
+        Ok(ty) => Err(functions::undefined(comparison.symbol(), &[ty, ty])),
+        Err((left, right)) => Err(functions::undefined(comparison.symbol(), &[left, right])),
+    }
+}
+
+impl Binder<'_> {
+    /// Converts an expression, as an explicit cast does.
+    pub(super) fn cast(&mut self, mut expr: Expr, target: Type) -> Result<Expr> {
+        // The representation of an integer is the same for all widths.
+        let is_widened = expr.ty.is_integer() && target.is_integer() && expr.ty.widens_to(target);
+        match &expr.op {
+            _ if expr.ty == target => return Ok(expr),
+            Op::Column(_) | Op::Constant(_) if is_widened => {}
+            Op::Constant(Value::Null) if expr.ty == Type::Unknown => {}
+            Op::Constant(text) if expr.ty == Type::Unknown => {
+                expr.op = Op::Constant(cast::parse(text.str(), target, self.settings.time_zone)?);
+            }
+            Op::Parameter(index) if expr.ty == Type::Unknown => {
+                let inferred = &mut self.parameters[*index];
+                if *inferred != Type::Unknown && *inferred != target {
+                    let message =
+                        format!("inconsistent types deduced for parameter ${}", index + 1);
+                    return Err(Error::new(code::AMBIGUOUS_PARAMETER, message));
+                }
+                *inferred = target;
+            }
+            _ if cast::exists(expr.ty, target) => {
+                return Ok(Expr::new(Op::Cast(Modifier::None), vec![expr], target));
+            }
+            _ => {
+                let error = Error::new(
+                    code::CANNOT_COERCE,
+                    format!("cannot cast type {} to {target}", expr.ty),
+                );
+                return Err(if expr.ty == Type::Json {
+                    error.with_hint("Extract text with ->> first.")
+                } else {
+                    error
+                });
+            }
+        }
+        expr.ty = target;
+        Ok(expr)
+    }
+
+    /// Converts an expression implicitly, for a place that needs this type.
+    pub(super) fn coerce(&mut self, expr: Expr, target: Type, place: &str) -> Result<Expr> {
+        if !expr.ty.widens_to(target) {
+            let message = format!(
+                "argument of {place} must be type {target}, not type {}",
+                expr.ty
+            );
+            return Err(Error::new(code::DATATYPE_MISMATCH, message));
+        }
+        self.cast(expr, target)
+    }
+
+    /// Gives an untyped expression the type text.
+    pub(super) fn typed(&mut self, expr: Expr) -> Result<Expr> {
+        if expr.ty == Type::Unknown {
+            self.cast(expr, Type::Text)
+        } else {
+            Ok(expr)
+        }
+    }
+
+    /// Checks an expression by which rows are sorted or grouped.
+    pub(super) fn comparable(&mut self, expr: Expr) -> Result<Expr> {
+        if !expr.ty.is_comparable() {
+            let message = format!(
+                "could not identify an equality or ordering operator for type {}",
+                expr.ty
+            );
+            return Err(Error::new(code::UNDEFINED_FUNCTION, message)
+                .with_hint("Extract text with ->>, or cast json to jsonb."));
+        }
+        self.typed(expr)
+    }
+
+    pub(super) fn cast_all(&mut self, exprs: Vec<Expr>, target: Type) -> Result<Vec<Expr>> {
+        exprs
+            .into_iter()
+            .map(|expr| self.cast(expr, target))
+            .collect()
+    }
+
+    /// Converts expressions to their common type.
+    pub(super) fn unify(&mut self, construct: &str, exprs: Vec<Expr>) -> Result<(Vec<Expr>, Type)> {
+        let ty = common_type(construct, exprs.iter().map(|expr| expr.ty))?;
+        Ok((self.cast_all(exprs, ty)?, ty))
+    }
+
+    pub(super) fn compare(
+        &mut self,
+        left: Expr,
+        comparison: Comparison,
+        right: Expr,
+    ) -> Result<Expr> {
+        let ty = comparison_type(comparison, [left.ty, right.ty])?;
+        Ok(Expr::test(
+            Op::Compare(comparison),
+            self.cast_all(vec![left, right], ty)?,
+        ))
+    }
+}

@@ -1,0 +1,246 @@
+//! Resolves the names and types of a parsed statement by PostgreSQL's rules, and builds its plan.
+//!
+//! The binder accepts a list of constructs, and rejects everything else. The parser knows the syntax
+//! of many databases, so each node of its tree is taken apart completely: a clause that is ignored
+//! would be a wrong answer. No plan can write, or read anything but the tables of [`super::tables`].
+
+mod call;
+mod coerce;
+mod expr;
+mod from;
+mod group;
+mod literal;
+mod operator;
+mod query;
+mod scope;
+mod select;
+mod subquery;
+mod window;
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast;
+
+use self::scope::Scope;
+use super::Settings;
+use super::error::{Error, Result, code, excerpt};
+use super::parse::too_complex;
+use super::plan::{ColumnId, Expr, Plan, Program, Step};
+use super::tables::Definition;
+use super::types::Type;
+
+/// The depth of expressions and queries. The code that optimizes and runs them is recursive.
+const DEPTH_MAX: usize = 400;
+/// The number of operations. Some constructs copy an operand, so it can exceed that of the tokens.
+const OPERATIONS_MAX: usize = 500_000;
+/// The number of tables, subqueries and `WITH` queries.
+const RELATIONS_MAX: usize = 250;
+/// PostgreSQL's limit for the columns of a query.
+const COLUMNS_MAX: usize = 1664;
+
+/// A named column of a table or a query.
+#[derive(Clone, Debug)]
+struct Field {
+    name: String,
+    expr: Expr,
+}
+
+/// A bound query. Each field is a column of the plan.
+#[derive(Debug)]
+struct Relation {
+    plan: Plan,
+    fields: Vec<Field>,
+}
+
+impl Relation {
+    fn columns(&self) -> Vec<ColumnId> {
+        self.fields
+            .iter()
+            .map(|field| field.expr.as_column().expect("a query returns columns"))
+            .collect()
+    }
+}
+
+/// A `WITH` query that is in scope.
+#[derive(Debug)]
+struct NamedQuery {
+    name: String,
+    /// `None` while the first term of a recursive query is bound.
+    step: Option<usize>,
+    columns: Vec<(String, Type)>,
+}
+
+pub(crate) struct Binder<'a> {
+    settings: &'a Settings,
+    /// `None` if they have not been fetched.
+    projections: Option<&'a [Arc<Definition>]>,
+    /// The type of each parameter. `Unknown` until it is declared or inferred.
+    pub(crate) parameters: Vec<Type>,
+    /// True if binding has failed because `projections` is `None`.
+    pub(crate) needs_projections: bool,
+    /// True if the statement reads a table or asks for its position.
+    pub(crate) uses_log: bool,
+
+    columns: Vec<(String, Type)>,
+    steps: Vec<Step>,
+    /// The names of the enclosing queries, the innermost last.
+    scopes: Vec<Scope>,
+    named_queries: Vec<NamedQuery>,
+    depth: usize,
+    operations: usize,
+    relations: usize,
+}
+
+impl<'a> Binder<'a> {
+    pub(crate) fn new(
+        settings: &'a Settings,
+        projections: Option<&'a [Arc<Definition>]>,
+        parameters: Vec<Type>,
+    ) -> Self {
+        Binder {
+            settings,
+            projections,
+            parameters,
+            needs_projections: false,
+            uses_log: false,
+            columns: Vec::new(),
+            steps: Vec::new(),
+            scopes: Vec::new(),
+            named_queries: Vec::new(),
+            depth: 0,
+            operations: 0,
+            relations: 0,
+        }
+    }
+
+    pub(crate) fn bind(&mut self, query: &ast::Query) -> Result<Program> {
+        let relation = self.typed_query(query)?;
+        let names = relation.fields.iter().map(|field| field.name.clone());
+        let outputs = names.zip(relation.columns()).collect();
+        Ok(Program {
+            columns: std::mem::take(&mut self.columns),
+            steps: std::mem::take(&mut self.steps),
+            query: relation.plan,
+            outputs,
+        })
+    }
+
+    /// Allocates a column.
+    fn define(&mut self, name: &str, ty: Type) -> (ColumnId, Expr) {
+        let id = self.columns.len();
+        self.columns.push((name.to_owned(), ty));
+        (id, Expr::column(id, ty))
+    }
+
+    /// Allocates a column for an expression, and adds it to a list of definitions.
+    fn define_as(
+        &mut self,
+        name: &str,
+        expr: Expr,
+        definitions: &mut Vec<(ColumnId, Expr)>,
+    ) -> Expr {
+        if let Some((id, known)) = definitions.iter().find(|(_, known)| *known == expr) {
+            return Expr::column(*id, known.ty);
+        }
+        let (id, column) = self.define(name, expr.ty);
+        definitions.push((id, expr));
+        column
+    }
+
+    /// Allocates the columns of a table.
+    fn define_all(&mut self, columns: &[(String, Type)]) -> (Vec<ColumnId>, Vec<Field>) {
+        let mut ids = Vec::new();
+        let mut fields = Vec::new();
+        for (name, ty) in columns {
+            let (id, expr) = self.define(name, *ty);
+            ids.push(id);
+            fields.push(Field {
+                name: name.clone(),
+                expr,
+            });
+        }
+        (ids, fields)
+    }
+
+    /// Binds something that is nested in the current construct.
+    fn nested<T>(&mut self, bind: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        if self.depth == DEPTH_MAX {
+            return Err(too_complex(format!(
+                "it is nested more than {DEPTH_MAX} levels deep"
+            )));
+        }
+        self.count_operations(1)?;
+        self.depth += 1;
+        let bound = bind(self);
+        self.depth -= 1;
+        bound
+    }
+
+    fn count_operations(&mut self, count: usize) -> Result<()> {
+        self.operations += count;
+        if self.operations > OPERATIONS_MAX {
+            return Err(too_complex(format!(
+                "it has more than {OPERATIONS_MAX} operations"
+            )));
+        }
+        Ok(())
+    }
+
+    fn count_relation(&mut self) -> Result<()> {
+        self.relations += 1;
+        if self.relations > RELATIONS_MAX {
+            return Err(too_complex(format!(
+                "it has more than {RELATIONS_MAX} tables and subqueries"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Copies an operand that a construct evaluates more than once.
+    fn copy(&mut self, expr: &Expr) -> Result<Expr> {
+        if expr.is_volatile() {
+            return Err(
+                Error::unsupported("random() in this place").with_hint("Compute it in a subquery.")
+            );
+        }
+        self.count_operations(expr.walk().count())?;
+        Ok(expr.clone())
+    }
+}
+
+/// Returns an identifier as PostgreSQL reads it.
+fn name_of(identifier: &ast::Ident) -> Result<String> {
+    match identifier.quote_style {
+        None => Ok(identifier.value.to_ascii_lowercase()),
+        Some('"') => Ok(identifier.value.clone()),
+        Some(_) => Err(syntax_error(identifier)),
+    }
+}
+
+fn path_of(name: &ast::ObjectName) -> Result<Vec<String>> {
+    let part =
+        |part: &ast::ObjectNamePart| name_of(part.as_ident().ok_or_else(|| syntax_error(part))?);
+    name.0.iter().map(part).collect()
+}
+
+/// Returns the name of a function, a type or a collation, without `pg_catalog`.
+fn builtin_name(name: &ast::ObjectName) -> Result<String> {
+    let path = path_of(name)?.join(".");
+    Ok(path.strip_prefix("pg_catalog.").unwrap_or(&path).to_owned())
+}
+
+fn syntax_error(near: impl std::fmt::Display) -> Error {
+    Error::new(
+        code::SYNTAX_ERROR,
+        format!("syntax error at or near \"{}\"", excerpt(&near.to_string())),
+    )
+}
+
+fn unsupported(construct: impl std::fmt::Display) -> Error {
+    Error::unsupported(format!("\"{}\"", excerpt(&construct.to_string())))
+}
+
+pub(crate) fn read_only() -> Error {
+    Error::new(code::READ_ONLY, "annals-sql is read-only")
+        .with_hint("Append events with a client library or the annals command.")
+}

@@ -1,0 +1,142 @@
+//! The columns that the expressions of a query can name.
+
+use datafusion::sql::sqlparser::ast;
+
+use super::{Binder, Field, name_of};
+use crate::engine::error::{Error, Result, code};
+use crate::engine::plan::Expr;
+
+/// The names that a `FROM` clause introduces.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Scope {
+    /// What `*` and unqualified names refer to. `USING` merges two columns into one.
+    pub(crate) fields: Vec<Field>,
+    pub(crate) tables: Vec<ScopeTable>,
+    /// The definitions of the `WINDOW` clause.
+    pub(crate) windows: Vec<ast::NamedWindowDefinition>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ScopeTable {
+    pub(crate) name: String,
+    pub(crate) fields: Vec<Field>,
+    /// True for a function that returns single values. The table's name then stands for the value.
+    pub(crate) is_scalar: bool,
+}
+
+impl Scope {
+    pub(crate) fn of(name: String, fields: Vec<Field>, is_scalar: bool) -> Scope {
+        let table = ScopeTable {
+            name,
+            fields: fields.clone(),
+            is_scalar,
+        };
+        Scope {
+            fields,
+            tables: vec![table],
+            windows: Vec::new(),
+        }
+    }
+
+    /// Appends the names of another item of the same `FROM` clause.
+    pub(crate) fn merge(mut self, other: Scope) -> Result<Scope> {
+        for table in other.tables {
+            if self.tables.iter().any(|known| known.name == table.name) {
+                let message = format!("table name \"{}\" specified more than once", table.name);
+                return Err(Error::new(code::DUPLICATE_ALIAS, message));
+            }
+            self.tables.push(table);
+        }
+        self.fields.extend(other.fields);
+        Ok(self)
+    }
+}
+
+/// Returns the index of the only field with a name.
+pub(crate) fn find(fields: &[Field], name: &str) -> Result<Option<usize>> {
+    let mut matching = (0..fields.len()).filter(|index| fields[*index].name == name);
+    let first = matching.next();
+    if matching.next().is_some() {
+        return Err(Error::new(
+            code::AMBIGUOUS_COLUMN,
+            format!("column reference \"{name}\" is ambiguous"),
+        ));
+    }
+    Ok(first)
+}
+
+pub(crate) fn undefined_column(name: &str) -> Error {
+    Error::new(
+        code::UNDEFINED_COLUMN,
+        format!("column \"{name}\" does not exist"),
+    )
+}
+
+impl Binder<'_> {
+    /// Binds with the names of a query in scope.
+    pub(super) fn within<T>(
+        &mut self,
+        scope: Scope,
+        bind: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        self.scopes.push(scope);
+        let bound = bind(self);
+        self.scopes.pop();
+        bound
+    }
+
+    /// Finds a table by its name or alias, which may follow the name of a schema.
+    pub(super) fn scope_table(&self, path: &[String]) -> Result<&ScopeTable> {
+        let mut tables = self.scopes.iter().rev().flat_map(|scope| &scope.tables);
+        let found = match path {
+            [name] => tables.find(|table| table.name == *name),
+            [.., schema, name] if schema == "public" || schema == "projections" => {
+                tables.find(|table| table.name == *name)
+            }
+            _ => None,
+        };
+        found.ok_or_else(|| {
+            Error::new(
+                code::UNDEFINED_TABLE,
+                format!("missing FROM-clause entry for table \"{}\"", path.join(".")),
+            )
+        })
+    }
+
+    pub(super) fn column(&self, identifiers: &[ast::Ident]) -> Result<Expr> {
+        let path = identifiers
+            .iter()
+            .map(name_of)
+            .collect::<Result<Vec<_>>>()?;
+        let (name, qualifier) = path.split_last().expect("a name has a part");
+        if !qualifier.is_empty() {
+            let fields = &self.scope_table(qualifier)?.fields;
+            let index = find(fields, name)?.ok_or_else(|| undefined_column(&path.join(".")))?;
+            return Ok(fields[index].expr.clone());
+        }
+
+        for scope in self.scopes.iter().rev() {
+            if let Some(index) = find(&scope.fields, name)? {
+                return Ok(scope.fields[index].expr.clone());
+            }
+        }
+        match self.scope_table(&path) {
+            Ok(table) if table.is_scalar => Ok(table.fields[0].expr.clone()),
+            Ok(_) => Err(Error::unsupported(format!(
+                "using the whole row \"{name}\" as a value"
+            ))),
+            Err(_) => {
+                let mut fields = self.scopes.iter().flat_map(|scope| &scope.fields);
+                Err(
+                    match fields.find(|field| field.name.eq_ignore_ascii_case(name)) {
+                        Some(field) => undefined_column(name).with_hint(format!(
+                            "Write \"{}\", with the double quotes.",
+                            field.name
+                        )),
+                        None => undefined_column(name),
+                    },
+                )
+            }
+        }
+    }
+}
