@@ -1,0 +1,202 @@
+//! Operators, and comparisons with lists, arrays and rows.
+
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator, UnaryOperator};
+
+use super::coerce::comparison_type;
+use super::{Binder, syntax_error, unsupported};
+use crate::engine::error::{Error, Result, code};
+use crate::engine::plan::{Comparison, Expr, Op};
+use crate::engine::types::Type;
+
+/// Returns the symbol of an operator, also for `OPERATOR(pg_catalog.=)`.
+fn symbol(operator: &BinaryOperator) -> String {
+    match operator {
+        BinaryOperator::PGCustomBinaryOperator(path) => {
+            path.join(".").trim_start_matches("pg_catalog.").to_owned()
+        }
+        other => other.to_string(),
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn unary(&mut self, operator: &UnaryOperator, operand: &ast::Expr) -> Result<Expr> {
+        match operator {
+            UnaryOperator::Not => Ok(self.boolean(operand, "NOT")?.negated_if(true)),
+            UnaryOperator::Minus | UnaryOperator::Plus => {
+                let operand = self.expr(operand)?;
+                self.call(&operator.to_string(), vec![operand])
+            }
+            other => Err(unsupported(other)),
+        }
+    }
+
+    pub(super) fn binary(
+        &mut self,
+        left: &ast::Expr,
+        operator: &BinaryOperator,
+        right: &ast::Expr,
+    ) -> Result<Expr> {
+        if matches!(operator, BinaryOperator::And | BinaryOperator::Or) {
+            return self.connective(left, operator, right);
+        }
+        let symbol = symbol(operator);
+        if let Some(comparison) = Comparison::from_symbol(&symbol) {
+            // PostgreSQL does not chain comparisons, as in `a < b < c`.
+            if matches!(left, ast::Expr::BinaryOp { op, .. } if Comparison::from_symbol(&op.to_string()).is_some())
+            {
+                return Err(syntax_error(symbol));
+            }
+            return self.compare_rows(left, comparison, right);
+        }
+        if symbol.contains(char::is_alphabetic) {
+            return Err(unsupported(operator));
+        }
+
+        let mut operands = self.exprs([left, right])?;
+        // `||` converts one operand to text if the other one is text.
+        let is_text = |operand: &Expr| matches!(operand.ty, Type::Text | Type::Unknown);
+        let has_own_operator =
+            |operand: &Expr| matches!(operand.ty, Type::Array(_) | Type::Bytea | Type::Jsonb);
+        if symbol == "||" && operands.iter().any(is_text) && !operands.iter().any(has_own_operator)
+        {
+            operands = self.cast_all(operands, Type::Text)?;
+        }
+        self.call(&symbol, operands)
+    }
+
+    /// Binds a chain of `AND` or of `OR` without recursion, since tools generate long ones.
+    fn connective(
+        &mut self,
+        mut left: &ast::Expr,
+        operator: &BinaryOperator,
+        right: &ast::Expr,
+    ) -> Result<Expr> {
+        let mut chain = vec![right];
+        while let ast::Expr::BinaryOp {
+            left: earlier,
+            op,
+            right,
+        } = left
+            && op == operator
+        {
+            chain.push(right);
+            left = earlier;
+        }
+        chain.push(left);
+
+        let place = operator.to_string();
+        let operands = chain
+            .into_iter()
+            .rev()
+            .map(|operand| self.boolean(operand, &place));
+        let op = if *operator == BinaryOperator::And {
+            Op::And
+        } else {
+            Op::Or
+        };
+        Ok(Expr::test(op, operands.collect::<Result<_>>()?))
+    }
+
+    /// Compares two values, or two rows such as `(a, b) > (1, 2)`.
+    fn compare_rows(
+        &mut self,
+        left: &ast::Expr,
+        comparison: Comparison,
+        right: &ast::Expr,
+    ) -> Result<Expr> {
+        const FIELDS_MAX: usize = 32;
+
+        let (lefts, rights) = match (left, right) {
+            (ast::Expr::Tuple(lefts), ast::Expr::Tuple(rights))
+                if lefts.len() == rights.len() && lefts.len() <= FIELDS_MAX =>
+            {
+                (self.exprs(lefts)?, self.exprs(rights)?)
+            }
+            _ => (vec![self.expr(left)?], vec![self.expr(right)?]),
+        };
+        let strict = match comparison {
+            Comparison::LessOrEqual => Comparison::Less,
+            Comparison::GreaterOrEqual => Comparison::Greater,
+            other => other,
+        };
+
+        // The first pair that is not equal decides.
+        let mut pairs = lefts.into_iter().zip(rights).rev();
+        let (left, right) = pairs.next().ok_or_else(|| syntax_error("()"))?;
+        let mut rest = self.compare(left, comparison, right)?;
+        for (left, right) in pairs {
+            let decides = self.compare(left, strict, right)?;
+            rest = match comparison {
+                Comparison::Equal => Expr::test(Op::And, vec![decides, rest]),
+                Comparison::NotEqual => Expr::test(Op::Or, vec![decides, rest]),
+                _ => {
+                    let is_equal =
+                        Expr::test(Op::Compare(Comparison::Equal), self.copy(&decides)?.args);
+                    Expr::test(
+                        Op::Or,
+                        vec![decides, Expr::test(Op::And, vec![is_equal, rest])],
+                    )
+                }
+            };
+        }
+        Ok(rest)
+    }
+
+    pub(super) fn in_list(&mut self, value: &ast::Expr, list: &[ast::Expr]) -> Result<Expr> {
+        if matches!(value, ast::Expr::Tuple(_)) {
+            let equalities = list
+                .iter()
+                .map(|row| self.compare_rows(value, Comparison::Equal, row));
+            return Ok(Expr::test(Op::Or, equalities.collect::<Result<_>>()?));
+        }
+        let value = self.expr(value)?;
+        let elements = self.exprs(list)?;
+        let ty = comparison_type(
+            Comparison::Equal,
+            [&value].into_iter().chain(&elements).map(|expr| expr.ty),
+        )?;
+        let array = Expr::new(Op::Array, self.cast_all(elements, ty)?, ty.array()?);
+        self.quantified_array(value, Comparison::Equal, false, array)
+    }
+
+    /// Binds `left op ANY (right)` or `left op ALL (right)`.
+    pub(super) fn quantified(
+        &mut self,
+        left: &ast::Expr,
+        operator: &BinaryOperator,
+        is_all: bool,
+        right: &ast::Expr,
+    ) -> Result<Expr> {
+        let Some(comparison) = Comparison::from_symbol(&symbol(operator)) else {
+            return Err(Error::unsupported(format!("{operator} with ANY or ALL")));
+        };
+        let value = self.expr(left)?;
+        if let ast::Expr::Subquery(query) = right {
+            return self.quantified_subquery(value, comparison, is_all, query);
+        }
+        let array = self.expr(right)?;
+        self.quantified_array(value, comparison, is_all, array)
+    }
+
+    pub(super) fn quantified_array(
+        &mut self,
+        value: Expr,
+        comparison: Comparison,
+        is_all: bool,
+        array: Expr,
+    ) -> Result<Expr> {
+        let element = match array.ty {
+            Type::Array(element) => *element,
+            Type::Unknown => Type::Unknown,
+            _ => {
+                return Err(Error::new(
+                    code::DATATYPE_MISMATCH,
+                    "ANY and ALL require an array on the right side",
+                ));
+            }
+        };
+        let ty = comparison_type(comparison, [value.ty, element])?;
+        let operands = vec![self.cast(value, ty)?, self.cast(array, ty.array()?)?];
+        Ok(Expr::test(Op::Quantified { comparison, is_all }, operands))
+    }
+}
