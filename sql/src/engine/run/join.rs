@@ -1,0 +1,307 @@
+//! Joins and correlated subqueries, on DataFusion's hash and nested loop joins.
+//!
+//! One side is kept in memory. It is read completely before the other one starts.
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Int64Array, RecordBatch};
+use datafusion::arrow::datatypes::{DataType, Schema};
+use datafusion::common::{JoinSide, JoinType, NullEquality};
+use datafusion::error::Result as DataFusionResult;
+use datafusion::logical_expr::ColumnarValue;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter};
+use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, PartitionMode};
+use futures::{StreamExt, TryStreamExt};
+
+use super::flow::{Flow, Layout};
+use super::{Runner, and_used};
+use crate::engine::error::Result;
+use crate::engine::plan::{ColumnId, ColumnSet, Comparison, Expr, JoinKind, Node, Op, Plan};
+use crate::engine::types::Type;
+
+/// Guesses the number of rows of a plan. There are no statistics.
+fn guess_rows(plan: &Plan) -> u64 {
+    let largest_input = plan.inputs.iter().map(guess_rows).max().unwrap_or(1000);
+    match &plan.node {
+        Node::Scan(scan) => scan.guess_rows(),
+        Node::Values { rows, .. } => rows.len() as u64,
+        Node::Aggregate { keys, .. } if keys.is_empty() => 1,
+        Node::Aggregate { .. } => largest_input / 30,
+        Node::Filter(_) => largest_input / 2,
+        Node::Expand { .. } => largest_input.saturating_mul(4),
+        node => node.rows_needed().unwrap_or(largest_input),
+    }
+}
+
+/// Returns the two sides of `left = right`, if each uses the columns of one input.
+fn equality(condition: &Expr, left: &Layout, right: &Layout) -> Option<(Expr, Expr)> {
+    let is_of = |expr: &Expr, layout: &Layout| {
+        let columns = expr.columns();
+        !columns.is_empty()
+            && !expr.is_volatile()
+            && columns.iter().all(|id| layout.columns.contains(id))
+    };
+    match (&condition.op, &condition.args[..]) {
+        (Op::Compare(Comparison::Equal), [one, other] | [other, one])
+            if is_of(one, left) && is_of(other, right) =>
+        {
+            Some((one.clone().keyed(), other.clone().keyed()))
+        }
+        _ => None,
+    }
+}
+
+impl Runner {
+    pub(super) fn join_plans(
+        self: &Arc<Self>,
+        plan: &Plan,
+        kind: JoinKind,
+        conditions: &[Expr],
+        needed: &ColumnSet,
+    ) -> Result<Flow> {
+        let needed = and_used(needed, conditions);
+        let left = self.start(&plan.inputs[0], &needed)?;
+        let right = self.start(&plan.inputs[1], &needed)?;
+        self.join(left, right, kind, conditions, plan)
+    }
+
+    /// Joins two flows, which stand for the inputs of `plan`.
+    fn join(
+        self: &Arc<Self>,
+        left: Flow,
+        right: Flow,
+        kind: JoinKind,
+        conditions: &[Expr],
+        plan: &Plan,
+    ) -> Result<Flow> {
+        // DataFusion keeps its left input in memory.
+        let swaps = guess_rows(&plan.inputs[0]) > guess_rows(&plan.inputs[1]);
+        let (kept, streamed) = if swaps { (right, left) } else { (left, right) };
+        let join_type = match (kind, swaps) {
+            (JoinKind::Inner, _) => JoinType::Inner,
+            (JoinKind::Full, _) => JoinType::Full,
+            (JoinKind::Left, false) | (JoinKind::Right, true) => JoinType::Left,
+            (JoinKind::Right, false) | (JoinKind::Left, true) => JoinType::Right,
+        };
+
+        let mut equalities = Vec::new();
+        let mut others = Vec::new();
+        for condition in conditions {
+            match equality(condition, &kept.layout, &streamed.layout) {
+                Some(sides) => equalities.push(sides),
+                None => others.push(condition.clone()),
+            }
+        }
+        let (kept_keys, streamed_keys): (Vec<_>, Vec<_>) = equalities.into_iter().unzip();
+        let (kept, kept_keys) = self.materialize(self.with_a_column(kept), kept_keys);
+        let (streamed, streamed_keys) =
+            self.materialize(self.with_a_column(streamed), streamed_keys);
+        let mut keys = Vec::new();
+        for (kept_key, streamed_key) in kept_keys.iter().zip(&streamed_keys) {
+            keys.push((
+                kept.layout.physical(kept_key)?,
+                streamed.layout.physical(streamed_key)?,
+            ));
+        }
+
+        let layout = Layout::new(kept.layout.iter().chain(streamed.layout.iter()));
+        let filter = self.join_filter(others, &kept.layout, &streamed.layout);
+        let kept = kept.into_operator()?;
+        let streamed = streamed.into_operator()?;
+        if keys.is_empty() {
+            return self.execute(
+                &NestedLoopJoinExec::try_new(kept, streamed, filter, &join_type, None)?,
+                layout,
+            );
+        }
+        let mode = PartitionMode::CollectLeft;
+        let join = HashJoinExec::try_new(
+            kept,
+            streamed,
+            keys,
+            filter,
+            &join_type,
+            None,
+            mode,
+            NullEquality::NullEqualsNothing,
+            false,
+        )?;
+        self.execute(&join, layout)
+    }
+
+    fn join_filter(
+        self: &Arc<Self>,
+        conditions: Vec<Expr>,
+        left: &Layout,
+        right: &Layout,
+    ) -> Option<JoinFilter> {
+        if conditions.is_empty() {
+            return None;
+        }
+        // The filter gets at least one column, so that its batches have a length.
+        let used = and_used(&ColumnSet::from([left.columns[0]]), &conditions);
+        let mut columns = Vec::new();
+        let mut indexes = Vec::new();
+        for (side, layout) in [(JoinSide::Left, left), (JoinSide::Right, right)] {
+            for (index, column) in layout
+                .iter()
+                .enumerate()
+                .filter(|(_, (id, _))| used.contains(id))
+            {
+                columns.push(column);
+                indexes.push(ColumnIndex { index, side });
+            }
+        }
+        let layout = Layout::new(columns);
+        let schema = Arc::clone(&layout.schema);
+        Some(JoinFilter::new(
+            Arc::new(Conditions {
+                runner: Arc::clone(self),
+                layout,
+                conditions,
+            }),
+            indexes,
+            schema,
+        ))
+    }
+
+    /// Numbers the outer rows, joins their matches, and groups by that number again.
+    pub(super) fn group_join(
+        self: &Arc<Self>,
+        plan: &Plan,
+        conditions: &[Expr],
+        mut aggregates: Vec<(ColumnId, Expr)>,
+        needed: &ColumnSet,
+    ) -> Result<Flow> {
+        let [outer, inner] = &plan.inputs[..] else {
+            unreachable!("a join has two inputs")
+        };
+        if aggregates.is_empty() {
+            return self.start(outer, needed);
+        }
+        let mut used = and_used(
+            needed,
+            conditions
+                .iter()
+                .chain(aggregates.iter().map(|(_, call)| call)),
+        );
+        let number = self.temporary();
+        used.insert(number);
+        let outer_flow = numbered(self.start(outer, &(&used | &inner.free_columns()))?, number);
+        let keys = outer_flow
+            .layout
+            .iter()
+            .filter(|(id, _)| *id == number || needed.contains(id));
+        let keys: Vec<_> = keys.map(|(id, ty)| Expr::column(id, ty)).collect();
+
+        // An outer row without matches stays, with NULL in the marker.
+        let mut is_match = Vec::new();
+        let joined = match &inner.node {
+            Node::Expand {
+                calls, ordinality, ..
+            } if inner.is_function_call() => {
+                let marker = ordinality.unwrap_or_else(|| self.temporary());
+                is_match.push(
+                    Expr::test(Op::IsNull, vec![Expr::column(marker, Type::Int8)]).negated_if(true),
+                );
+                is_match.extend_from_slice(conditions);
+                self.expand(outer_flow, calls.clone(), Some(marker), true, &used)
+            }
+            _ => {
+                let (marked, marker) =
+                    self.materialize(self.start(inner, &used)?, [Expr::bool(true)]);
+                is_match.push(Expr::test(Op::IsNull, marker).negated_if(true));
+                self.join(outer_flow, marked, JoinKind::Left, conditions, plan)?
+            }
+        };
+        let is_match = Expr::test(Op::And, is_match);
+        for (_, aggregate) in &mut aggregates {
+            aggregate.args[0] = aggregate.args[0].clone().only_if(&is_match);
+        }
+        self.aggregate(joined, &keys, aggregates)
+    }
+}
+
+/// Adds a column with the number of each row.
+fn numbered(input: Flow, column: ColumnId) -> Flow {
+    let layout = Layout::new(input.layout.iter().chain([(column, Type::Int8)]));
+    let mut next = 0;
+    let pages = input.batches.map_ok(move |batch| {
+        let first = next;
+        next += batch.num_rows() as i64;
+        let mut arrays = batch.columns().to_vec();
+        arrays.push(Arc::new(Int64Array::from_iter_values(first..next)));
+        (batch.num_rows(), arrays)
+    });
+    Flow::from_pages(layout, pages.boxed())
+}
+
+/// The conditions of a join that are no equalities, as an expression for DataFusion.
+struct Conditions {
+    runner: Arc<Runner>,
+    layout: Layout,
+    conditions: Vec<Expr>,
+}
+
+impl PhysicalExpr for Conditions {
+    fn data_type(&self, _: &Schema) -> DataFusionResult<DataType> {
+        Ok(DataType::Boolean)
+    }
+
+    fn nullable(&self, _: &Schema) -> DataFusionResult<bool> {
+        Ok(false)
+    }
+
+    fn evaluate(&self, batch: &RecordBatch) -> DataFusionResult<ColumnarValue> {
+        // A join may test pairs for a long time without returning a batch.
+        self.runner.check_canceled()?;
+        let passes = self
+            .layout
+            .test(batch, &self.conditions, self.runner.context())?;
+        Ok(ColumnarValue::Array(Arc::new(passes)))
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn PhysicalExpr>> {
+        Vec::new()
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        _: Vec<Arc<dyn PhysicalExpr>>,
+    ) -> DataFusionResult<Arc<dyn PhysicalExpr>> {
+        Ok(self)
+    }
+
+    fn fmt_sql(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl fmt::Display for Conditions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("join conditions")
+    }
+}
+
+impl fmt::Debug for Conditions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.conditions.fmt(f)
+    }
+}
+
+impl PartialEq for Conditions {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+impl Eq for Conditions {}
+
+impl Hash for Conditions {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.layout.columns.hash(state);
+    }
+}

@@ -1,0 +1,312 @@
+//! Runs a plan as streams of Arrow batches.
+//!
+//! DataFusion sorts, groups and joins, within the memory pool of the session, and spills to files.
+//! It sees only columns whose Arrow order is PostgreSQL's; all expressions are evaluated here.
+//!
+//! Every operator is lazy, returns one stream, and reads one input at a time.
+
+mod aggregate;
+mod expand;
+mod flow;
+mod join;
+mod program;
+mod stored;
+mod window;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use datafusion::arrow::compute::SortOptions;
+use datafusion::execution::TaskContext;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::physical_expr::{LexOrdering, PhysicalSortExpr};
+use datafusion::physical_plan::sorts::sort::SortExec;
+use futures::{StreamExt, TryStreamExt, future, stream};
+use parking_lot::Mutex;
+
+use self::flow::{Flow, Layout};
+pub(crate) use self::program::{Mode, Statement};
+use self::stored::Stored;
+use super::error::{Error, Result, code};
+use super::functions::Context;
+use super::plan::{ColumnId, ColumnSet, Direction, Expr, Node, Plan, Row};
+use super::tables::Snapshot;
+use super::types::{Type, Value, arrays};
+
+/// The largest limit for which a sort keeps only its first rows. Such a sort cannot spill.
+const TOP_ROWS_MAX: u64 = 100_000;
+
+/// What the operators of one statement share.
+struct Runner {
+    snapshot: Arc<Snapshot>,
+    task: Arc<TaskContext>,
+    /// The number of batches for which expressions are evaluated at the same time.
+    threads: usize,
+    /// The type of each column of the plan.
+    types: Vec<Type>,
+    next_column: AtomicUsize,
+    /// The rows of `WITH` queries, by step.
+    stored: Mutex<HashMap<usize, Arc<Stored>>>,
+    is_canceled: Arc<AtomicBool>,
+}
+
+/// Returns these columns and those that the expressions use.
+fn and_used<'a>(columns: &ColumnSet, exprs: impl IntoIterator<Item = &'a Expr>) -> ColumnSet {
+    exprs
+        .into_iter()
+        .flat_map(Expr::columns)
+        .chain(columns.iter().copied())
+        .collect()
+}
+
+fn only_needed(definitions: &[(ColumnId, Expr)], needed: &ColumnSet) -> Vec<(ColumnId, Expr)> {
+    definitions
+        .iter()
+        .filter(|(id, _)| needed.contains(id))
+        .cloned()
+        .collect()
+}
+
+impl Runner {
+    fn context(&self) -> &Context {
+        &self.snapshot.context
+    }
+
+    fn check_canceled(&self) -> Result<()> {
+        if self.is_canceled.load(Ordering::Relaxed) {
+            return Err(Error::new(code::CANCELED, "the statement was canceled"));
+        }
+        Ok(())
+    }
+
+    /// Allocates a column that exists only within one operator.
+    fn temporary(&self) -> ColumnId {
+        self.next_column.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn reservation(&self, name: &str) -> MemoryReservation {
+        MemoryConsumer::new(name).register(self.task.memory_pool())
+    }
+
+    fn layout(&self, columns: &[ColumnId]) -> Layout {
+        Layout::new(columns.iter().map(|id| (*id, self.types[*id])))
+    }
+
+    /// Starts a plan. The result has those of the needed columns that the plan has.
+    fn start(self: &Arc<Self>, plan: &Plan, needed: &ColumnSet) -> Result<Flow> {
+        let needed = needed & &plan.outputs();
+        let mut flow = self
+            .operator(plan, &needed)?
+            .select(&needed.into_iter().collect::<Vec<_>>())?;
+
+        let runner = Arc::clone(self);
+        let checked = flow
+            .batches
+            .map(move |batch| runner.check_canceled().and(batch));
+        flow.batches = checked
+            .try_filter(|batch| future::ready(batch.num_rows() > 0))
+            .boxed();
+        Ok(flow)
+    }
+
+    /// Starts a plan, and returns these columns in this order.
+    fn start_columns(self: &Arc<Self>, plan: &Plan, columns: &[ColumnId]) -> Result<Flow> {
+        self.start(plan, &columns.iter().copied().collect())?
+            .select(columns)
+    }
+
+    fn operator(self: &Arc<Self>, plan: &Plan, needed: &ColumnSet) -> Result<Flow> {
+        let input = |needed: ColumnSet| self.start(&plan.inputs[0], &needed);
+        let needed_of = |columns: &[ColumnId]| -> (Vec<usize>, Vec<ColumnId>) {
+            columns
+                .iter()
+                .copied()
+                .enumerate()
+                .filter(|(_, id)| needed.contains(id))
+                .unzip()
+        };
+        match &plan.node {
+            Node::Scan(scan) => {
+                let (indexes, columns) = needed_of(&scan.columns);
+                Ok(Flow::from_pages(
+                    self.layout(&columns),
+                    scan.read(Arc::clone(&self.snapshot), indexes),
+                ))
+            }
+            Node::Values { columns, rows } => {
+                let row = Row::empty(self.context());
+                let column = |(index, id): (usize, &ColumnId)| {
+                    arrays::collect(
+                        self.types[*id],
+                        rows.iter().map(|exprs| exprs[index].evaluate(&row)),
+                    )
+                };
+                let page = columns
+                    .iter()
+                    .enumerate()
+                    .map(column)
+                    .collect::<Result<_>>()
+                    .map(|arrays| (rows.len(), arrays));
+                Ok(Flow::from_pages(
+                    self.layout(columns),
+                    stream::iter([page]).boxed(),
+                ))
+            }
+            Node::Stored { step, columns } => self.read_stored(*step, self.layout(columns)),
+            Node::Filter(conditions) => {
+                Ok(self.filter(input(and_used(needed, conditions))?, conditions.clone()))
+            }
+            Node::Compute(definitions) => {
+                let definitions = only_needed(definitions, needed);
+                let input = input(and_used(needed, definitions.iter().map(|(_, expr)| expr)))?;
+                Ok(self.compute(input, definitions))
+            }
+            Node::Join { kind, conditions } => self.join_plans(plan, *kind, conditions, needed),
+            Node::GroupJoin {
+                conditions,
+                aggregates,
+            } => self.group_join(plan, conditions, only_needed(aggregates, needed), needed),
+            Node::Aggregate { keys, aggregates } => {
+                let aggregates = only_needed(aggregates, needed);
+                let input = input(and_used(
+                    &ColumnSet::new(),
+                    keys.iter().chain(&aggregates).map(|(_, expr)| expr),
+                ))?;
+                self.group(input, keys, aggregates)
+            }
+            Node::Window(calls) => {
+                let calls = only_needed(calls, needed);
+                self.window(
+                    input(and_used(needed, calls.iter().map(|(_, expr)| expr)))?,
+                    calls,
+                )
+            }
+            Node::Expand {
+                calls,
+                ordinality,
+                keeps_empty,
+            } => {
+                let input = input(and_used(needed, plan.node.expressions()))?;
+                Ok(self.expand(input, calls.clone(), *ordinality, *keeps_empty, needed))
+            }
+            Node::Sort(keys) => self.sort(
+                input(and_used(needed, plan.node.expressions()))?,
+                keys,
+                None,
+            ),
+            Node::Limit { offset, count } => self.limit(plan, offset, count, needed),
+            Node::Union { columns, sources } => {
+                let (indexes, columns) = needed_of(columns);
+                let layout = self.layout(&columns);
+                let mut branches = Vec::new();
+                for (input, source) in plan.inputs.iter().zip(sources) {
+                    let source: Vec<_> = indexes.iter().map(|index| source[*index]).collect();
+                    branches.push(self.start_columns(input, &source)?.batches);
+                }
+                Ok(Flow {
+                    layout,
+                    batches: stream::iter(branches).flatten().boxed(),
+                })
+            }
+            Node::Recursive {
+                columns,
+                sources,
+                work_table,
+                is_distinct,
+            } => Ok(self.recurse(
+                plan,
+                self.layout(columns),
+                sources,
+                *work_table,
+                *is_distinct,
+            )),
+        }
+    }
+
+    fn sort(
+        self: &Arc<Self>,
+        input: Flow,
+        keys: &[(Expr, Direction)],
+        top: Option<usize>,
+    ) -> Result<Flow> {
+        let (input, columns) =
+            self.materialize(input, keys.iter().map(|(key, _)| key.clone().keyed()));
+        let mut order = Vec::new();
+        for (column, (_, direction)) in columns.iter().zip(keys) {
+            let options = SortOptions {
+                descending: direction.descending,
+                nulls_first: direction.nulls_first,
+            };
+            order.push(PhysicalSortExpr::new(
+                input.layout.physical(column)?,
+                options,
+            ));
+        }
+        let Some(order) = LexOrdering::new(order) else {
+            return Ok(input);
+        };
+        let layout = input.layout.clone();
+        self.execute(
+            &SortExec::new(order, input.into_operator()?).with_fetch(top),
+            layout,
+        )
+    }
+
+    fn limit(
+        self: &Arc<Self>,
+        plan: &Plan,
+        offset: &Expr,
+        count: &Expr,
+        needed: &ColumnSet,
+    ) -> Result<Flow> {
+        let number = |expr: &Expr, sqlstate, clause: &str| match expr
+            .evaluate(&Row::empty(self.context()))?
+        {
+            Value::Null => Ok(None),
+            Value::Int(number @ 0..) => Ok(Some(number as usize)),
+            _ => Err(Error::new(
+                sqlstate,
+                format!("{clause} must not be negative"),
+            )),
+        };
+        let offset = number(offset, code::INVALID_OFFSET, "OFFSET")?.unwrap_or(0);
+        let count = number(count, code::INVALID_LIMIT, "LIMIT")?.unwrap_or(usize::MAX);
+
+        let input = &plan.inputs[0];
+        let Flow { layout, batches } = match (&input.node, plan.node.rows_needed()) {
+            (Node::Sort(keys), Some(top @ 1..=TOP_ROWS_MAX)) => {
+                let unsorted = self.start(
+                    &input.inputs[0],
+                    &and_used(needed, input.node.expressions()),
+                )?;
+                self.sort(unsorted, keys, Some(top as usize))?
+            }
+            _ => self.start(input, needed)?,
+        };
+
+        // The input is dropped with the last row, which ends its scan before another one starts.
+        let limited = stream::try_unfold(
+            (Some(batches), offset, count),
+            |(batches, offset, count)| async move {
+                let (Some(mut batches), 1..) = (batches, count) else {
+                    return Ok::<_, Error>(None);
+                };
+                let Some(batch) = batches.try_next().await? else {
+                    return Ok(None);
+                };
+                let skipped = offset.min(batch.num_rows());
+                let taken = count.min(batch.num_rows() - skipped);
+                let rest = if taken == count { None } else { Some(batches) };
+                Ok(Some((
+                    batch.slice(skipped, taken),
+                    (rest, offset - skipped, count - taken),
+                )))
+            },
+        );
+        Ok(Flow {
+            layout,
+            batches: limited.boxed(),
+        })
+    }
+}

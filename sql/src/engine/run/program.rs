@@ -1,0 +1,196 @@
+//! Runs the steps of a statement and then its query, or explains them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::time::Instant;
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{Field, Schema};
+use datafusion::execution::TaskContext;
+use futures::TryStreamExt;
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+
+use super::Runner;
+use crate::engine::error::{Error, Result};
+use crate::engine::plan::{Explainer, Optimizer, Plan, Program, StepKind};
+use crate::engine::tables::Snapshot;
+use crate::engine::types::{Type, Value, arrays};
+
+/// What a statement returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Rows,
+    Explain,
+    /// Runs the query, and returns its plan with the numbers of rows.
+    ExplainAnalyze,
+}
+
+/// A statement that is ready to run.
+pub(crate) struct Statement {
+    pub(crate) program: Program,
+    pub(crate) mode: Mode,
+    pub(crate) parameters: Vec<Value<'static>>,
+    pub(crate) snapshot: Arc<Snapshot>,
+    pub(crate) task: Arc<TaskContext>,
+    pub(crate) threads: usize,
+    pub(crate) is_canceled: Arc<AtomicBool>,
+}
+
+impl Statement {
+    /// Sends the batches of the result. It returns `Ok` only if it has sent all, or nobody listens.
+    pub(crate) async fn run(self, output: &mpsc::Sender<RecordBatch>) -> Result<()> {
+        let Statement {
+            program,
+            mode,
+            parameters,
+            snapshot,
+            task,
+            threads,
+            is_canceled,
+        } = self;
+        let started = Instant::now();
+        let runner = Arc::new(Runner {
+            snapshot,
+            task,
+            threads,
+            types: program.columns.iter().map(|(_, ty)| *ty).collect(),
+            next_column: AtomicUsize::new(program.columns.len()),
+            stored: Mutex::default(),
+            is_canceled,
+        });
+        let optimize = |plan: &Plan, results: &[Option<Value<'static>>]| {
+            Optimizer {
+                context: runner.context(),
+                parameters: &parameters,
+                steps: &program.steps,
+                results,
+            }
+            .optimize(plan.clone())
+        };
+
+        // Each plan is optimized with the results of the steps before it.
+        let mut results = vec![None; program.steps.len()];
+        let mut plans = Vec::new();
+        for (index, step) in program.steps.iter().enumerate() {
+            if !matches!(step.kind, StepKind::Value | StepKind::Table { uses: 2.. }) {
+                continue;
+            }
+            let plan = optimize(&step.plan, &results);
+            if mode != Mode::Explain {
+                let mut flow = runner.start_columns(&plan, &step.outputs)?;
+                if step.kind == StepKind::Value {
+                    let batch = flow
+                        .batches
+                        .try_next()
+                        .await?
+                        .ok_or_else(|| Error::internal("an aggregate returned no row"))?;
+                    results[index] =
+                        Some(arrays::read(batch.column(0), 0, flow.layout.types[0]).into_owned());
+                } else {
+                    runner.store(index, flow.batches).await?;
+                }
+            }
+            plans.push((Some(index), plan));
+        }
+
+        let query = optimize(&program.query, &results);
+        let mut rows = 0;
+        if mode != Mode::Explain {
+            let columns: Vec<_> = program.outputs.iter().map(|(_, id)| *id).collect();
+            let mut flow = runner.start_columns(&query, &columns)?;
+            while let Some(batch) = flow.batches.try_next().await? {
+                rows += batch.num_rows();
+                if mode == Mode::Rows
+                    && output
+                        .send(to_result(&batch, &flow.layout.types)?)
+                        .await
+                        .is_err()
+                {
+                    return Ok(());
+                }
+            }
+        }
+        if mode == Mode::Rows {
+            return Ok(());
+        }
+
+        let elapsed = started.elapsed();
+        plans.push((None, query));
+        let mut lines = explain(&runner, &program, &plans, mode).await?;
+        if mode == Mode::ExplainAnalyze {
+            lines.push(format!(
+                "Result: {rows} rows in {:.3} ms",
+                elapsed.as_secs_f64() * 1000.0
+            ));
+        }
+        let lines: Vec<_> = lines.into_iter().map(Value::text).collect();
+        let _ = output
+            .send(RecordBatch::try_from_iter([(
+                "c0",
+                arrays::build(Type::Text, &lines),
+            )])?)
+            .await;
+        Ok(())
+    }
+}
+
+/// Narrows the integers of a batch to the widths of their types.
+fn to_result(batch: &RecordBatch, types: &[Type]) -> Result<RecordBatch> {
+    if types.iter().all(|ty| ty.to_result_arrow() == ty.to_arrow()) {
+        return Ok(batch.clone());
+    }
+    let mut fields = Vec::new();
+    let mut arrays = Vec::new();
+    for (index, (array, ty)) in batch.columns().iter().zip(types).enumerate() {
+        fields.push(Field::new(format!("c{index}"), ty.to_result_arrow(), true));
+        arrays.push(cast(array, &ty.to_result_arrow())?);
+    }
+    Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays)?)
+}
+
+/// Describes the plans of the steps and of the query.
+async fn explain(
+    runner: &Runner,
+    program: &Program,
+    plans: &[(Option<usize>, Plan)],
+    mode: Mode,
+) -> Result<Vec<String>> {
+    let explainer = Explainer {
+        columns: &program.columns,
+        zone: runner.context().zone(),
+    };
+    let mut lines = Vec::new();
+    for (step, plan) in plans {
+        lines.extend(step.map(|step| format!("Step {}", step + 1)));
+        for (depth, line, scan) in explainer.lines(plan) {
+            let indent = "  ".repeat(depth + usize::from(step.is_some()));
+            lines.push(format!("{indent}{line}"));
+            let Some(scan) = scan else { continue };
+
+            let mut details = Vec::new();
+            for (label, conditions) in [
+                ("node checks", &scan.exact),
+                ("node narrows by", &scan.inexact),
+            ] {
+                if !conditions.is_empty() {
+                    details.push(format!("{label}: {}", explainer.list(conditions, " AND ")));
+                }
+            }
+            // A point in time that depends on a step is not known unless the step has run.
+            if scan
+                .as_of
+                .as_ref()
+                .is_none_or(|as_of| as_of.as_constant().is_some())
+            {
+                details.extend(scan.explain(&runner.snapshot).await?);
+            }
+            if mode == Mode::ExplainAnalyze {
+                details.push(format!("rows received: {}", scan.received()));
+            }
+            lines.extend(details.iter().map(|detail| format!("{indent}  {detail}")));
+        }
+    }
+    Ok(lines)
+}
