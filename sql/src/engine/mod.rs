@@ -1,0 +1,534 @@
+//! Answers queries over the events and the projections of a cluster, as PostgreSQL would.
+//!
+//! A statement is [parsed](parse), [bound](bind) with PostgreSQL's names and types, [planned](plan)
+//! and [run](run) on the [tables](tables). The engine may reject what PostgreSQL accepts, but must
+//! not return another answer. So it knows only the syntax, [types](types) and
+//! [functions](functions) that are compared with PostgreSQL in `tests/sql`.
+//!
+//! All tables of a statement are read as of one position, with the permissions of the session.
+
+mod bind;
+mod error;
+mod functions;
+mod parse;
+mod plan;
+mod run;
+mod settings;
+mod tables;
+mod types;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use annals_client::Client;
+use datafusion::arrow::array::RecordBatch;
+use datafusion::execution::TaskContext;
+use datafusion::execution::memory_pool::FairSpillPool;
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::prelude::SessionConfig;
+use datafusion::sql::sqlparser::ast;
+pub(crate) use datafusion::sql::sqlparser::ast::Statement;
+use postgres_types::Type as WireType;
+use tokio::sync::{OnceCell, mpsc};
+use tokio::task::JoinHandle;
+
+use self::bind::Binder;
+pub(crate) use self::error::{Error, Warning};
+use self::error::{Result, code};
+use self::functions::Context;
+pub(crate) use self::parse::parse_one;
+use self::plan::Program;
+use self::run::Mode;
+pub(crate) use self::settings::Settings;
+use self::tables::{Connections, Definition, Snapshot, Warnings};
+pub(crate) use self::types::Zone;
+pub(crate) use self::types::arrays::write_text;
+use self::types::{Type, Value, cast};
+
+/// The resources that the statements of a session share.
+#[derive(Clone, Debug)]
+pub(crate) struct Limits {
+    /// The memory for sorting, grouping, joining, windows and `WITH` queries.
+    pub(crate) memory_bytes: usize,
+    pub(crate) spill_bytes: u64,
+    /// `None`: the system's directory for temporary files.
+    pub(crate) spill_directory: Option<PathBuf>,
+    /// The number of threads on which an operator evaluates expressions.
+    pub(crate) threads: usize,
+}
+
+/// What the statements of one transaction share.
+#[derive(Debug)]
+pub(crate) struct Transaction {
+    /// Microseconds since 1970.
+    started: i64,
+    is_repeatable_read: bool,
+    position: OnceCell<u64>,
+}
+
+impl Transaction {
+    pub(crate) fn new(is_repeatable_read: bool) -> Transaction {
+        let started = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_micros() as i64;
+        Transaction {
+            started,
+            is_repeatable_read,
+            position: OnceCell::new(),
+        }
+    }
+
+    pub(crate) fn set_repeatable_read(&mut self, is_repeatable_read: bool) {
+        self.is_repeatable_read = is_repeatable_read;
+    }
+
+    /// Returns the position of the next statement.
+    async fn position(&self, connection: &Client, settings: &Settings) -> Result<u64> {
+        if !self.is_repeatable_read {
+            return tables::fix_position(connection, settings).await;
+        }
+        let position = *self
+            .position
+            .get_or_try_init(|| tables::fix_position(connection, settings))
+            .await?;
+        if settings.min_position > Some(position) {
+            let message = format!(
+                "this transaction reads as of position {position}, which is before annals.min_position"
+            );
+            return Err(Error::new(code::SERIALIZATION_FAILURE, message)
+                .with_hint("Start a new transaction."));
+        }
+        Ok(position)
+    }
+}
+
+/// A column of a result or a table.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Column {
+    pub(crate) name: String,
+    pub(crate) ty: WireType,
+}
+
+/// A table, as the catalog shows it.
+#[derive(Clone, Debug)]
+pub(crate) struct Table {
+    /// `public` or `projections`. A projection is in both, unless its name is taken.
+    pub(crate) schema: &'static str,
+    pub(crate) name: String,
+    pub(crate) columns: Vec<Column>,
+    pub(crate) not_null: Vec<String>,
+    pub(crate) primary_key: Vec<String>,
+    pub(crate) indexes: Vec<Vec<String>>,
+    pub(crate) comment: String,
+}
+
+impl Table {
+    fn new(schema: &'static str, table: &Definition) -> Table {
+        let names = table.columns.iter().map(|(name, _)| name.clone());
+        Table {
+            schema,
+            name: table.name.clone(),
+            columns: table
+                .columns
+                .iter()
+                .map(|(name, ty)| Column {
+                    name: name.clone(),
+                    ty: ty.to_wire(),
+                })
+                .collect(),
+            not_null: names
+                .filter(|name| !table.nullable.contains(name))
+                .collect(),
+            primary_key: vec![table.primary_key().to_owned()],
+            indexes: table.indexes.clone(),
+            comment: table.comment.to_owned(),
+        }
+    }
+}
+
+/// A statement whose parameters and columns are known. Each execution binds it again, because
+/// permissions, projections and the time zone may have changed.
+#[derive(Clone, Debug)]
+pub(crate) struct Prepared {
+    pub(crate) parameters: Vec<WireType>,
+    pub(crate) columns: Vec<Column>,
+    statement: Arc<Statement>,
+    types: Vec<Type>,
+}
+
+/// The outcome of binding a statement.
+struct Bound {
+    program: Program,
+    mode: Mode,
+    parameters: Vec<Type>,
+    columns: Vec<Column>,
+    uses_log: bool,
+    /// The position, if it had to be fixed to find the projections.
+    position: Option<u64>,
+}
+
+/// The engine of one session.
+pub(crate) struct Engine {
+    connections: Connections,
+    task: Arc<TaskContext>,
+    threads: usize,
+}
+
+impl Engine {
+    pub(crate) fn new(client: Client, limits: &Limits) -> Result<Engine> {
+        let pool = Arc::new(FairSpillPool::new(limits.memory_bytes));
+        let mut runtime = RuntimeEnvBuilder::new().with_memory_pool(pool);
+        if let Some(directory) = &limits.spill_directory {
+            runtime = runtime.with_temp_file_path(directory);
+        }
+        let runtime = runtime
+            .with_max_temp_directory_size(limits.spill_bytes)
+            .build_arc()?;
+        let config = SessionConfig::new()
+            .with_target_partitions(1)
+            .with_sort_spill_reservation_bytes(limits.memory_bytes / 50);
+        Ok(Engine {
+            connections: Connections::new(client),
+            task: Arc::new(
+                TaskContext::default()
+                    .with_session_config(config)
+                    .with_runtime(runtime),
+            ),
+            threads: limits.threads.max(1),
+        })
+    }
+
+    /// Returns the tables that the session may read.
+    pub(crate) async fn tables(&self) -> Result<Vec<Table>> {
+        let connection = self.connections.lease();
+        let projections = tables::fetch_projections(&connection, 0).await?;
+        let builtin = Definition::BUILTIN
+            .into_iter()
+            .filter_map(Definition::builtin);
+        let mut tables: Vec<_> = builtin.map(|table| Table::new("public", &table)).collect();
+        for projection in &projections {
+            if !Definition::BUILTIN.contains(&projection.name.as_str()) {
+                tables.push(Table::new("public", projection));
+            }
+            tables.push(Table::new("projections", projection));
+        }
+        Ok(tables)
+    }
+
+    /// Checks a query or an `EXPLAIN`, and infers the types of the parameters that are not declared.
+    pub(crate) async fn prepare(
+        &self,
+        statement: Statement,
+        declared: &[Option<WireType>],
+        settings: &Settings,
+    ) -> Result<Prepared> {
+        let convert = |wire: &Option<WireType>| match wire {
+            Some(wire) => Type::from_wire(wire)
+                .ok_or_else(|| Error::unsupported(format!("a parameter of type {wire}"))),
+            None => Ok(Type::Unknown),
+        };
+        let types = declared.iter().map(convert).collect::<Result<_>>()?;
+        let connection = self.connections.lease();
+        let bound = bind(
+            &statement,
+            types,
+            &connection,
+            settings,
+            &Transaction::new(false),
+        )
+        .await?;
+
+        let types: Vec<_> = bound
+            .parameters
+            .iter()
+            .map(|ty| {
+                if *ty == Type::Unknown {
+                    Type::Text
+                } else {
+                    *ty
+                }
+            })
+            .collect();
+        let wire_type = |(index, ty): (usize, &Type)| match declared.get(index) {
+            Some(Some(wire)) if *wire != WireType::UNKNOWN => wire.clone(),
+            _ => ty.to_wire(),
+        };
+        let parameters = types.iter().enumerate().map(wire_type).collect();
+        Ok(Prepared {
+            parameters,
+            columns: bound.columns,
+            statement: Arc::new(statement),
+            types,
+        })
+    }
+
+    /// Starts a statement without parameters.
+    pub(crate) async fn query(
+        &self,
+        statement: Statement,
+        settings: &Settings,
+        transaction: &Transaction,
+    ) -> Result<Rows> {
+        self.start(&statement, Vec::new(), Vec::new(), settings, transaction)
+            .await
+    }
+
+    /// Starts a prepared statement. The parameters are in the text format of their types.
+    pub(crate) async fn execute(
+        &self,
+        prepared: &Prepared,
+        parameters: Vec<Option<String>>,
+        settings: &Settings,
+        transaction: &Transaction,
+    ) -> Result<Rows> {
+        if parameters.len() != prepared.types.len() {
+            let message = format!(
+                "the statement has {} parameters, but {} were supplied",
+                prepared.types.len(),
+                parameters.len()
+            );
+            return Err(Error::new(code::PROTOCOL_VIOLATION, message));
+        }
+        let mut values = Vec::new();
+        for (text, ty) in parameters.iter().zip(&prepared.types) {
+            values.push(match text {
+                Some(text) => cast::parse(text, *ty, settings.time_zone)?,
+                None => Value::Null,
+            });
+        }
+        let rows = self
+            .start(
+                &prepared.statement,
+                prepared.types.clone(),
+                values,
+                settings,
+                transaction,
+            )
+            .await?;
+        if rows.columns != prepared.columns {
+            return Err(Error::new(
+                code::NOT_SUPPORTED,
+                "cached plan must not change result type",
+            ));
+        }
+        Ok(rows)
+    }
+
+    async fn start(
+        &self,
+        statement: &Statement,
+        types: Vec<Type>,
+        parameters: Vec<Value<'static>>,
+        settings: &Settings,
+        transaction: &Transaction,
+    ) -> Result<Rows> {
+        let connection = self.connections.lease();
+        let bound = bind(statement, types, &connection, settings, transaction).await?;
+        if bound.parameters.len() > parameters.len() {
+            return Err(Error::new(
+                code::UNDEFINED_PARAMETER,
+                format!("there is no parameter ${}", bound.parameters.len()),
+            ));
+        }
+
+        // A statement without tables needs no node, unless it fixes the position of its transaction.
+        let latest = match bound.position {
+            Some(position) => position,
+            None if bound.uses_log || transaction.is_repeatable_read => {
+                transaction.position(&connection, settings).await?
+            }
+            None => 0,
+        };
+        let warnings = Arc::<Warnings>::default();
+        let context = Context {
+            settings: settings.clone(),
+            now: transaction.started,
+            position: None,
+        };
+        let mut snapshot = Snapshot {
+            connection,
+            latest,
+            position: latest,
+            context,
+            warnings: Arc::clone(&warnings),
+        };
+        if bound.uses_log {
+            if let Some((point, _)) = settings.as_of {
+                snapshot.position = snapshot.resolve(point).await?;
+            }
+            snapshot.context.position = Some(snapshot.position);
+        }
+
+        let is_canceled = Arc::<AtomicBool>::default();
+        let statement = run::Statement {
+            program: bound.program,
+            mode: bound.mode,
+            parameters,
+            snapshot: Arc::new(snapshot),
+            task: Arc::clone(&self.task),
+            threads: self.threads,
+            is_canceled: Arc::clone(&is_canceled),
+        };
+
+        // Operators may compute for long without yielding, so the statement has a thread of its own.
+        let (sender, batches) = mpsc::channel(1);
+        let runtime = tokio::runtime::Handle::current();
+        let outcome = tokio::task::spawn_blocking(move || {
+            runtime.block_on(async {
+                tokio::select! {
+                    outcome = statement.run(&sender) => outcome,
+                    () = sender.closed() => Ok(()),
+                }
+            })
+        });
+        Ok(Rows {
+            columns: bound.columns,
+            batches,
+            outcome: Outcome::Running(outcome),
+            warnings,
+            is_canceled,
+        })
+    }
+}
+
+/// Returns the query of a statement, and what to do with it.
+fn classify(statement: &Statement) -> Result<(&ast::Query, Mode)> {
+    match statement {
+        Statement::Query(query) => Ok((query, Mode::Rows)),
+        Statement::Explain {
+            describe_alias: ast::DescribeAlias::Explain,
+            analyze,
+            verbose: _,
+            query_plan: false,
+            estimate: false,
+            statement,
+            format: None,
+            options,
+        } => {
+            let (query, Mode::Rows) = classify(statement)? else {
+                return Err(Error::unsupported("EXPLAIN of EXPLAIN"));
+            };
+            let mut analyzes = *analyze;
+            for option in options.iter().flatten() {
+                let value = option
+                    .arg
+                    .as_ref()
+                    .map_or_else(|| "on".to_owned(), ToString::to_string)
+                    .to_ascii_lowercase();
+                match (
+                    option.name.value.to_ascii_lowercase().as_str(),
+                    cast::parse_bool(&value),
+                ) {
+                    ("analyze", Some(is_on)) => analyzes = is_on,
+                    ("verbose" | "costs", Some(_)) => {}
+                    ("format", _) if value == "text" => {}
+                    _ => return Err(Error::unsupported(format!("the EXPLAIN option {option}"))),
+                }
+            }
+            Ok((
+                query,
+                if analyzes {
+                    Mode::ExplainAnalyze
+                } else {
+                    Mode::Explain
+                },
+            ))
+        }
+        Statement::Explain { .. } | Statement::ExplainTable { .. } => {
+            Err(Error::unsupported("this form of EXPLAIN"))
+        }
+        _ => Err(bind::read_only()),
+    }
+}
+
+/// Binds a statement. The projections are fetched only if it names a table that is not built in.
+async fn bind(
+    statement: &Statement,
+    parameters: Vec<Type>,
+    connection: &Client,
+    settings: &Settings,
+    transaction: &Transaction,
+) -> Result<Bound> {
+    let (query, mode) = classify(statement)?;
+    let mut binder = Binder::new(settings, None, parameters.clone());
+    let mut program = binder.bind(query);
+    let mut position = None;
+    let projections;
+    if binder.needs_projections {
+        let fixed = transaction.position(connection, settings).await?;
+        position = Some(fixed);
+        projections = tables::fetch_projections(connection, fixed).await?;
+        binder = Binder::new(settings, Some(&projections), parameters);
+        program = binder.bind(query);
+    }
+    let program = program?;
+
+    let column = |(name, id): &(String, usize)| Column {
+        name: name.clone(),
+        ty: program.columns[*id].1.to_wire(),
+    };
+    let columns = match mode {
+        Mode::Rows => program.outputs.iter().map(column).collect(),
+        Mode::Explain | Mode::ExplainAnalyze => vec![Column {
+            name: "QUERY PLAN".to_owned(),
+            ty: WireType::TEXT,
+        }],
+    };
+    Ok(Bound {
+        program,
+        mode,
+        parameters: binder.parameters,
+        columns,
+        uses_log: binder.uses_log,
+        position,
+    })
+}
+
+/// The result of a running statement. Dropping it cancels the statement.
+///
+/// Its arrays have the Arrow type that corresponds to each column's type, except that `numeric`,
+/// `uuid`, `json` and `jsonb` are strings in their text format.
+pub(crate) struct Rows {
+    pub(crate) columns: Vec<Column>,
+    batches: mpsc::Receiver<RecordBatch>,
+    outcome: Outcome,
+    warnings: Arc<Warnings>,
+    is_canceled: Arc<AtomicBool>,
+}
+
+enum Outcome {
+    Running(JoinHandle<Result<()>>),
+    Ended(Result<()>),
+}
+
+impl Rows {
+    /// Returns the next batch, or `None` once the result is complete. It is cancel safe.
+    pub(crate) async fn next(&mut self) -> Result<Option<RecordBatch>> {
+        if let Some(batch) = self.batches.recv().await {
+            return Ok(Some(batch));
+        }
+        // The batches also end if the statement fails or panics.
+        let outcome = match &mut self.outcome {
+            Outcome::Running(thread) => thread
+                .await
+                .unwrap_or_else(|panic| Err(Error::internal(panic))),
+            Outcome::Ended(outcome) => outcome.clone(),
+        };
+        self.outcome = Outcome::Ended(outcome.clone());
+        outcome.map(|()| None)
+    }
+
+    /// Returns the warnings since the last call. Call it after each [`Rows::next`].
+    pub(crate) fn take_warnings(&mut self) -> Vec<Warning> {
+        self.warnings.take()
+    }
+}
+
+impl Drop for Rows {
+    fn drop(&mut self) {
+        self.is_canceled.store(true, Ordering::Relaxed);
+    }
+}
