@@ -268,3 +268,11 @@ fn what_is_not_available_is_rejected_before_anything_happens() {
     let ran = run(&["sql", "SELECT 1", "--server", &node.running.url()]).exits(5);
     assert!(ran.err.contains("ANN-2020"), "{ran:#?}");
 }
+
+#[test]
+fn a_dry_run_rejects_the_columns_that_a_server_would_reject() {
+    let test = ["projection", "test", "-", "--events", "/dev/null"];
+    run_with_input(&test, FLIGHTS).exits(0);
+    let ran = run_with_input(&test, &FLIGHTS.replace("'bigint'", "'number'")).exits(1);
+    assert!(ran.err.contains("columns: "), "{ran:#?}");
+}

@@ -7,6 +7,7 @@ use annals_client::Client;
 use annals_client::system_streams::names;
 use annals_projector::messages::{Emitted, Event, EventKind, Source, StoredState};
 use annals_projector::plain_json;
+use annals_server::ProjectionSchema;
 use anyhow::Context as _;
 use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
@@ -130,6 +131,10 @@ pub(super) async fn run(command: DryRun, client: &Client, format: Format) -> Res
     let mut folding = Folding::new(&script)
         .map_err(|problem| explained("the script cannot be used", &problem))?;
     let source = folding.source().clone();
+
+    // The engine passes the columns on without checking them. A server would reject the script.
+    ProjectionSchema::declared(source.columns.as_deref(), source.indexes.as_deref())
+        .context("the script cannot be used")?;
 
     // Collect the events, and warn if some are missing.
     let events = match events {
