@@ -5,7 +5,7 @@
 const $ = (selector, within = document) => within.querySelector(selector);
 const $$ = (selector, within = document) => [...within.querySelectorAll(selector)];
 
-/** The number of rows in the live tail. */
+/** The number of rows on a page, and in the live tail. */
 const ROWS_MAX = 50;
 const RECONNECT_DELAY_MS = 1000;
 
@@ -63,7 +63,8 @@ function patch(current, wanted) {
 /** Updates the footer and the elements that match `selector` from new markup, by their ids. */
 function updateFrom(markup, selector) {
   for (const element of $$(`${selector}, #as-of`, parseMarkup(markup))) {
-    patch(document.getElementById(element.id), element);
+    const current = document.getElementById(element.id);
+    if (current) patch(current, element);
   }
 }
 
@@ -113,6 +114,84 @@ function subscribe(getUrl, type, onMessage) {
   connect();
 }
 
+// --- searches -------------------------------------------------------------------------------
+
+/** Cancels the search that is running. */
+let runningSearch;
+
+/** Adds the rows of another page to those that are shown. */
+function appendRows(page) {
+  const table = $("#found table", page);
+  if (!table) return;
+  const lastTable = $$("#found table").pop();
+  if (lastTable?.tHead.isEqualNode(table.tHead)) lastTable.tBodies[0].append(...table.tBodies[0].rows);
+  else $("#found").append(table.parentNode);
+}
+
+function showSearching(isSearching) {
+  for (const link of $$("#searching a")) link.hidden = isSearching;
+  for (const button of $$("#searching button")) button.hidden = !isSearching;
+}
+
+/** Requests the following pages of a search until this page is full or the search is complete. */
+async function continueSearch() {
+  runningSearch?.abort();
+  runningSearch = new AbortController();
+  const { signal } = runningSearch;
+  const isFull = () => $$("#found tbody tr").length >= ROWS_MAX;
+  const total = $("#searching progress")?.max;
+
+  while ($("#searching a") && !isFull()) {
+    showSearching(true);
+    const url = $("#searching a").href;
+    const markup = await fetch(`${url}&partial=true`, { signal })
+      .then((response) => (response.ok ? response.text() : null))
+      .catch(() => null);
+    if (signal.aborted) return;
+    if (!markup) {
+      // Navigate, so that the error is displayed.
+      location.assign(url);
+      return;
+    }
+    // The live tail can fill the page meanwhile. These rows would then follow a gap.
+    if (isFull()) break;
+
+    const page = parseMarkup(markup);
+    appendRows(page);
+    if (!new URL(location).searchParams.get($("#found").dataset.param)) $("#pages a:not([rel])", page)?.remove();
+    $("#pages").replaceWith($("#pages", page));
+    $("#nothing").hidden = $("#nothing", page).hidden || Boolean($("#found tbody tr"));
+
+    // Each page reports the progress within its own range, which is what the previous one has left.
+    const status = $("#searching", page);
+    const progress = $("progress", status);
+    if (progress) {
+      const remaining = progress.max - progress.value;
+      progress.max = total;
+      progress.value = total - remaining;
+    }
+    // The button stays, so that it keeps the focus and cannot miss a click.
+    const stop = $("#searching button");
+    $("button", status)?.remove();
+    if (!status.firstChild) break;
+    while (stop.previousSibling) stop.previousSibling.remove();
+    stop.before(...status.firstChild.childNodes);
+  }
+  $("#searching")?.replaceChildren();
+}
+
+function controlSearchOnClick(event) {
+  if (event.target.matches("#searching button")) {
+    runningSearch.abort();
+    showSearching(false);
+    $("#searching a").focus();
+  } else if (event.target.matches("#searching a")) {
+    event.preventDefault();
+    continueSearch();
+    $("#searching button")?.focus();
+  }
+}
+
 // --- the live tail --------------------------------------------------------------------------
 
 /** Starts the live tail of the log, and returns a function that pauses it. */
@@ -133,6 +212,7 @@ function startTail() {
     const link = $(".pager a") ?? $(".pager").appendChild(document.createElement("a"));
     link.href = urlWith({ from: String(oldestPosition - 1) });
     link.className = "button";
+    link.rel = "next";
     link.textContent = "Next page";
   }
 
@@ -143,7 +223,7 @@ function startTail() {
       : `Live · ${totalCount.toLocaleString("en")} new`;
     if (isPaused || pendingRows.length === 0) return;
 
-    $("#nothing")?.remove();
+    $("#nothing").hidden = true;
     tableBody.prepend(parseMarkup(pendingRows.join("")));
     pendingRows = [];
     pendingCount = 0;
@@ -186,6 +266,7 @@ function startTimeTravel() {
   /** Shows the stream at a point in time, or at present if `time` is null. */
   async function travelTo(time) {
     showTime(time);
+    runningSearch?.abort();
     wantedUrl = urlWith({ at: time?.toISOString(), ms: null, utc: null, from: null });
 
     // Send one request at a time, always for the latest position of the slider.
@@ -202,10 +283,11 @@ function startTimeTravel() {
         location.assign(shownUrl);
         return;
       }
-      updateFrom(markup, "#events, #moment");
+      updateFrom(markup, "#events, #state, #moment, #export");
     }
     isLoading = false;
     history.replaceState(null, "", wantedUrl);
+    continueSearch();
   }
 
   // The node has filled the field in UTC.
@@ -219,6 +301,68 @@ function startTimeTravel() {
     slider.value = time?.getTime() ?? slider.max;
     travelTo(time);
   };
+}
+
+// --- the SQL editor -------------------------------------------------------------------------
+
+function startEditor() {
+  const form = $("#query");
+  const result = $("#result");
+  let running;
+
+  /** Makes the address of this page, and the link in the result, lead to the statement that has run. */
+  function updateLinks() {
+    const link = $("#share");
+    link?.setAttribute("href", link.search.replace(/view=\w+$/, `view=${form.elements.view.value}`));
+    history.replaceState(null, "", link?.href ?? location.pathname);
+  }
+
+  function showRunning(isRunning) {
+    $("#cancel").hidden = !isRunning;
+    result.ariaBusy = String(isRunning);
+  }
+
+  async function run() {
+    // The node cancels a statement when its request is aborted.
+    running?.abort();
+    running = new AbortController();
+    const { signal } = running;
+    showRunning(true);
+
+    const body = new URLSearchParams(new FormData(form));
+    const markup = await fetch(`${form.action}?partial=true`, { method: "POST", body, signal })
+      .then((response) => response.text())
+      .catch(() => "");
+    if (signal.aborted) return;
+    const newResult = $("#result", parseMarkup(markup));
+    if (!newResult) {
+      // The session has ended, or the node cannot be reached. Let the browser display that.
+      form.submit();
+      return;
+    }
+    result.replaceChildren(...newResult.childNodes);
+    showRunning(false);
+    if ($("[name=view]", result)) updateLinks();
+  }
+
+  form.onsubmit = (event) => {
+    // The browser handles a download.
+    if (event.submitter?.name === "format") return;
+    event.preventDefault();
+    run();
+  };
+  form.onkeydown = (event) => {
+    if (event.key !== "Enter" || !(event.ctrlKey || event.metaKey)) return;
+    event.preventDefault();
+    run();
+  };
+  $("#cancel").onclick = () => {
+    running.abort();
+    showRunning(false);
+    // The previous result must not pass for that of this statement.
+    result.textContent = "The statement was stopped.";
+  };
+  result.onchange = updateLinks;
 }
 
 // --- buttons and keys -----------------------------------------------------------------------
@@ -278,11 +422,14 @@ if ($("[data-live]")) {
 }
 const pauseTail = $("[data-tail]") ? startTail() : null;
 if ($("#slider")) startTimeTravel();
+if ($("#query")) startEditor();
+continueSearch();
 
 // Scroll to the preview of an action, unless there is an error above it.
 if (!$(".action > [role=alert]")) $("#preview")?.scrollIntoView({ block: "nearest" });
-// Continue an unfinished search automatically.
+// Continue the search for an event id automatically.
 if ($("[data-follow]")) location.replace($("[data-follow]").href);
 
 document.addEventListener("click", copyOnClick);
+document.addEventListener("click", controlSearchOnClick);
 document.addEventListener("keydown", onKeyDown);

@@ -75,7 +75,8 @@ pub(crate) async fn handle(
 
     let body = render(context, &form, plan.as_ref(), problem.as_ref());
     let status = problem.map_or(StatusCode::OK, |problem| problem.status());
-    Ok(WebPage::new(&form.title, html! {}, body).respond(context, status))
+    let page = WebPage::new(&form.title, html! {}, body);
+    Ok(page.with_status(status).respond(context))
 }
 
 async fn plan_action<'a>(

@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 use crate::budget::BodyBudget;
 use crate::metrics::{MetricsHistory, SAMPLE_INTERVAL, Scraped};
 use crate::node::{ConsoleOptions, ServingNode};
-use crate::parameters::{Parameters, url};
+use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 
 /// The console and the HTTP API of one node.
@@ -149,16 +149,7 @@ impl RequestContext {
 
     /// Returns the URL of this page with some parameters replaced. An empty value removes a parameter.
     pub(crate) fn url_with(&self, changes: &[(&str, &str)]) -> String {
-        let mut params = Vec::new();
-        for (name, value) in self.params.iter() {
-            let is_replaced = changes.iter().any(|(changed, _)| *changed == name);
-            // `done` shows the confirmation of an action, which must appear only once.
-            if !is_replaced && name != "done" {
-                params.push((name, value));
-            }
-        }
-        params.extend_from_slice(changes);
-        url(&self.path, &params)
+        self.params.url_with(&self.path, changes)
     }
 
     /// Returns the metrics of a member, with the names of groups and projections hidden. The result

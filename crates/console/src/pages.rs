@@ -7,12 +7,17 @@ mod accounts;
 mod connectors;
 mod correlation;
 mod event;
+mod event_list;
 mod groups;
 mod log;
 mod operations;
 mod overview;
 pub(crate) mod projections;
+pub(crate) mod query;
+mod search;
 pub(crate) mod sign_in;
+mod state;
+mod states;
 pub(crate) mod stream;
 mod streams;
 
@@ -22,7 +27,7 @@ use axum::response::sse::Event;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use http::StatusCode;
+use http::{HeaderValue, header};
 use maud::html;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -38,10 +43,12 @@ use crate::view::markdown;
 pub(crate) const SECTIONS: &[&str] = &[
     "acts",
     "all",
+    "all.csv",
     "audit",
     "connectors",
     "correlations",
     "events",
+    "events.csv",
     "explain",
     "groups",
     "operations",
@@ -49,6 +56,7 @@ pub(crate) const SECTIONS: &[&str] = &[
     "search",
     "sign-in",
     "sign-out",
+    "sql",
     "streams",
     "users",
 ];
@@ -61,6 +69,16 @@ const FOLLOW_MAX: Duration = Duration::from_secs(600);
 
 /// Responds with a page, a redirect or a download.
 pub(crate) async fn handle(context: &RequestContext, path: &[&str]) -> Result<Response> {
+    // These wait for `annals-sql` or for the browser, so they must not hold a response slot.
+    match *path {
+        ["sql"] => return Ok(query::page(context).await.respond(context)),
+        ["all.csv"] => return log::csv(context).await,
+        ["events.csv"] => return search::csv(context).await,
+        ["streams", name, "events.csv"] => return stream::csv(context, name).await,
+        ["projections", name, "states.csv"] => return states::csv(context, name).await,
+        _ => {}
+    }
+
     let _slot = context.console.budget.response_slot(&context.client).await;
     match *path {
         ["search"] => Ok(Redirect::to(&streams::search_target(context).await).into_response()),
@@ -68,8 +86,24 @@ pub(crate) async fn handle(context: &RequestContext, path: &[&str]) -> Result<Re
         ["streams", "$all"] => Ok(Redirect::to("/all").into_response()),
         ["events", name, part] => event::download(context, name, part).await,
         ["correlations", id, "flow.svg"] => correlation::export(context, id).await,
-        _ => Ok(page(context, path).await?.respond(context, StatusCode::OK)),
+        ["projections", name, "states"] if context.params.get("column").is_some() => {
+            Ok(Redirect::to(&states::with_added_filter(name, &context.params)).into_response())
+        }
+        _ => Ok(page(context, path).await?.respond(context)),
     }
+}
+
+/// Makes the browser save a CSV response as a file that is named after a stream or a projection.
+fn as_download(mut response: Response, name: &str) -> Response {
+    let is_safe = |character: char| character.is_ascii_alphanumeric() || character == '-';
+    let stem: String = name.chars().take(100).collect();
+    let stem = stem.replace(|character| !is_safe(character), "_");
+    let disposition = HeaderValue::try_from(format!("attachment; filename=\"{stem}.csv\""))
+        .expect("the name consists of printable ASCII");
+    response
+        .headers_mut()
+        .insert(header::CONTENT_DISPOSITION, disposition);
+    response
 }
 
 /// Responds with the live updates of a page.
@@ -158,6 +192,7 @@ async fn page(context: &RequestContext, path: &[&str]) -> Result<WebPage> {
             let revision = revision.parse().map_err(|_| not_found())?;
             event::at_revision(context, name, revision).await
         }
+        ["events"] => search::page(context).await,
         ["events", name] => event::page(context, name).await,
         ["correlations", id] => correlation::page(context, id).await,
         ["all"] => log::page(context).await,
@@ -165,7 +200,8 @@ async fn page(context: &RequestContext, path: &[&str]) -> Result<WebPage> {
         ["groups", source, name] => groups::page(context, source, name).await,
         ["projections"] => projections::list(context).await,
         ["projections", name] => projections::page(context, name).await,
-        ["projections", name, "state"] => projections::state(context, name).await,
+        ["projections", name, "state"] => state::page(context, name).await,
+        ["projections", name, "states"] => states::page(context, name).await,
         ["connectors"] => connectors::list(context).await,
         ["connectors", name] => connectors::page(context, name).await,
         ["operations"] => operations::page(context, "").await,

@@ -40,6 +40,21 @@ impl Parameters {
             .map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
+    /// Returns a URL with these parameters, some of them replaced. An empty value removes a parameter.
+    pub(crate) fn url_with(&self, path: &str, changes: &[(&str, &str)]) -> String {
+        let mut params = Vec::new();
+        for (name, value) in self.iter() {
+            let is_replaced = changes.iter().any(|(changed, _)| *changed == name);
+            // `done` shows the confirmation of an action, and with `partial` the script requests only a
+            // part of a page. Each applies to one request.
+            if !is_replaced && !matches!(name, "done" | "partial") {
+                params.push((name, value));
+            }
+        }
+        params.extend_from_slice(changes);
+        url(path, &params)
+    }
+
     /// Returns a value as it was sent. All other getters treat an empty value as a missing one.
     pub(crate) fn raw(&self, name: &str) -> Option<&str> {
         let (_, value) = self.iter().find(|(key, _)| *key == name)?;

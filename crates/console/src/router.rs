@@ -186,6 +186,11 @@ async fn dispatch(
             receive_form(context, request, body, FORM_BYTES_MAX).await?;
             actions::handle(context, name, true).await
         }
+        (&Method::POST, ["sql"]) => {
+            context.authenticate().await?;
+            receive_form(context, request, body, FORM_BYTES_MAX).await?;
+            Ok(pages::query::run(context).await)
+        }
         (&Method::GET | &Method::HEAD, _) => {
             context.authenticate().await?;
             match path {

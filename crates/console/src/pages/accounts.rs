@@ -7,6 +7,7 @@ use annals_client::{Direction, Recorded, User};
 use chrono::DateTime;
 use maud::{Markup, html};
 
+use super::event_list::{self, EventRange};
 use super::stream;
 use crate::context::RequestContext;
 use crate::problem::Result;
@@ -15,7 +16,7 @@ use crate::view::content::{json_field, raw_json_field};
 use crate::view::format::{clip, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
-use crate::view::parts::{paged, pager, param_field, table};
+use crate::view::parts::{paged, param_field, table};
 
 pub(super) async fn users(context: &RequestContext) -> Result<WebPage> {
     let users = context.client.users().list(None).await?;
@@ -81,17 +82,25 @@ pub(super) async fn audit(context: &RequestContext) -> Result<WebPage> {
         EventSelection::parse(Some(names::AUDIT), &context.params, Direction::Backwards)?;
     let page = stream::read_page(context, &selection).await?;
     let rows = html! { @for (_, event) in &page.events { (audit_row(event)) } };
+    let columns = ["Time", "User", "Address", "Action", "Object", "Decision"];
+    let entries = html! { @if !page.events.is_empty() { (table("Audit trail", &columns, &rows)) } };
+    let nothing = html! { p.empty { "No matching entries." } };
+    let range = EventRange::of(&selection);
+    let listing = event_list::listing(context, &range, &page, entries, nothing).await?;
     let body = html! {
         (no_authentication_warning(context))
         form.filters {
             (param_field(context, "Contains", "text"))
+            (event_list::range_fields(context))
             button { "Search" }
             a.button href="/audit?text=denied" { "Denials" }
         }
-        (table("Audit trail", &["Time", "User", "Address", "Action", "Object", "Decision"], &rows))
-        (pager(context, "from", page.next))
+        (range.describe())
+        (listing.render(context))
     };
-    Ok(WebPage::new("Audit trail", html! {}, body))
+    let export_path = links::path("streams", names::AUDIT) + "/events.csv";
+    let actions = event_list::export_button(context, &export_path);
+    Ok(WebPage::new("Audit trail", actions, body))
 }
 
 fn audit_row(event: &Recorded) -> Markup {

@@ -7,19 +7,22 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use annals_client::{Direction, Item, Recorded, Subscription};
+use axum::response::Response;
 use axum::response::sse::Event;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use maud::html;
 use tokio::time::Instant;
 
+use super::event_list::{self, EventRange};
 use crate::context::RequestContext;
+use crate::export;
 use crate::parameters::url;
 use crate::problem::Result;
 use crate::selection::EventSelection;
 use crate::view::format::{escape_bidi_controls, shell_quote};
 use crate::view::layout::{WebPage, as_of};
-use crate::view::parts::{self, ROWS, checkbox, copyable, pager, param_field};
+use crate::view::parts::{self, ROWS, checkbox, copyable, param_field};
 
 /// How long the tail collects events for one message.
 const BATCH_TIME: Duration = Duration::from_millis(250);
@@ -27,35 +30,48 @@ const BATCH_TIME: Duration = Duration::from_millis(250);
 pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
     let selection = EventSelection::parse(None, &context.params, Direction::Backwards)?;
     let page = selection.page(&context.client, ROWS).await?;
-    let is_live = selection.backwards && selection.from.is_none() && selection.at.is_none();
+    let range = EventRange::of(&selection);
+    let table = parts::events(None, &page.events);
+    let nothing = html! { p.empty { "No matching events yet." } };
+    let listing = event_list::listing(context, &range, &page, table, nothing).await?;
+
+    // The tail applies no time range.
+    let has_bounds =
+        selection.since.is_some() || selection.until.is_some() || selection.at.is_some();
+    let is_live = selection.backwards && selection.from.is_none() && !has_bounds;
     let body = html! {
         form.filters {
             (param_field(context, "Type", "type"))
             (param_field(context, "Stream prefix", "prefix"))
-            (param_field(context, "Data contains", "text"))
+            (param_field(context, "Data or metadata contains", "text"))
+            (event_list::range_fields(context))
             (checkbox(context, "System streams", "system"))
             button { "Filter" }
         }
-        details {
-            summary { "Subscribe with this filter" }
-            (copyable(&subscribe_command(context)))
-        }
-        #log data-tail=[is_live.then_some(page.as_of)] { (parts::events(None, &page.events)) }
-        @if page.events.is_empty() {
-            p #nothing.empty {
-                @if page.next.is_some() { "No matches yet. The search continues on the next page." }
-                @else { "No matching events yet." }
+        @if !has_bounds {
+            details {
+                summary { "Subscribe with this filter" }
+                (copyable(&subscribe_command(context)))
             }
         }
-        (pager(context, "from", page.next))
+        (range.describe())
+        #log data-tail=[is_live.then_some(page.as_of)] { (listing.render(context)) }
     };
     let actions = html! {
         @if is_live {
             span #passed.scripted.quiet { "Live" }
             button #pause.scripted { "Pause" }
         }
+        (event_list::export_button(context, "/all.csv"))
     };
     Ok(WebPage::new("Log", actions, body))
+}
+
+/// `/all.csv`: all matching events.
+pub(super) async fn csv(context: &RequestContext) -> Result<Response> {
+    let selection = EventSelection::parse(None, &context.params, Direction::Backwards)?;
+    let response = export::events(&context.console, &context.client, selection).await?;
+    Ok(super::as_download(response, "log"))
 }
 
 /// Returns the `curl` command that subscribes with the filters of this page.

@@ -6,13 +6,12 @@ use maud::{Markup, html};
 
 use crate::context::RequestContext;
 use crate::metrics::Scraped;
-use crate::parameters::url;
-use crate::problem::{HttpProblem, Result};
+use crate::problem::Result;
 use crate::view::content::{self, ContentView};
-use crate::view::format::{clip, count, counted, duration, excerpt, from_ticks, time};
+use crate::view::format::{clip, count, counted, duration, from_ticks, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
-use crate::view::parts::{ROWS, empty, fact, paged, pager, param_field, table};
+use crate::view::parts::{ROWS, empty, fact, paged, table};
 
 pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
     let mut projections = context.client.projections().list(Lifetimes::All).await?;
@@ -60,11 +59,14 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
     let contents = match projections.failed(name).await {
         Ok(failed) => Contents {
             failures: failures(context, &info, &details, &failed),
-            states: states(context, name).await?,
+            states: super::states::preview(context, name, &details).await?,
             scripts: scripts(context, name).await?,
         },
         Err(Error::AccessDenied(_)) => Contents {
-            states: html! { p.empty { "Your account may not read the states of this projection." } },
+            states: html! {
+                h2 { "States" }
+                #states data-live { p.empty { "Your account may not read the states of this projection." } }
+            },
             ..Contents::default()
         },
         Err(error) => return Err(error.into()),
@@ -78,12 +80,7 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
             @if !info.warning.is_empty() { p.notice.warning { "Warning: " (info.warning) "." } }
             (contents.failures)
         }
-        h2 { "States" }
-        form.filters {
-            (param_field(context, "Partition starts with", "prefix"))
-            button { "Search" }
-        }
-        #states data-live { (contents.states) }
+        (contents.states)
         #scripts data-live { (contents.scripts) }
     };
     let target = [("name", name)];
@@ -106,36 +103,6 @@ struct Contents {
     failures: Markup,
     states: Markup,
     scripts: Markup,
-}
-
-pub(super) async fn state(context: &RequestContext, name: &str) -> Result<WebPage> {
-    // Of all partitions with this prefix, the one with exactly this name sorts first.
-    let partition = context.params.text("partition");
-    let page = context
-        .client
-        .projections()
-        .partitions(name, partition, None, 1)
-        .await?;
-    let Some(found) = page
-        .partitions
-        .iter()
-        .find(|found| found.partition == partition)
-    else {
-        return Err(HttpProblem::not_found("this partition has no state"));
-    };
-    let body = html! {
-        p {
-            "In " a href=(links::path("projections", name)) { (name) }
-            ", as of position " (links::position(found.as_of)) "."
-        }
-        h2 { "State" }
-        (content::show(&found.state, ContentView::Auto))
-        @if let Some(result) = &found.result {
-            h2 { "Result" }
-            (content::show(result, ContentView::Auto))
-        }
-    };
-    Ok(WebPage::new(&partition_name(partition), html! {}, body))
 }
 
 /// Returns the name of a partition for display.
@@ -246,43 +213,6 @@ fn failures(
         (table("Failures", &["Partition", "#Event", "Reason", "Actions"], &rows))
         (pager)
     }
-}
-
-async fn states(context: &RequestContext, name: &str) -> Result<Markup> {
-    let projections = context.client.projections();
-    let prefix = context.params.text("prefix");
-    let after = context.params.get("after").map(str::to_owned);
-    let page = projections
-        .partitions(name, prefix, after, ROWS as u32)
-        .await?;
-
-    // The node returns a cursor until a page is empty. Look ahead, so that no link leads to that page.
-    let mut next = page.next;
-    if next.is_some() {
-        let following = projections
-            .partitions(name, prefix, next.clone(), 1)
-            .await?;
-        if following.next.is_none() {
-            next = None;
-        }
-    }
-
-    let state_path = links::path("projections", name) + "/state";
-    let rows = html! {
-        @for state in &page.partitions {
-            @let href = url(&state_path, &[("partition", &state.partition)]);
-            tr {
-                td.name { a href=(href) { (partition_name(&state.partition)) } }
-                td.number { (links::position(state.as_of)) }
-                td.excerpt { (excerpt(&state.state, 200)) }
-            }
-        }
-    };
-    Ok(html! {
-        @if page.partitions.is_empty() { p.empty { "No states yet. They appear here as events are processed." } }
-        @else { (table("States", &["Partition", "#As of", "State"], &rows)) }
-        (pager(context, "after", next))
-    })
 }
 
 async fn scripts(context: &RequestContext, name: &str) -> Result<Markup> {

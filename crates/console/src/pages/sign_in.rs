@@ -43,5 +43,6 @@ pub(crate) fn form(
             }
         }
     };
-    WebPage::new("Sign in", html! {}, body).respond(context, StatusCode::UNAUTHORIZED)
+    let page = WebPage::new("Sign in", html! {}, body);
+    page.with_status(StatusCode::UNAUTHORIZED).respond(context)
 }

@@ -1,15 +1,19 @@
-//! `/streams/<name>`: the events of a stream, now or at a point in time.
+//! `/streams/<name>`: the events of a stream, now or at a point in time, beside its state.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_client::system_streams::{self, StreamKind, names};
 use annals_client::{Direction, Place};
+use axum::response::Response;
 use chrono::NaiveDateTime;
 use http::StatusCode;
 use maud::{Markup, html};
 use serde_json::value::RawValue;
 
+use super::event_list::{self, EventRange};
+use super::state::StatePanel;
 use crate::context::RequestContext;
+use crate::export;
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 use crate::selection::{self, EventPage, EventSelection};
@@ -17,7 +21,7 @@ use crate::view::content::{self, ContentView, TEXT_BYTES_MAX, raw_json_field};
 use crate::view::format::{clip, count, counted, duration, shell_quote, time, utc};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
-use crate::view::parts::{self, ROWS, empty, pager, param_field, select};
+use crate::view::parts::{self, ROWS, empty, hidden_fields, param_field};
 
 /// The step sizes of the time slider, in milliseconds. It uses the smallest one that needs at most
 /// [`SLIDER_STEPS_MAX`] steps.
@@ -28,7 +32,6 @@ const DAY_MS: u64 = 86_400_000;
 /// The value of `$tb` that marks a soft-deleted stream.
 const SOFT_DELETED: u64 = i64::MAX.unsigned_abs();
 
-const ORDERS: [(&str, &str); 2] = [("", "Latest first"), ("forwards", "Oldest first")];
 /// The label and the name of each action on a stream.
 const ACTIONS: [(&str, &str); 5] = [
     ("Append", "append"),
@@ -39,12 +42,7 @@ const ACTIONS: [(&str, &str); 5] = [
 ];
 
 pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage> {
-    let mut selection = EventSelection::parse(Some(name), &context.params, Direction::Backwards)?;
-    if let Some(time) = requested_time(&context.params)?
-        && time < SystemTime::now()
-    {
-        selection.at = Some(Place::Time(time));
-    }
+    let selection = selection(context, name)?;
     let page = read_page(context, &selection).await?;
     let is_index = system_streams::kind_of(name) == Some(StreamKind::Index);
 
@@ -61,24 +59,44 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
         shell_quote(name)
     );
 
+    let range = EventRange::of(&selection);
+    let table = html! { @if !page.events.is_empty() { (parts::events(Some(name), &page.events)) } };
+    let nothing = if may_have_events {
+        html! { p.empty { "No matching events." } }
+    } else {
+        empty("This stream has no events. Append one:", &append_command)
+    };
+    let listing = event_list::listing(context, &range, &page, table, nothing).await?;
+
+    // When the script continues a search, it takes only the events from the response.
+    let mut state_field = html! {};
+    let mut state = None;
+    if !context.params.flag("partial") {
+        let panel = StatePanel::choose(context, name).await?;
+        state_field = panel.field();
+        state = panel.render(context, selection.at).await;
+    }
+
     let body = html! {
         @if let Some((first, last)) = time_span { (time_slider(context, first, last, selection.at)) }
-        form.filters {
+        form #filters.filters {
             (param_field(context, "Type", "type"))
-            (param_field(context, "Data contains", "text"))
+            (param_field(context, "Data or metadata contains", "text"))
+            (event_list::range_fields(context))
             (param_field(context, "From revision", "from"))
-            (select("Order", "direction", context.params.text("direction"), &ORDERS))
+            (event_list::order_field(context))
+            (state_field)
             span #moment { (hidden_fields(context, &["at", "ms", "utc"])) }
             button { "Show" }
         }
-        #events {
-            @if let Some(at) = selection.at { (point_in_time_notice(context, at)) }
-            @if let Some(first_missing) = page.first_missing { (parts::incomplete(first_missing)) }
-            @if !page.events.is_empty() { (parts::events(Some(name), &page.events)) }
-            @else if page.next.is_some() { (parts::search_unfinished()) }
-            @else if may_have_events { p.empty { "No matching events." } }
-            @else { (empty("This stream has no events. Append one:", &append_command)) }
-            (pager(context, "from", page.next))
+        div.columns[state.is_some()] {
+            #events {
+                @if let Some(at) = selection.at { (point_in_time_notice(context, at)) }
+                @if let Some(first_missing) = page.first_missing { (parts::incomplete(first_missing)) }
+                (range.describe())
+                (listing.render(context))
+            }
+            @if let Some(state) = state { (state) }
         }
         @if !is_index {
             @if let Some(metadata) = &metadata {
@@ -91,6 +109,7 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
         }
     };
     let actions = html! {
+        (event_list::export_button(context, &(links::path("streams", name) + "/events.csv")))
         @if let Some(id) = name.strip_prefix(names::CORRELATION) {
             a.button href=(links::path("correlations", id)) { "Show the flow" }
         }
@@ -99,6 +118,23 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
         }
     };
     Ok(WebPage::new(name, actions, body))
+}
+
+/// `/streams/<name>/events.csv`: all matching events.
+pub(super) async fn csv(context: &RequestContext, name: &str) -> Result<Response> {
+    let selection = selection(context, name)?;
+    let response = export::events(&context.console, &context.client, selection).await?;
+    Ok(super::as_download(response, name))
+}
+
+fn selection(context: &RequestContext, name: &str) -> Result<EventSelection> {
+    let mut selection = EventSelection::parse(Some(name), &context.params, Direction::Backwards)?;
+    if let Some(time) = requested_time(&context.params)?
+        && time < SystemTime::now()
+    {
+        selection.at = Some(Place::Time(time));
+    }
+    Ok(selection)
 }
 
 /// Reads one page of events. A stream that does not exist has an empty page.
@@ -186,7 +222,18 @@ fn time_slider(
     };
     let slider_value = selected.map_or(max, unix_millis);
     let field_value = selected.map(|time| utc(time).replace('Z', ""));
-    let filters = hidden_fields(context, &["type", "text", "direction"]);
+    let filters = hidden_fields(
+        context,
+        &[
+            "type",
+            "text",
+            "since",
+            "until",
+            "direction",
+            "state",
+            "partition",
+        ],
+    );
     html! {
         .card.travel {
             form.slider {
@@ -217,15 +264,6 @@ fn unix_millis(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH)
         .unwrap_or_default()
         .as_millis() as u64
-}
-
-/// Preserves parameters of this request when a form is submitted.
-fn hidden_fields(context: &RequestContext, names: &[&str]) -> Markup {
-    html! {
-        @for name in names {
-            @if let Some(value) = context.params.get(name) { input type="hidden" name=(name) value=(value); }
-        }
-    }
 }
 
 /// Describes the retention rules and the ACL in a stream's metadata.

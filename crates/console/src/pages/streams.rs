@@ -14,7 +14,8 @@ use crate::selection::EventSelection;
 use crate::view::format::{clip, count, from_ticks, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
-use crate::view::parts::{ROWS, empty, pager, param_field, search_unfinished, table};
+use crate::view::listing::Listing;
+use crate::view::parts::{ROWS, empty, pager, param_field, table};
 
 const CATEGORY_ROWS: u32 = 20;
 const RECENT_ROWS: usize = 10;
@@ -47,20 +48,12 @@ pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
             }
         }
     };
-    let streams = if !found.matches.is_empty() {
-        table(
-            "Streams",
-            &["Stream", "#Events", "Last event", "Changed"],
-            &rows,
-        )
-    } else if found.next.is_some() {
-        search_unfinished()
-    } else if is_filtered {
+    let nothing = if is_filtered {
         html! {
             p.empty {
                 "No stream that you may read has a matching name. "
                 @if let Some(text) = params.get("part") {
-                    a href=(url("/all", &[("text", text)])) { "Search the event data" }
+                    a href=(url("/events", &[("text", text)])) { "Search the data and metadata of events" }
                 }
             }
         }
@@ -69,6 +62,15 @@ pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
             "There are no streams yet. The first append creates a stream:",
             r#"annals stream append order-1 --type OrderPlaced --data '{"total": 42}'"#,
         )
+    };
+    let columns = ["Stream", "#Events", "Last event", "Changed"];
+    let listing = Listing {
+        table: html! { @if !found.matches.is_empty() { (table("Streams", &columns, &rows)) } },
+        rows: found.matches.len(),
+        param: "after",
+        next: found.next,
+        progress: None,
+        nothing,
     };
 
     let body = html! {
@@ -79,7 +81,7 @@ pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
             a.button href="/streams?prefix=$" { "System streams" }
         }
         .columns {
-            div { (streams) (pager(context, "after", found.next)) }
+            div { (listing.render(context)) }
             .side { (categories) (recently_changed) }
         }
     };
@@ -186,7 +188,7 @@ pub(super) async fn search_target(context: &RequestContext) -> String {
     url("/streams", &[(param, text)])
 }
 
-async fn has_events(context: &RequestContext, stream: &str) -> bool {
+pub(super) async fn has_events(context: &RequestContext, stream: &str) -> bool {
     let tail = Place::Position(context.status.tail);
     let latest = context.client.events().locate(tail, Some(stream)).await;
     latest.is_ok_and(|latest| latest.revision.is_some())

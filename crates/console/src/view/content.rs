@@ -93,6 +93,15 @@ pub(crate) fn raw_json_field<'a>(json: &'a [u8], name: &str) -> Option<&'a RawVa
     Some(value)
 }
 
+/// Returns the unparsed fields of a JSON object, or `None` for other content and for a large object.
+pub(crate) fn object_fields(json: &[u8]) -> Option<Vec<(String, &RawValue)>> {
+    if json.len() > TEXT_BYTES_MAX || !json.trim_ascii_start().starts_with(b"{") {
+        return None;
+    }
+    let mut deserializer = serde_json::Deserializer::from_slice(json);
+    deserializer.deserialize_map(MembersInOrder).ok()
+}
+
 fn prefix(bytes: &[u8], length_max: usize) -> &[u8] {
     &bytes[..bytes.len().min(length_max)]
 }

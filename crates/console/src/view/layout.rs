@@ -15,6 +15,8 @@ pub(crate) struct WebPage {
     /// The buttons next to the title.
     pub(crate) actions: Markup,
     pub(crate) body: Markup,
+    /// 200, unless the page shows an error beside the form that has caused it.
+    pub(crate) status: StatusCode,
 }
 
 impl WebPage {
@@ -23,14 +25,19 @@ impl WebPage {
             title: clip(title, 600),
             actions,
             body,
+            status: StatusCode::OK,
         }
     }
 
+    pub(crate) fn with_status(self, status: StatusCode) -> Self {
+        WebPage { status, ..self }
+    }
+
     /// Returns the complete document, or 429 if it does not fit into the budget.
-    pub(crate) fn respond(&self, context: &RequestContext, status: StatusCode) -> Response {
+    pub(crate) fn respond(&self, context: &RequestContext) -> Response {
         let html = escape_bidi_controls(self.document(context).0);
         match context.console.budget.hold(&context.client, html) {
-            Ok(body) => (status, Html(body)).into_response(),
+            Ok(body) => (self.status, Html(body)).into_response(),
             Err(problem) => problem.into_response(),
         }
     }
@@ -96,7 +103,7 @@ pub(crate) fn as_of(context: &RequestContext) -> Markup {
 /// Returns an error page.
 pub(crate) fn failure(context: &RequestContext, problem: &HttpProblem) -> Response {
     let page = WebPage::new(problem.title, html! {}, parts::problem(problem));
-    page.respond(context, problem.status())
+    page.with_status(problem.status()).respond(context)
 }
 
 fn header(context: &RequestContext) -> Markup {
@@ -129,14 +136,21 @@ fn navigation(context: &RequestContext) -> Markup {
         ("", "Overview", true),
         ("streams", "Streams", true),
         ("all", "Log", true),
+        ("events", "Search", true),
         ("groups", "Groups", true),
         ("projections", "Projections", true),
+        ("sql", "SQL", true),
         ("connectors", "Connectors", context.is_admin()),
         ("operations", "Operations", context.is_operator()),
         ("users", "Users", context.is_admin()),
         ("audit", "Audit", context.is_admin()),
     ];
-    let current = context.path.split('/').nth(1);
+    // The page of a single event is not a part of the search.
+    let current = if context.path.starts_with("/events/") {
+        None
+    } else {
+        context.path.split('/').nth(1)
+    };
     html! {
         nav aria-label="Sections" {
             @for (section, label, is_visible) in sections {
@@ -170,6 +184,7 @@ fn keyboard_shortcuts() -> Markup {
             h2 { "Keyboard shortcuts" }
             p { kbd { "/" } " focuses the search box" }
             p { kbd { "j" } " and " kbd { "k" } " move between rows, " kbd { "Enter" } " opens one" }
+            p { kbd { "Ctrl" } " " kbd { "Enter" } " runs the statement in the SQL editor" }
             p { kbd { "?" } " shows this help, " kbd { "Esc" } " closes it" }
         }
     }

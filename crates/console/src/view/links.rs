@@ -11,6 +11,11 @@ pub(crate) fn path(section: &str, name: &str) -> String {
     format!("/{section}/{}", segment(name))
 }
 
+/// Returns the path of the table of a projection's states.
+pub(crate) fn states(projection: &str) -> String {
+    path("projections", projection) + "/states"
+}
+
 /// Returns the path of a consumer group's page.
 pub(crate) fn group(source: &str, name: &str) -> String {
     format!("{}/{}", path("groups", source), segment(name))

@@ -32,6 +32,18 @@ pub(crate) fn table(label: &str, columns: &[&str], rows: &dyn Render) -> Markup 
     }
 }
 
+/// Returns a table whose columns depend on the data. It keeps their titles on a narrow screen.
+pub(crate) fn data_table(label: &str, titles: &Markup, rows: &Markup) -> Markup {
+    html! {
+        .scroll role="region" aria-label=(label) tabindex="0" {
+            table.data {
+                thead { tr { (titles) } }
+                tbody { (rows) }
+            }
+        }
+    }
+}
+
 /// Returns a table of events. `stream` is the stream or index that was read, or `None` for the log.
 pub(crate) fn events(stream: Option<&str>, events: &[(u64, Recorded)]) -> Markup {
     let show_stream = match stream {
@@ -75,7 +87,7 @@ pub(crate) fn pager(context: &RequestContext, param: &str, next: Option<impl ToS
                 a.button href=(context.url_with(&[(param, "")])) { "First page" }
             }
             @if let Some(next) = next {
-                a.button href=(context.url_with(&[(param, &next.to_string())])) { "Next page" }
+                a.button rel="next" href=(context.url_with(&[(param, &next.to_string())])) { "Next page" }
             }
         }
     }
@@ -97,11 +109,6 @@ fn page_range(skip: &str, length: usize) -> Range<usize> {
     start..length.min(start + ROWS)
 }
 
-/// The notice for a search that has reached its time limit without a match.
-pub(crate) fn search_unfinished() -> Markup {
-    html! { p.empty { "No matches yet. The search continues on the next page." } }
-}
-
 pub(crate) fn field(label: &str, name: &str, value: &str) -> Markup {
     html! {
         label { (label) input name=(name) value=(value) autocomplete="off" spellcheck="false"; }
@@ -111,6 +118,28 @@ pub(crate) fn field(label: &str, name: &str, value: &str) -> Markup {
 /// Returns a text field that is filled with the request's parameter of the same name.
 pub(crate) fn param_field(context: &RequestContext, label: &str, name: &str) -> Markup {
     field(label, name, context.params.text(name))
+}
+
+/// Returns a field for a point in time, in any form that `annals_client::when` accepts.
+pub(crate) fn time_field(context: &RequestContext, label: &str, name: &str) -> Markup {
+    html! {
+        label {
+            (label)
+            input name=(name) value=(context.params.text(name)) autocomplete="off" spellcheck="false"
+                placeholder="2026-01-31, or 2h"
+                title="A day or month in UTC (2026-01-31, 2026-01), a time with its zone \
+                       (2026-01-31 13:00+01:00), an age (15m, 2h, 3d) or a log position";
+        }
+    }
+}
+
+/// Preserves parameters of this request when a form is submitted.
+pub(crate) fn hidden_fields(context: &RequestContext, names: &[&str]) -> Markup {
+    html! {
+        @for name in names {
+            @if let Some(value) = context.params.get(name) { input type="hidden" name=(name) value=(value); }
+        }
+    }
 }
 
 pub(crate) fn text_area(label: &str, name: &str, value: &str, rows: usize) -> Markup {

@@ -1,0 +1,114 @@
+//! `/events`: finds events across streams, with the node's indexes.
+//!
+//! Unlike the log, it needs no permission on `$all`, and shows an event only if its stream does.
+
+use annals_client::Direction;
+use annals_client::scan::{Plan, ScanQuery};
+use annals_client::system_streams::names;
+use axum::response::Response;
+use http::StatusCode;
+use maud::{Markup, html};
+
+use super::event_list::{self, EventRange};
+use crate::context::RequestContext;
+use crate::export::{self, EventSource};
+use crate::problem::Result;
+use crate::scan::ScanSelection;
+use crate::view::format::{clip, counted};
+use crate::view::layout::WebPage;
+use crate::view::parts::{self, ROWS, checkbox, param_field};
+
+pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
+    // Keep the form if a filter is rejected, so that the reader can correct it.
+    let (results, status) = match results(context).await {
+        Ok(results) => (results, StatusCode::OK),
+        Err(problem) if problem.status() == StatusCode::BAD_REQUEST => {
+            (parts::problem(&problem), problem.status())
+        }
+        Err(problem) => return Err(problem),
+    };
+    let body = html! {
+        form {
+            .filters {
+                (param_field(context, "Data or metadata contains", "text"))
+                (param_field(context, "Type", "type"))
+                (param_field(context, "Category", "category"))
+                (param_field(context, "Stream", "stream"))
+                (param_field(context, "Stream prefix", "prefix"))
+                (param_field(context, "Correlation id", "correlation"))
+            }
+            .filters {
+                (event_list::range_fields(context))
+                (event_list::order_field(context))
+                (checkbox(context, "Only system streams", "system"))
+                (parts::hidden_fields(context, &["at"]))
+                button.primary { "Search" }
+            }
+        }
+        (results)
+    };
+    let actions = event_list::export_button(context, "/events.csv");
+    Ok(WebPage::new("Search events", actions, body).with_status(status))
+}
+
+/// `/events.csv`: all matching events.
+pub(super) async fn csv(context: &RequestContext) -> Result<Response> {
+    let source = EventSource::Scan(selection(context)?);
+    let response = export::events(&context.console, &context.client, source).await?;
+    Ok(super::as_download(response, "events"))
+}
+
+fn selection(context: &RequestContext) -> Result<ScanSelection> {
+    let mut selection = ScanSelection::parse(&context.params)?;
+    let query = &mut selection.query;
+    query.direction = context.params.direction(Direction::Backwards)?;
+    // A name that starts with `$` could match nothing otherwise.
+    let names_system_stream = query.streams.iter().any(|name| name.starts_with('$'));
+    query.system |= names_system_stream || query.stream_prefix.starts_with('$');
+    Ok(selection)
+}
+
+async fn results(context: &RequestContext) -> Result<Markup> {
+    let selection = selection(context)?;
+    let page = selection.page(&context.client, ROWS).await?;
+
+    let query = &selection.query;
+    let range = EventRange {
+        stream: None,
+        since: query.after,
+        until: query.until,
+        at: query.as_of,
+        from: selection.from,
+        backwards: query.direction == Direction::Backwards,
+    };
+    let table = html! { @if !page.events.is_empty() { (parts::events(None, &page.events)) } };
+    let nothing = html! { p.empty { "No event that you may read matches these filters." } };
+    let listing = event_list::listing(context, &range, &page, table, nothing).await?;
+
+    let explain = ScanQuery {
+        explain: true,
+        ..query.clone()
+    };
+    let explained = context.client.events().scan(&explain).await?;
+    Ok(html! {
+        (range.describe())
+        @if let Some(plan) = explained.plan() { (describe_plan(plan)) }
+        (listing.render(context))
+    })
+}
+
+/// Says which indexes the node reads. It reports that only to callers who may read the log.
+fn describe_plan(plan: &Plan) -> Markup {
+    html! {
+        @if !plan.lists.is_empty() {
+            p #plan.quiet {
+                "The node reads up to " (counted(plan.entries, "event")) " from "
+                @if plan.lists == [names::ALL] {
+                    "the log. A type, category, stream or correlation id lets it use an index."
+                } @else {
+                    code { (clip(&plan.lists.join(", "), 200)) } "."
+                }
+            }
+        }
+    }
+}
