@@ -3,11 +3,9 @@
 
 const assert = require("node:assert/strict");
 const { randomUUID } = require("node:crypto");
-const fs = require("node:fs");
 const { after, before, test } = require("node:test");
-const { AxeBuilder } = require("@axe-core/playwright");
-const { chromium } = require("playwright-core");
 const { startNodes } = require("../support/launcher");
+const { closeBrowser, inspect, openPage, surprises } = require("./browser");
 const { HOSTILE, fill, fillHostile } = require("./shop");
 const { NODES, PATIENCE, annals, append, call, session, shell, sleep, until } = require("./support");
 
@@ -22,10 +20,14 @@ const PAGES = [
   ["event", "/streams/order-1042/1", "typewriter", 200],
   ["flow", "/correlations/checkout-1042", "Slowest step", 200],
   ["log", "/all", "OrderShipped", 403],
+  ["search", "/events?category=order&since=2025-12&until=2025-12&text=ada", "OrderShipped", 200],
   ["groups", "/groups", "billing", 200],
   ["group", "/groups/order-1042/billing", "0@order-1042", 200],
   ["projections", "/projections", "totals", 200],
   ["projection", "/projections/totals", "grace", 200],
+  ["undeclared", "/projections/totals/states", "declares no columns", 200],
+  ["state", "/projections/totals/state?partition=ada&at=2025-12-15T11:01:00Z", "1250", 200],
+  ["no-sql", "/sql", "scripts/start --sql", 200],
   ["connectors", "/connectors", "partners", 403],
   ["connector", "/connectors/partners", "neither true nor false", 403],
   ["operations", "/operations", "CA certificate", 403],
@@ -37,31 +39,10 @@ const PAGES = [
   ["explain", "/explain/ANN-3008", "What to do", 200],
   ["remove", "/acts/remove-member?node=2", "a quorum of 2", 200],
 ];
-const IN_DOCS = { overview: "light", flow: "dark", stream: "light", event: "light", log: "dark", "dry-run": "light" };
+let page, shop, follower;
 
-let browser, page, shop, follower;
-const surprises = [];
-
-async function visitor(login, password, options) {
-  const context = await browser.newContext({
-    baseURL: follower,
-    ignoreHTTPSErrors: true,
-    timezoneId: "UTC",
-    ...options,
-  });
-  const own = await context.newPage();
-  own.setDefaultTimeout(PATIENCE);
-  own.on("dialog", (dialog) => surprises.push(dialog.message()));
-  own.on("pageerror", (error) => surprises.push(error.stack));
-  if (!login) return own;
-  await own.goto("/streams");
-  await own.getByLabel("User name").fill(login);
-  await own.getByLabel("Password").fill(password);
-  await own.keyboard.press("Enter");
-  await own.getByRole("heading", { name: "Streams" }).waitFor();
-  return own;
-}
-
+const visitor = (login, password, options) => openPage(follower, login, password, options);
+const look = (name, on = page) => inspect(name, on);
 const sees = (text, on = page) => on.locator("main").getByText(text).filter({ visible: true }).first().waitFor();
 const link = (name) => page.getByRole("link", { name, exact: true }).first().click();
 const button = (name) => page.getByRole("button", { name, exact: true }).click();
@@ -87,33 +68,14 @@ async function act({ fields = {}, preview, confirm = {} } = {}) {
   );
 }
 
-/** Checks the page that is open at two widths. */
-async function look(name, on = page) {
-  for (const colorScheme of PICTURES || name in IN_DOCS ? ["light", "dark"] : ["light"]) {
-    await on.emulateMedia({ colorScheme });
-    for (const width of [390, 1280]) {
-      await on.setViewportSize({ width, height: 800 });
-      assert.equal(await on.evaluate("document.documentElement.scrollWidth"), width, `${name} is too wide`);
-      if (PICTURES) await on.screenshot({ path: `${PICTURES}/${name}-${colorScheme}-${width}.png` });
-    }
-    if (!PICTURES && !(name in IN_DOCS)) continue;
-    const { violations } = await new AxeBuilder({ page: on }).setLegacyMode().analyze();
-    const grave = violations.filter(({ impact }) => ["serious", "critical"].includes(impact));
-    surprises.push(...grave.map(({ id, nodes }) => `${name}, ${colorScheme}: ${id}: ${nodes[0].html}`));
-  }
-  if (PICTURES && name in IN_DOCS)
-    fs.copyFileSync(`${PICTURES}/${name}-${IN_DOCS[name]}-1280.png`, `${__dirname}/../../docs/console/${name}.png`);
-}
-
 before(async () => {
-  browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--ignore-certificate-errors"] });
   shop = await fill();
   const leads = await leader();
   follower = NODES.find((node) => node !== leads);
   page = await visitor("admin", "changeit");
 });
 
-after(() => browser.close());
+after(closeBrowser);
 
 test("every page has its content, fits two widths, and is accessible", async () => {
   for (const [name, path, text] of PAGES) {
@@ -142,8 +104,13 @@ test("a stranger sees the sign-in, and an ordinary account what it may read", as
     assert.deepEqual([(await stranger.goto(path)).status(), (await ann.goto(path)).status()], [401, status], name);
   }
   await look("sign-in", stranger);
-  for (const path of ["/streams", "/streams/$et-Raised", "/correlations/pay", `/events/${shop.secret}`]) {
-    assert.doesNotMatch(await (await ann.goto(path)).text(), /salary|much/, path);
+  for (const path of [
+    ...["/streams", "/streams/$et-Raised", "/correlations/pay", `/events/${shop.secret}`],
+    ...["/events?type=Raised", "/events?text=pay", "/events.csv?type=Raised", "/streams/salary-1/events.csv"],
+  ]) {
+    const text = await ann.evaluate(async (url) => (await fetch(url)).text(), path);
+    // An error may repeat a name from the URL.
+    assert.doesNotMatch(text, path.includes("salary") ? /much/ : /salary|much/, path);
   }
   await ann.goto("/acts/disable-projection?name=totals");
   await ann.locator("[name=confirm]").click();
@@ -190,7 +157,7 @@ test("a projection is written, tried, saved, and repaired", async () => {
     fields: { script: script("event.data.lines?.[0].item ?? 'unknown'") },
     preview: "The current script fails",
   });
-  await sees('{"item":"unknown"}');
+  await sees(/^unknown$/);
   await page.getByRole("heading", { name: "Failures" }).waitFor({ state: "detached" });
   for (const [name, confirm] of [
     ["Disable"],
@@ -209,7 +176,7 @@ test("a projection is written, tried, saved, and repaired", async () => {
   await page.locator("[name=confirm]").scrollIntoViewIfNeeded();
   await look("dry-run");
   await act();
-  await sees('"cents":36500');
+  await sees(/^36500$/);
 });
 
 test("a parked message is replayed, and the others are dropped", async () => {
@@ -387,6 +354,7 @@ test("a new password ends the page that an account has open", async () => {
 });
 
 require("./api")(() => shop);
+require("./analysis")(visitor);
 
 test("markup and script in names, types and data are text on every page", async () => {
   for (const path of await fillHostile()) {

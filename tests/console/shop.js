@@ -3,6 +3,7 @@
 
 const fs = require("node:fs");
 const path = require("node:path");
+const { createProjection } = require("./flights");
 const { annals, append, background, caFile, call, until } = require("./support");
 
 const HOSTILE = `<img src=x onerror=alert(1)>"'</script></textarea><a id=injected href=javascript:alert(1)>`;
@@ -39,6 +40,7 @@ async function fill() {
   await annals(["user", "create", "ann", "--full-name", "Ann Example", "--password-stdin"], "a-long-password");
   await annals(["projection", "create", "totals", "--file", "-"], TOTALS);
   await annals(["projection", "grant", "totals", "ann"]);
+  await createProjection();
   await append("$$salary-1", { type: "$metadata", data: { $acl: { $r: "payroll", $w: "payroll" } } });
   const metadata = { $correlationId: "pay" };
   const secret = (await append("salary-1", { type: "Raised", data: { to: "much" }, metadata })).json.position;
@@ -56,10 +58,17 @@ async function fillHostile() {
   await annals(["user", "create", "<img src=x>", "--full-name", HOSTILE, "--password-stdin"], "a-long-password");
   const script = `fromStream(${JSON.stringify(stream)}).partitionBy((e) => e.eventType).when({ $any(s, e) { throw e.eventType } })`;
   await annals(["projection", "create", "hostile", "--file", "-"], script);
+  const source = `fromStream(${JSON.stringify(stream)}).foreachStream()`;
+  const handlers = ".when({ $any: (s, e) => ({ type: e.eventType, [e.eventType]: e.data }) })";
+  await annals(["projection", "create", "hostile-fields", "--file", "-"], source + handlers);
+  const columns = `options({ columns: { type: "text" } });`;
+  await annals(["projection", "create", "hostile-columns", "--file", "-"], columns + source + handlers);
   await Promise.all([parkedGroup(stream, HOSTILE, 1), parkingConnector("hostile", stream)]);
   return [
     ...["/", "/streams", "/all", "/groups", "/users", "/audit", "/projections/hostile", "/connectors/hostile"],
     ...[`/streams/${name}-1?type=${name}`, `/correlations/${name}`, `/groups/${name}-1/${name}`],
+    ...["/projections/hostile-fields", "/projections/hostile-columns", `/events?text=onerror&type=${name}`],
+    ...[`/projections/hostile-columns/states?where=type=${name}`, `/streams/${name}-1?state=hostile-fields`],
     ...[`/events/${position}`, `/events/${position}?as=text`, `/acts/append?like=${position}`],
     ...[`/acts/delete?stream=${name}-1`, "/acts/edit-projection?name=hostile", `/groups/none/${name}`],
   ];

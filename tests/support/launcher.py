@@ -612,7 +612,7 @@ def run_in(directory, arguments):
         arguments.nodes,
         tls=arguments.tls,
         dev=arguments.nodes == 1 and not arguments.tls,
-        settings=RUN_SETTINGS,
+        settings=[*RUN_SETTINGS, *arguments.set],
         detached=True,
     )
     failures = []
@@ -714,6 +714,7 @@ def parse_arguments(words):
     action.add_argument("binary", type=executable)
     action.add_argument("--nodes", type=int, choices=[1, 3], default=1)
     action.add_argument("--tls", action="store_true", help="with TLS and accounts")
+    action.add_argument("--set", action="append", default=[], metavar="NAME=VALUE")
     action.add_argument("--history", type=Path, help="with --tls: import these events first, with their times")
 
     action = actions.add_parser("start", help="start a cluster and print its nodes as JSON")
