@@ -115,6 +115,16 @@ fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             rewritten.extend(["IS", "NULL"].map(keyword));
             continue;
         }
+        // The tokenizer takes the sign in `data->>-1` for a part of the operator.
+        if let Token::CustomBinaryOperator(symbol) = &token.token
+            && let Some(arrow) = [Token::Arrow, Token::LongArrow]
+                .into_iter()
+                .find(|arrow| *symbol == format!("{arrow}-"))
+        {
+            rewritten
+                .extend([arrow, Token::Minus].map(|part| TokenWithSpan::new(part, token.span)));
+            continue;
+        }
         let is_short_as_of = is_word(index, "AS")
             && is_word(index + 1, "OF")
             && !is_word(previous, "SYSTEM_TIME")

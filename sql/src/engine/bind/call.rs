@@ -48,10 +48,12 @@ impl Binder<'_> {
         let mut converted = Vec::new();
         for (index, argument) in arguments.into_iter().enumerate() {
             converted.push(match function.parameter(index) {
-                Type::AnyArray if argument.ty == Type::Unknown => {
+                Type::Any | Type::AnyArray
+                    if argument.ty == Type::Unknown && !function.takes_untyped() =>
+                {
                     return Err(Error::new(
                         code::DATATYPE_MISMATCH,
-                        format!("the array argument of {name} needs a type"),
+                        format!("an argument of {name} needs a type cast"),
                     ));
                 }
                 Type::Any | Type::AnyArray => self.typed(argument)?,

@@ -306,7 +306,10 @@ impl Binder<'_> {
                 let mut arguments = vec![self.expr(expr)?];
                 arguments.push(match substring_from {
                     Some(start) => self.expr(start)?,
-                    None => literal::number("1")?,
+                    None if substring_for.is_some() => literal::number("1")?,
+                    None => {
+                        return Err(Error::unsupported("substring without a start or a length"));
+                    }
                 });
                 arguments.extend(self.exprs(substring_for.as_deref())?);
                 (if *shorthand { "substr" } else { "substring" }, arguments)

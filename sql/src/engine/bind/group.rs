@@ -112,6 +112,9 @@ impl Binder<'_> {
             });
             grouping.sets = combined.collect();
         }
+        if grouping.sets.len() > 1 && grouping.keys.iter().any(|key| key.columns().is_empty()) {
+            return Err(Error::unsupported("a constant in a grouping set"));
+        }
         Ok(Some(grouping))
     }
 
@@ -241,9 +244,6 @@ impl Binder<'_> {
             groups.grouping.keys.iter().position(is_same)
         };
         if let Some(key) = key_of(expr) {
-            if expr.as_constant().is_some() && groups.set_column.is_some() {
-                return Err(Error::unsupported("a constant in a grouping set"));
-            }
             expr.op = groups.key_columns[key].op.clone();
             expr.args.clear();
             return Ok(());

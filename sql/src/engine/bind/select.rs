@@ -314,7 +314,11 @@ impl Binder<'_> {
             .collect();
         let mut definitions = Vec::new();
         for (index, expr) in clauses.expressions().into_iter().enumerate() {
-            if expr.as_column().is_some_and(|id| available.contains(&id)) {
+            // A column that was cast to a wider integer needs a new one with that type.
+            if expr
+                .as_column()
+                .is_some_and(|id| available.contains(&id) && self.columns[id].1 == expr.ty)
+            {
                 continue;
             }
             *expr = match names.get(index) {

@@ -134,6 +134,11 @@ impl Function {
         }
     }
 
+    /// True if an untyped argument for [`Type::Any`] is text. For other functions it is an error.
+    pub(crate) fn takes_untyped(&self) -> bool {
+        self.is_variadic || matches!(self.body, Body::Aggregate(Fold::Count | Fold::JsonObject))
+    }
+
     pub(crate) fn is_operator(&self) -> bool {
         is_operator(self.name)
     }

@@ -119,9 +119,7 @@ fn register_functions(r: &mut Registry) {
         r.scalar("extract", &[Text, ty], Type::Numeric, |a| {
             extract(a).map(Value::Numeric)
         });
-        r.scalar("date_part", &[Text, ty], Float8, |a| {
-            cast::apply(Value::Numeric(extract(a)?), Float8, NO_ZONE)
-        });
+        r.scalar("date_part", &[Text, ty], Float8, date_part);
     }
 
     r.scalar("to_timestamp", &[Float8], Timestamptz, |a| {
@@ -324,6 +322,38 @@ fn extract(arguments: &Arguments<'_>) -> Result<Numeric> {
         }
     };
     field.ok_or_else(|| unknown_unit(&unit))
+}
+
+/// Like `extract`, with the rounding errors of PostgreSQL's floating-point formulas.
+fn date_part(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let value = &arguments[1];
+    let micros = match value {
+        Value::Interval(interval) => interval.micros,
+        Value::Time(micros) => *micros,
+        _ => zone_of(value, arguments)
+            .to_local(micros_of(value))
+            .rem_euclid(DAY),
+    };
+    let seconds = (micros % MINUTE / SECOND) as f64;
+    let fraction = (micros % SECOND) as f64;
+    Ok(Value::Float(
+        match (unit_of(&arguments[0]).as_str(), value) {
+            ("second", _) => seconds + fraction / 1e6,
+            ("millisecond", _) => seconds * 1e3 + fraction / 1e3,
+            ("epoch", Value::Interval(Interval { months, days, .. })) => {
+                let parts = [
+                    (months / 12) as f64 * 365.25,
+                    (months % 12 * 30) as f64,
+                    *days as f64,
+                ];
+                parts
+                    .iter()
+                    .fold(micros as f64 / 1e6, |sum, days| sum + days * 86_400.0)
+            }
+            ("epoch", _) => micros_of(value) as f64 / 1e6,
+            _ => return cast::apply(Value::Numeric(extract(arguments)?), Float8, NO_ZONE),
+        },
+    ))
 }
 
 fn clock_field(micros: i64, unit: &str) -> Option<Numeric> {
