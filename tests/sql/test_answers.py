@@ -1,0 +1,233 @@
+"""annals-sql may reject a statement, but must not give another answer than PostgreSQL.
+
+The files in `answers/` have statements that end with a semicolon at the end of a line. Names, types and the text
+of all values are compared; the order of rows only if the statement has ORDER BY outside of brackets.
+"""
+
+import os
+import random
+import re
+from datetime import timedelta
+from pathlib import Path
+
+import oracle
+import pytest
+from support import FULL
+
+ANSWERS = Path(__file__).parent / "answers"
+REJECTED = ANSWERS.parent / "rejected.sql"
+ZONES = ["UTC", "America/New_York", "Europe/Berlin", "Asia/Kolkata"]
+RANDOM_STATEMENTS = 2000 if FULL else 400
+
+
+@pytest.fixture(scope="module")
+def annals(single, single_sql, postgres):
+    oracle.load(single, postgres)
+    with single_sql.connect(prepare_threshold=None) as connection:
+        yield connection
+
+
+def statements(path):
+    text = re.sub(r"(?m)^--.*\n", "", path.read_text())
+    return [statement.strip() for statement in text.split(";\n") if statement.strip()]
+
+
+def is_ordered(statement):
+    while (outer := re.sub(r"\([^()]*\)", "", statement)) != statement:
+        statement = outer
+    return "ORDER BY" in statement
+
+
+def difference(statement, expected, actual, message):
+    if expected.rows and actual.rows and expected.columns == actual.columns:
+        pairs = [pair for pair in zip(expected.rows, actual.rows, strict=False) if pair[0] != pair[1]]
+        return f"{statement}\n  {len(expected.rows)} and {len(actual.rows)} rows; first difference: {pairs[:1]}"
+    return f"{statement}\n  PostgreSQL: {str(expected)[:400]}\n  Annals:     {str(actual)[:400]} {message or ''}"
+
+
+def set_zone(zone, *connections):
+    for connection in connections:
+        connection.execute(f"SET TIME ZONE '{zone}'")
+
+
+@pytest.mark.parametrize("path", sorted(ANSWERS.glob("*.sql")), ids=lambda path: path.stem)
+def test_statements_have_the_answers_of_postgresql(annals, postgres, path):
+    differences = []
+    for zone in ZONES if path.stem == "time" else ["UTC"]:
+        set_zone(zone, annals, postgres)
+        for statement in statements(path):
+            expected, reason = oracle.ask(postgres, statement, is_ordered(statement))
+            actual, message = oracle.ask(annals, statement, is_ordered(statement))
+            # Without this, a typing mistake would fail in both and compare nothing.
+            if (reason is not None) != (path.stem == "errors"):
+                differences.append(f"{statement}\n  is in the wrong file: {reason}")
+            elif actual != expected:
+                differences.append(f"[{zone}] {difference(statement, expected, actual, message)}")
+    assert not differences, "\n".join(differences)
+
+
+def test_there_are_enough_statements():
+    assert sum(len(statements(path)) for path in ANSWERS.glob("*.sql")) >= 200
+
+
+def test_what_the_documentation_lists_as_rejected_is_rejected(annals, postgres):
+    for statement in statements(REJECTED):
+        assert oracle.ask(postgres, statement, False)[1] is None, statement
+        sqlstate = oracle.ask(annals, statement, False)[0].sqlstate
+        assert sqlstate in ("0A000", "42883", "42803", "2201B", "22007", "22008", "22023"), statement
+
+
+ARGUMENTS = r"""
+    NULL ; '1' ; 'a' ; '' ; true ; 0 ; 1 ; -1 ; 2 ; 7 ; 3::int2 ; -32768::int4::int2 ; 5::int8 ; -9223372036854775808
+    0.0 ; 0.5 ; -2.50 ; 1234.5678 ; 1e-20 ; 0::float8 ; 2.5::float8 ; -0.1::float8 ; 1e300::float8 ; 'NaN'::float8
+    '-Infinity'::float8 ; NULL::int ; NULL::text ; ''::text ; 'a'::text ; 'Zoë a-b'::text ; '2'::text ; ' 1.50 '::text
+    'day'::text ; 'epoch'::text ; 'Europe/Berlin'::text ; '%a_'::text ; '(a)*'::text ; '\x61ff'::bytea
+    date '2024-03-10' ; time '23:59:59.5' ; timestamp '2024-11-03 01:30' ; timestamptz '1969-12-31 23:59:59.25Z'
+    interval '1 mon -1 day 0.5 sec' ; interval '36 hours' ; '{"a": [1, null], "1": "b"}'::json ; '[1, "a", {}]'::json
+    ' 1.0 '::json ; '{"a": 1.0}'::jsonb ; '["a", [2]]'::jsonb ; '"a"'::jsonb ; 'null'::jsonb ; '2.5'::jsonb
+    ARRAY['a', '1'] ; ARRAY[1, NULL] ; '{}'::text[] ; '00000000-0000-0000-0000-00000000000a'::uuid
+"""
+TYPES = "bool int2 int4 int8 numeric float8 text bytea uuid json jsonb date time timestamp timestamptz interval text[]"
+
+
+def random_call(chance, names, arguments):
+    """Returns a call of a function, an operator or a cast. Most of them have arguments that do not fit."""
+    name = chance.choice(names)
+    values = [f"({value})" for value in chance.choices(arguments, k=chance.choice([1, 1, 2, 2, 2, 3]))]
+    if name == "::":
+        return f"{values[0]}::{chance.choice(TYPES.split())}"
+    if name[0].isalpha():
+        return f"{name}({', '.join(values)})"
+    return f"{values[0]} {name} ({chance.choice(arguments)})"
+
+
+def test_random_calls_are_rejected_or_have_the_answers_of_postgresql(annals, postgres):
+    chance = random.Random(int(os.environ.get("SEED", "1")))
+    reference = (ANSWERS.parents[2] / "docs/reference/sql.md").read_text()
+    table = reference.split("| kind | names |")[1].split("| windows |")[0].replace("\\|", "|")
+    names = [name for name in re.findall("`(.*?)`", table) if name == name.lower()]
+    names += ["coalesce", "nullif", "greatest"] + ["=", "<", "+", "-", "||"] * 3 + ["::"] * 15
+    arguments = [argument.strip() for argument in re.split(";|\n", ARGUMENTS.strip())]
+    
+    set_zone("America/New_York", annals, postgres)
+
+    answered = 0
+    differences = []
+    for _ in range(RANDOM_STATEMENTS * 10):
+        statement = f"SELECT {random_call(chance, names, arguments)}"
+        expected, _ = oracle.ask(postgres, statement, False)
+        # A call for which PostgreSQL has no overload must not find one here either.
+        actual, message = oracle.ask(annals, statement, False)
+        assert actual.sqlstate != "XX000", f"{statement}: {message}"
+        if actual.sqlstate is None:
+            answered += 1
+            if actual != expected:
+                differences.append(difference(statement, expected, actual, message))
+    assert not differences, "\n".join(differences)
+    assert answered > RANDOM_STATEMENTS
+
+
+def quote(value):
+    if value is None:
+        return "NULL"
+    return str(value) if isinstance(value, int) else "'" + str(value).replace("'", "''") + "'"
+
+
+class Generator:
+    """Makes random statements on one table from the values that it has, and from their neighbors."""
+
+    def __init__(self, chance, postgres, table, key, columns):
+        self.chance = chance
+        self.table = table
+        self.key = key
+        self.values = {}
+        for column in columns:
+            rows = postgres.execute(f"SELECT {column} FROM {table} WHERE {column} IS NOT NULL ORDER BY {key}")
+            self.values[column] = [value for (value,) in rows]
+
+    def value(self, column):
+        value = self.chance.choice(self.values[column])
+        step = self.chance.choice([-1, 0, 0, 0, 1])
+        match value:
+            case _ if self.chance.random() < 0.03:
+                return None
+            case bool() | float():
+                return value
+            case int():
+                return self.chance.choice([value + step] * 9 + [-1, 0, 2**63 - 1])
+            case str():
+                return self.chance.choice([value] * 9 + ["", "none", "deleted-1", "expired", "$ce-order", "$all"])
+            case _:
+                return value + timedelta(microseconds=step)
+
+    def test(self):
+        chance = self.chance
+        column = chance.choice(list(self.values))
+        sample = chance.choice(self.values[column])
+        first, *others = [quote(self.value(column)) for _ in range(chance.randint(2, 6))]
+        comparison = chance.choice(["=", "=", "<>", "<", "<=", ">", ">="])
+        negation = chance.choice(["", "", "NOT "])
+        tests = [
+            f"{column} {comparison} {first}",
+            f"{first} {comparison} {column}",
+            f"{column} {negation}IN ({', '.join(others)})",
+            f"({column} = {first} OR {column} = {others[0]})",
+            f"{column} {negation}BETWEEN {first} AND {others[0]}",
+            f"{column} IS {negation}NULL",
+        ]
+        if isinstance(sample, str):
+            pattern = sample[: chance.randint(0, len(sample))] + chance.choice(["%", "%", "", "_", "%1", "\\_%"])
+            tests += [f"{column} {negation}LIKE {quote(pattern)}"] * 2
+        elif isinstance(sample, bool):
+            tests += [f"{negation}{column}"] * 2
+        elif hasattr(sample, "date"):
+            unit = chance.choice(["hour", "day", "week", "month"])
+            tests += [
+                f"{column}::date {comparison} '{sample.date()}'",
+                f"date_trunc('{unit}', {column}) {comparison} date_trunc('{unit}', {quote(sample)}::timestamptz)",
+            ]
+        return chance.choice(tests)
+
+    def predicate(self, depth):
+        shapes = ["{}"] * 2 + ["{} AND {}"] * 4 + ["({} OR {})", "NOT ({})"]
+        if depth == 0:
+            return self.test()
+        return self.chance.choice(shapes).format(*(self.predicate(self.chance.randrange(depth)) for _ in range(2)))
+
+    def statement(self):
+        chance = self.chance
+        source = f"FROM {self.table} WHERE {self.predicate(chance.randrange(3))}"
+        columns = ", ".join([self.key, *chance.sample(list(self.values), 2)])
+        limit = chance.choice(["", f" LIMIT {chance.randrange(9)}", f" LIMIT 5 OFFSET {chance.randrange(9)}"])
+        direction = chance.choice(["", " DESC"])
+        order = [
+            column + chance.choice([direction] * 4 + [" DESC", " NULLS FIRST", " DESC NULLS LAST"])
+            for column in chance.sample(list(self.values), chance.choice([0, 0, 1, 1, 2]))
+        ]
+        ordered = f"SELECT {columns} {source} ORDER BY {', '.join([*order, self.key + direction])}{limit}"
+        counted = f"SELECT count(*) FROM (SELECT 1 {source}{limit}) matching"
+        return chance.choice([ordered, ordered, ordered, counted, f"SELECT {columns} {source}"])
+
+
+def test_random_predicates_select_the_same_rows_with_and_without_pushdown(annals, postgres):
+    chance = random.Random(int(os.environ.get("SEED", "1")))
+    event_columns = ["position", "stream", "category", "revision", "type", "created", "correlation_id"]
+    flight_columns = ["partition", "status", "delay", "load", '"full"', "due", "gate"]
+    events = Generator(chance, postgres, "events", "position", event_columns)
+    flights = Generator(chance, postgres, "flights", "partition", flight_columns)
+    streams = Generator(chance, postgres, "streams", "stream", ["stream", "category", "events", "last_position"])
+
+    with_rows = 0
+    for number in range(RANDOM_STATEMENTS):
+        zone = ZONES[number * len(ZONES) // RANDOM_STATEMENTS]
+        set_zone(zone, annals, postgres)
+        statement = chance.choice([events] * 12 + [flights] * 7 + [streams]).statement()
+        expected, reason = oracle.ask(postgres, statement, is_ordered(statement))
+        assert reason is None, statement
+        with_rows += expected.rows not in ([], [[b"0"]])
+        for pushdown in ["off", "on"]:
+            annals.execute(f"SET annals.pushdown = {pushdown}")
+            actual, message = oracle.ask(annals, statement, is_ordered(statement))
+            if actual != expected:
+                pytest.fail(f"[pushdown {pushdown}, {zone}] {difference(statement, expected, actual, message)}")
+    assert with_rows > RANDOM_STATEMENTS / 2

@@ -1,0 +1,138 @@
+"""Consistency across nodes, and permissions."""
+
+import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+from kurrentdbclient import NewEvent, StreamState
+from support import FULL
+
+ROUNDS = 1000 if FULL else 60
+PASSWORD = "analyst-password"
+
+TALLIES = """
+options({ columns: { count: "bigint" } });
+fromCategory("%s").foreachStream().when({ $init: () => ({ count: 0 }), $any: (state) => ({ count: state.count + 1 }) });
+"""
+
+
+def append(client, stream, count=1, data=b"{}"):
+    events = [NewEvent("Tallied", data) for _ in range(count)]
+    return client.append_to_stream(stream, current_version=StreamState.ANY, events=events)
+
+
+@pytest.fixture(scope="module")
+def sessions(cluster):
+    """One session on each node."""
+    cluster.annals("projection", "create", "tallies", "--file", "-", stdin=TALLIES % "tally")
+    with (
+        cluster.start_sql(nodes=cluster.nodes[0:1]) as first,
+        cluster.start_sql(nodes=cluster.nodes[1:2]) as second,
+        cluster.start_sql(nodes=cluster.nodes[2:3]) as third,
+        first.connect() as one,
+        second.connect() as two,
+        third.connect() as three,
+    ):
+        yield [one, two, three]
+
+
+def test_an_acknowledged_event_and_its_state_are_visible_through_every_node(cluster, sessions):
+    client = cluster.client()
+    statement = """SELECT max(position), (SELECT count FROM tallies WHERE partition = 'tally-1')
+                     FROM events WHERE stream = 'tally-1' AND position >= %s"""
+    for count in range(1, ROUNDS + 1):
+        position = append(client, "tally-1")
+        assert sessions[count % 3].execute(statement, [position]).fetchall() == [(position, count)]
+
+
+def test_events_of_one_append_are_counted_together_and_all_tables_have_one_position(cluster, sessions):
+    client = cluster.client()
+    stop = threading.Event()
+
+    def write():
+        while not stop.is_set():
+            append(client, "batch-1", count=7)
+
+    count = "SELECT count(*) FROM events WHERE stream = 'batch-1'"
+    counts = set()
+    with ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(write)
+        try:
+            while len(counts) < ROUNDS // 4 and not writer.done():
+                for session in sessions:
+                    session.execute(f"SET annals.consistency = {'local' if len(counts) % 2 else 'linearizable'}")
+                    [(first,), (second,)] = session.execute(f"{count} UNION ALL {count}").fetchall()
+                    session.execute("RESET annals.consistency")
+                    assert first == second and first % 7 == 0
+                    counts.add(first)
+        finally:
+            stop.set()
+        writer.result()
+
+
+def test_the_past_is_the_same_on_all_nodes(cluster, sessions):
+    client = cluster.client()
+    position = append(client, "tally-2", count=3)
+    append(client, "tally-2")
+    statement = f"""SELECT e.position, e.created, t.count FROM events AS OF {position} e
+                      JOIN tallies AS OF {position} t ON partition = stream WHERE stream = 'tally-2' ORDER BY 1"""
+    first, *others = [session.execute(statement).fetchall() for session in sessions]
+    assert [(row[0], row[2]) for row in first] == [(position - 2, 3), (position - 1, 3), (position, 3)]
+    assert others == [first, first]
+
+
+def outcome(session, statement):
+    """Returns everything that the session learns from a statement."""
+    notices = []
+    session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    try:
+        return session.execute(statement).fetchall(), notices
+    except psycopg.Error as error:
+        return error.sqlstate, str(error), notices
+
+
+def test_an_account_finds_nothing_of_a_stream_that_it_may_not_read(cluster, sql):
+    admin = cluster.client()
+    cluster.annals("user", "create", "analyst", "--password-stdin", stdin=PASSWORD)
+    cluster.annals("projection", "create", "files", "--file", "-", stdin=TALLIES % "file")
+    cluster.annals("projection", "create", "private", "--file", "-", stdin=TALLIES % "file")
+    cluster.annals("projection", "grant", "files", "analyst")
+    append(admin, "file-open", data=b'{"n": "1"}')
+    admin.set_stream_metadata("file-secret", metadata={"$acl": {"$r": "$admins"}})
+
+    statements = [
+        "SELECT stream, revision, data FROM events WHERE category = 'file'",
+        "SELECT count(*) FROM events WHERE stream = 'file-secret'",
+        "SELECT count(*) FROM events WHERE stream || '' LIKE 'file%'",
+        "SELECT count(*) FROM system_events WHERE stream LIKE '%file-secret'",
+        "SELECT stream, events FROM streams WHERE category = 'file'",
+        "SELECT (data->>'n')::int FROM events WHERE category = 'file'",
+        "SELECT count(*) FROM events AS OF now() WHERE category = 'file'",
+        "SELECT partition, count FROM files AS OF now()",
+        "SELECT partition, count FROM files AS OF now() WHERE partition = 'file-secret'",
+        "EXPLAIN SELECT * FROM events AS OF 1 WHERE stream = 'file-secret'",
+    ]
+    with sql.connect("analyst", PASSWORD) as analyst, sql.connect() as administrator:
+        before = [outcome(analyst, statement) for statement in statements]
+        append(admin, "file-secret", count=3, data=json.dumps({"n": "the secret"}).encode())
+        assert [outcome(analyst, statement) for statement in statements] == before
+        assert before[0] == ([("file-open", 0, {"n": "1"})], [])
+        assert "the secret" in outcome(administrator, statements[5])[1]
+
+        explain = "EXPLAIN ANALYZE SELECT * FROM events WHERE category = 'file'"
+        assert "(4 entries)" in str(outcome(administrator, explain))
+        assert "entries" not in str(outcome(analyst, explain))
+        assert "rows received: 1" in str(outcome(analyst, explain))
+        assert outcome(analyst, "SELECT * FROM private")[0] == "42P01"
+
+        # Each change holds from the next statement on, also for one that is prepared.
+        assert analyst.execute("SELECT count(*) FROM files", prepare=True).fetchall() == [(2,)]
+        cluster.annals("projection", "revoke", "files", "analyst")
+        with pytest.raises(psycopg.errors.UndefinedTable):
+            analyst.execute("SELECT count(*) FROM files", prepare=True)
+        admin.set_stream_metadata("file-open", metadata={"$acl": {"$r": "$admins"}})
+        assert outcome(analyst, statements[0]) == ([], [])
+        cluster.annals("user", "password", "analyst", "--password-stdin", stdin="another-" + PASSWORD)
+        assert outcome(analyst, statements[0])[0] == "28P01"

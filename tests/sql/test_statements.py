@@ -1,0 +1,245 @@
+"""What PostgreSQL cannot be asked about: pushdown, the past, projections that lag, and unusual data."""
+
+import json
+from datetime import datetime, timedelta
+
+import oracle
+import psycopg
+import pytest
+from kurrentdbclient import NewEvent, StreamState
+from support import Deployment, wait_until
+
+COUNTERS = """
+options({ columns: { value: "bigint" } });
+fromCategory("%s").foreachStream().when({
+  Set: (state, event) => ({ value: event.data.value }),
+  Fail: () => { throw new Error("failed on purpose"); },
+});
+"""
+
+
+@pytest.fixture(scope="module")
+def client(single, postgres):
+    oracle.load(single, postgres)
+    return single.client()
+
+
+@pytest.fixture
+def db(client, single_sql):
+    with single_sql.connect() as connection:
+        yield connection
+
+
+def append(client, stream, *data, event_type="Set"):
+    """Appends events together, and returns the position of the last one."""
+    events = [NewEvent(event_type, item if isinstance(item, bytes) else json.dumps(item).encode()) for item in data]
+    return client.append_to_stream(stream, current_version=StreamState.ANY, events=events)
+
+
+def rows(db, statement, parameters=None):
+    return db.execute(statement, parameters).fetchall()
+
+
+def sqlstate(db, statement, parameters=None):
+    with pytest.raises(psycopg.Error) as failure:
+        rows(db, statement, parameters)
+    return failure.value.sqlstate
+
+
+def plan(db, statement):
+    return "\n".join(line for (line,) in rows(db, f"EXPLAIN ANALYZE {statement}"))
+
+
+def warnings_of(db):
+    warnings = []
+    db.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+    return warnings
+
+
+def create_counters(single, name):
+    single.annals("projection", "create", name, "--file", "-", stdin=COUNTERS % name)
+
+
+@pytest.mark.parametrize(
+    ("statement", "source"),
+    [
+        ("SELECT * FROM events WHERE stream = 'order-1' OR stream = 'order-2'", "reads: order-1, order-2"),
+        ("SELECT * FROM events WHERE type IN ('Noted') AND stream LIKE 'order%'", "reads: $et-Noted"),
+        ("SELECT * FROM events WHERE category = 'links' AND revision BETWEEN 2 AND 4", "reads: $ce-links"),
+        ("SELECT * FROM events WHERE correlation_id = 'c1' AND created >= '2024-03-15'", "reads: $bc-c1"),
+        ("SELECT * FROM events WHERE created::date = '2024-03-12'", "node narrows by"),
+        ("SELECT * FROM events WHERE date_trunc('day', created) = '2024-03-12'", "node narrows by"),
+        ("SELECT * FROM events ORDER BY created DESC LIMIT 3", "order: position DESC"),
+        ("SELECT * FROM events WHERE stream IN (SELECT 'plain')", "reads: plain"),
+        ("WITH e AS (SELECT * FROM events) SELECT * FROM e WHERE stream = 'plain' ORDER BY position LIMIT 2", "limit: 2"),
+        ("SELECT * FROM flights WHERE status = 'Delayed' ORDER BY delay DESC LIMIT 3", "reads: index (status,delay)"),
+    ],
+)
+def test_the_node_sends_only_the_rows_of_the_result(db, statement, source):
+    count = len(rows(db, statement))
+    assert count > 0
+    assert source in plan(db, statement)
+    assert f"rows received: {count}\n" in plan(db, statement)
+    db.execute("SET annals.pushdown = off")
+    assert f"rows received: {count}\n" not in plan(db, statement)
+
+
+def test_parameters_get_their_types_from_their_places(db):
+    statement = """SELECT count(*), %s + 1, %s::numeric FROM events
+                    WHERE stream = ANY(%s) AND created >= %s AND (%s::text IS NULL OR type = %s) LIMIT %s"""
+    expected = rows(db, "SELECT count(*), 3, 1.50 FROM events WHERE stream IN ('order-1', 'plain')")
+    assert rows(db, statement, ["2", "1.50", ["order-1", "plain"], "2024-01-01", None, "x", 5]) == expected
+    assert sqlstate(db, "SELECT $1") in ("42P02", "08P01")
+
+
+def test_functions_describe_the_session(db):
+    statement = "SELECT current_user, session_user, current_database(), pg_backend_pid(), version()"
+    [(*session, version)] = rows(db, statement)
+    assert session == ["admin", "admin", "annals", db.info.backend_pid]
+    assert version.startswith("PostgreSQL 15.0")
+
+
+def test_system_streams_are_only_in_their_own_table(db):
+    assert rows(db, "SELECT count(*) FROM events WHERE stream LIKE '$%'") == [(0,)]
+    assert rows(db, "SELECT count(*) FROM streams WHERE stream LIKE '$%'") == [(0,)]
+    assert rows(db, "SELECT bool_and(stream LIKE '$%') FROM system_events") == [(True,)]
+
+
+def test_a_projection_whose_name_is_taken_is_in_the_schema_projections(single, client, db):
+    create_counters(single, "streams")
+    append(client, "streams-1", {"value": 7})
+    assert rows(db, "SELECT partition, value FROM projections.streams") == [("streams-1", 7)]
+    assert rows(db, "SELECT events FROM streams WHERE stream = 'streams-1'") == [(1,)]
+
+
+def test_past_states_and_events_equal_those_of_a_shorter_log(db, postgres):
+    for position, created in rows(postgres, "SELECT max(position), created FROM events GROUP BY 2 ORDER BY 1")[50::150]:
+        latest = """SELECT DISTINCT ON (stream) stream, data->>'status' FROM events
+                     WHERE type = 'FlightChanged' AND position <= %s ORDER BY stream, position DESC"""
+        states = rows(postgres, latest, [position])
+        count = rows(postgres, "SELECT count(*) FROM events WHERE position <= %s", [position])
+        for point in [position, created, created.isoformat()]:
+            assert rows(db, "SELECT partition, status FROM flights AS OF %s ORDER BY 1", [point]) == states
+            assert rows(db, "SELECT count(*) FROM events FOR SYSTEM_TIME AS OF %s e", [point]) == count
+        one_state = "SELECT partition, status FROM flights AS OF %s WHERE partition = %s"
+        assert rows(db, one_state, [position, states[0][0]]) == states[:1]
+        assert rows(db, one_state, [position, "flight-none"]) == []
+
+        db.execute(f"SET annals.as_of = '{created.isoformat()}'")
+        assert rows(db, "SELECT partition, status FROM flights ORDER BY 1") == states
+        assert rows(db, "SELECT count(*) FROM events") == count
+        assert rows(db, "SELECT count(*) FROM events AS OF annals_position()") == count
+        assert rows(db, "SELECT count(*) FROM events AS OF now()") > count
+        assert sqlstate(db, "SELECT * FROM streams") == "0A000"
+        db.execute("RESET annals.as_of")
+
+
+def test_a_timestamp_of_an_event_includes_that_event(client, db):
+    position = append(client, "tick-1", {})
+    [(created,)] = rows(db, "SELECT created FROM events WHERE position = %s", [position])
+    for time, expected in [(created, [(position,)]), (created - timedelta(microseconds=1), [])]:
+        assert rows(db, "SELECT position FROM events AS OF %s WHERE stream = 'tick-1'", [time]) == expected
+        assert rows(db, "SELECT position FROM events WHERE created = %s AND stream = 'tick-1'", [time]) == expected
+
+
+def test_invalid_points_in_time_are_rejected(client, db):
+    position = append(client, "pair-1", {}, {})
+    inside_append = position - 1
+    without_zone = ["2024-03-12 10:00", datetime.fromisoformat("2024-03-12T10:00")]
+    for table in ["events", "flights"]:
+        for point in [*without_zone, "2024-03-12", position + 1000, inside_append, -1, 1.5, None]:
+            assert sqlstate(db, f"SELECT count(*) FROM {table} AS OF %s", [point]) == "22023", point
+        assert rows(db, f"SELECT count(*) FROM {table} AS OF '1960-01-01T00:00:00Z'") == [(0,)]
+    assert sqlstate(db, "SET annals.as_of = '2024-03-12 10:00'") == "22023"
+    assert sqlstate(db, "SELECT * FROM streams AS OF 1") == "0A000"
+
+
+def test_a_repeatable_read_transaction_keeps_its_position(client, db):
+    statement = "SELECT count(*), annals_position() FROM events WHERE stream = 'repeat-1'"
+    for level, added in [("REPEATABLE READ", 0), ("READ COMMITTED", 1)]:
+        db.execute(f"BEGIN ISOLATION LEVEL {level}")
+        [(count, _)] = rows(db, statement)
+        position = append(client, "repeat-1", {})
+        [(later_count, later_position)] = rows(db, statement)
+        assert (later_count - count, later_position >= position) == (added, added)
+        db.execute("COMMIT")
+
+
+def test_a_stalled_projection_warns_or_fails(single, client, db):
+    create_counters(single, "stalled")
+    append(client, "stalled-1", {"value": 1})
+    warnings = warnings_of(db)
+    assert rows(db, "SELECT value FROM stalled") == [(1,)]
+    assert not warnings
+
+    single.annals("projection", "disable", "stalled")
+    position = append(client, "stalled-1", {"value": 2})
+    assert rows(db, "SELECT value FROM stalled") == [(1,)]
+    assert "is not running" in warnings.pop()
+    db.execute(f"SET annals.min_position = {position}")
+    assert sqlstate(db, "SELECT value FROM stalled") == "55000"
+    single.annals("projection", "enable", "stalled")
+    assert rows(db, "SELECT value FROM stalled") == [(2,)]
+
+    db.execute("RESET annals.min_position")
+    append(client, "stalled-2", {}, event_type="Fail")
+    assert wait_until(lambda: rows(db, "SELECT count(*) FROM stalled") and warnings, "the failure is reported")
+
+
+def test_past_states_warn_of_deleted_events(single, client, db):
+    create_counters(single, "gone")
+    position = append(client, "gone-1", {"value": 1})
+    client.delete_stream("gone-1", current_version=StreamState.ANY)
+    warnings = warnings_of(db)
+    assert rows(db, "SELECT * FROM events AS OF %s WHERE category = 'gone'", [position]) == []
+    assert rows(db, "SELECT * FROM gone AS OF %s", [position]) == []
+    assert "lack events" in warnings.pop()
+
+
+def test_a_field_that_changes_its_type_is_null(single, client, db):
+    create_counters(single, "changing")
+    for value, expected in [(1, 1), ("2", None), (2.5, None), ({"a": 1}, None), (3, 3)]:
+        append(client, "changing-1", {"value": value})
+        assert rows(db, "SELECT value, state->'value' FROM changing") == [(expected, value)]
+        assert rows(db, "SELECT count(*) FROM changing WHERE value > 0") == [(int(expected is not None),)]
+
+
+def test_unusual_data_fail_only_the_expressions_that_cannot_represent_them(client, db):
+    def value(expression, data):
+        position = append(client, "odd-1", data)
+        return f"SELECT {expression} FROM events WHERE position = {position}"
+
+    for invalid in [b"{", b'"\xff"', b'"\x00"', b"", b"NaN", b"[" * 10_000]:
+        assert rows(db, value("data, bytes", invalid)) == [(None, invalid)]
+
+    nul = rb'{"a": "\u0000", "b": "\ud800", "c": 1}'
+    assert rows(db, value("data::text, data->>'c'", nul)) == [(nul.decode(), "1")]
+    assert sqlstate(db, value("data->>'a'", nul)) == "22P05"
+    assert sqlstate(db, value("data->>'b'", nul)) == "22P02"
+    assert sqlstate(db, value("data::jsonb", nul)) == "22P05"
+
+    deep = b"[" * 10_000 + b"]" * 10_000
+    assert rows(db, value("length(data->0->>0)", deep)) == [(len(deep) - 4,)]
+    assert sqlstate(db, value("data::jsonb", deep)) == "54001"
+
+    assert rows(db, value("(data->>0)::numeric", b"[1e999]")) == [(10**999,)]
+    assert sqlstate(db, value("(data->>0)::float8", b"[1e999]")) == "22003"
+    assert sqlstate(db, value("data::jsonb", b"[1e999999999]")) == "22003"
+
+
+@pytest.mark.long
+def test_an_event_of_16_megabytes_is_one_row():
+    data = json.dumps({"text": "x" * 16_000_000, "last": 1}).encode()
+    with Deployment(nodes=1, tls=False) as deployment, deployment.start_sql() as server:
+        append(deployment.client(), "large-1", data)
+        assert server.rows("SELECT data->>'last', data::text FROM events") == [("1", data.decode())]
+
+
+@pytest.mark.long
+def test_groups_and_sorts_spill_to_files(single):
+    groups = "SELECT n % 60000 AS key, repeat('x', 100) || n % 60000, sum(n), avg(n) FROM generate_series(1, 120000) n"
+    statement = f"SELECT count(*), sum(sum), sum(avg), (array_agg(key) FILTER (WHERE key > 59997))[1] FROM ({groups} GROUP BY 1, 2 ORDER BY 1 DESC) g"
+    with single.start_sql("--statement-memory-max", "16MiB", "--statement-timeout", "10m") as server:
+        assert server.rows(statement) == [(60000, 7200060000, 3600030000, 59999)]
+    with single.start_sql("--statement-memory-max", "16MiB", "--spill-max", "1KiB") as server, server.connect() as db:
+        assert sqlstate(db, statement) == "53100"
