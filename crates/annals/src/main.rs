@@ -27,6 +27,7 @@ mod layers;
 mod logging;
 mod output;
 mod processor;
+mod programs;
 mod progress;
 mod reload;
 mod schemas;
