@@ -2,7 +2,9 @@
 //!
 //! A single node runs in this process. Several nodes run as child processes, so that you can kill
 //! one and watch the failover. Each child holds the read end of a pipe from this process and stops
-//! when the pipe closes, so no child outlives this process.
+//! when the pipe closes, so no child outlives this process. The same holds for `annals-sql`.
+
+mod sql;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -15,9 +17,10 @@ use annals_server::config::LogFormat;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
 
+use self::sql::SqlServer;
 use crate::failure::{Code, Failure};
 use crate::layers::Sources;
-use crate::serve::{self, NodeArguments};
+use crate::serve::{self, Banner, NodeArguments};
 
 /// Time that nodes get to stop before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -25,10 +28,16 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Read in place of /etc/annals/annals.toml, which belongs to the node that is installed on this machine.
 const NO_CONFIG: &str = "/dev/null";
 
+/// The node option that says where `annals-sql` listens.
+const SQL_ADDRESS: &str = "sql_address";
+
 /// Flags of `annals dev`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Listens on 127.0.0.1 only, without TLS and without authentication.
+
+Also starts annals-sql, if it is in the directory of annals or on the PATH, and the option
+sql_address is not set.
 
 Examples:
   annals dev                              # one node with temporary data
@@ -48,6 +57,14 @@ pub(crate) struct Arguments {
     /// Port of the first node. The others use the ports after it.
     #[arg(long, default_value_t = 2113, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
+
+    /// Port of annals-sql, which must then start; 0 is any free port. Default: 5433 if it is free.
+    #[arg(long, value_name = "PORT", conflicts_with = "no_sql")]
+    sql_port: Option<u16>,
+
+    /// Do not start annals-sql.
+    #[arg(long)]
+    no_sql: bool,
 }
 
 /// Runs until a signal.
@@ -56,6 +73,66 @@ pub(crate) async fn run(mut arguments: Arguments) -> Result<(), Failure> {
         .node
         .set
         .insert(0, "connector_worker=true".to_owned());
+    let addresses = node_addresses(&arguments)?;
+
+    // SQL starts first, because the nodes need its address.
+    let (sql_server, sql_banner) = start_sql(&arguments, &addresses).await?;
+    if let Some(server) = &sql_server {
+        let option = format!("{SQL_ADDRESS}={}", server.address);
+        arguments.node.set.push(option);
+    }
+
+    let result = run_nodes(&arguments, &addresses, Banner { sql: sql_banner }).await;
+    if let Some(server) = sql_server {
+        server.stop().await;
+    }
+    result
+}
+
+fn node_addresses(arguments: &Arguments) -> Result<Vec<String>, Failure> {
+    let Some(last_port) = arguments.port.checked_add(arguments.nodes - 1) else {
+        return Err(Failure::usage("the last node's port would exceed 65535"));
+    };
+    let ports = arguments.port..=last_port;
+    Ok(ports.map(|port| format!("127.0.0.1:{port}")).collect())
+}
+
+/// Starts `annals-sql` if it is wanted and installed. Also returns what the banner says about SQL.
+async fn start_sql(
+    arguments: &Arguments,
+    addresses: &[String],
+) -> Result<(Option<SqlServer>, Option<String>), Failure> {
+    let sources = Sources {
+        flags: arguments.node.flags()?,
+        files: vec![NO_CONFIG.into()],
+    };
+    let has_own_server = sources.read()?.extract_inner::<String>(SQL_ADDRESS).is_ok();
+    if has_own_server && arguments.sql_port.is_some() {
+        return Err(Failure::usage(
+            "--sql-port cannot be combined with the option sql_address",
+        ));
+    }
+    if has_own_server || arguments.no_sql {
+        return Ok((None, None));
+    }
+
+    let url = format!("kurrentdb://{}?tls=false", addresses.join(","));
+    match SqlServer::start(&url, arguments.sql_port).await {
+        Ok(server) => {
+            let first_node = format!("kurrentdb://{}?tls=false", addresses[0]);
+            let banner = server.banner(&serve::server_flag(&first_node));
+            Ok((Some(server), Some(banner)))
+        }
+        Err(error) if arguments.sql_port.is_some() => Err(Failure::new(Code::Failed, error)),
+        Err(error) => Ok((None, Some(format!("off. {error:#}")))),
+    }
+}
+
+async fn run_nodes(
+    arguments: &Arguments,
+    addresses: &[String],
+    banner: Banner,
+) -> Result<(), Failure> {
     // Keep the guard until the end: dropping it deletes the directory.
     let (data, _temporary) = match &arguments.data {
         Some(data) => (std::path::absolute(data)?, None),
@@ -64,17 +141,20 @@ pub(crate) async fn run(mut arguments: Arguments) -> Result<(), Failure> {
             (temporary.path().to_owned(), Some(temporary))
         }
     };
-    if arguments.nodes == 1 {
-        run_single(&arguments, data).await
-    } else {
-        run_cluster(&arguments, &data).await
+    match addresses {
+        [address] => run_single(arguments, address, &data, banner).await,
+        _ => run_cluster(arguments, addresses, &data, &banner).await,
     }
 }
 
-async fn run_single(arguments: &Arguments, data: PathBuf) -> Result<(), Failure> {
-    let address = SocketAddr::from(([127, 0, 0, 1], arguments.port)).to_string();
+async fn run_single(
+    arguments: &Arguments,
+    address: &str,
+    data: &Path,
+    banner: Banner,
+) -> Result<(), Failure> {
     let mut flags = arguments.node.flags()?;
-    flags.set("listen", address.clone());
+    flags.set("listen", address);
     flags.set("bootstrap", vec![address]);
     flags.set("bootstrap_wait_heartbeats", 0);
     flags.set("data", data.display().to_string());
@@ -85,7 +165,7 @@ async fn run_single(arguments: &Arguments, data: PathBuf) -> Result<(), Failure>
         files: vec![NO_CONFIG.into()],
     };
     let config = sources.config()?;
-    let banner = config.log_format == LogFormat::Text;
+    let banner = (config.log_format == LogFormat::Text).then_some(banner);
     serve::node(config, sources, banner, false).await
 }
 
@@ -99,12 +179,13 @@ struct Node {
     child: Child,
 }
 
-async fn run_cluster(arguments: &Arguments, data: &Path) -> Result<(), Failure> {
-    let last = arguments.port.checked_add(arguments.nodes - 1);
-    let ports = arguments.port
-        ..=last.ok_or_else(|| Failure::usage("the last node's port would exceed 65535"))?;
-    let addresses: Vec<_> = ports.map(|port| format!("127.0.0.1:{port}")).collect();
-    for address in &addresses {
+async fn run_cluster(
+    arguments: &Arguments,
+    addresses: &[String],
+    data: &Path,
+    banner: &Banner,
+) -> Result<(), Failure> {
+    for address in addresses {
         // Check the ports first. A node would report a conflict too, but the error would be buried
         // in the output of the others while they wait for it.
         let listen: SocketAddr = address.parse().expect("an address and a port");
@@ -119,7 +200,7 @@ async fn run_cluster(arguments: &Arguments, data: &Path) -> Result<(), Failure> 
     // Start the nodes, and run until a signal or until all of them have exited.
     let stop = Stop::new()?;
     let mut nodes = Vec::new();
-    for (number, address) in (1..).zip(&addresses) {
+    for (number, address) in (1..).zip(addresses) {
         nodes.push(spawn(
             arguments,
             number,
@@ -128,7 +209,7 @@ async fn run_cluster(arguments: &Arguments, data: &Path) -> Result<(), Failure> 
             data,
         )?);
     }
-    print_banner(&nodes, &addresses, data);
+    print_banner(&nodes, addresses, data, banner);
     let has_failed = tokio::select! {
         () = stop.wait(false) => false,
         () = all_exited(&mut nodes) => true,
@@ -215,7 +296,7 @@ fn spawn(
     })
 }
 
-fn print_banner(nodes: &[Node], addresses: &[String], data: &Path) {
+fn print_banner(nodes: &[Node], addresses: &[String], data: &Path, banner: &Banner) {
     let hosts = addresses.join(",");
     eprintln!(
         "\n  A cluster of {} nodes, with data in {}\n",
@@ -231,10 +312,11 @@ fn print_banner(nodes: &[Node], addresses: &[String], data: &Path) {
         eprintln!("  node {}     http://{address}   pid {pid}", node.number);
     }
     eprintln!(
-        "\n  clients    kurrentdb://{hosts}?tls=false\
+        "\n  clients    kurrentdb://{hosts}?tls=false{}\
          \n  try        annals cluster status{}\
          \n             kill -9 one of the pids, and keep appending\
          \n  stop       Ctrl-C\n",
+        banner.sql_lines(),
         serve::server_flag(&format!("kurrentdb://{}?tls=false", addresses[0]))
     );
 }

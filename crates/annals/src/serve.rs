@@ -167,8 +167,26 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     if arguments.dry_run {
         return crate::commands::config::explain(&figment, None);
     }
-    let banner = std::io::stderr().is_terminal() && config.log_format == LogFormat::Text;
+    let has_reader = std::io::stderr().is_terminal() && config.log_format == LogFormat::Text;
+    let banner = has_reader.then(Banner::default);
     node(config, sources, banner, arguments.until_stdin_ends).await
+}
+
+/// Additions to the message that a node prints for a person once it is ready.
+#[derive(Default)]
+pub(crate) struct Banner {
+    /// How to connect with SQL, or why that is not possible.
+    pub(crate) sql: Option<String>,
+}
+
+impl Banner {
+    /// Returns the lines about SQL, each after a line break.
+    pub(crate) fn sql_lines(&self) -> String {
+        match &self.sql {
+            Some(sql) => format!("\n  sql        {sql}"),
+            None => String::new(),
+        }
+    }
 }
 
 /// Runs one node until a signal, until a client asks it to shut down, or until
@@ -176,7 +194,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
 pub(crate) async fn node(
     config: Config,
     sources: Sources,
-    banner: bool,
+    banner: Option<Banner>,
     until_stdin_ends: bool,
 ) -> Result<(), Failure> {
     let started = Instant::now();
@@ -218,7 +236,7 @@ pub(crate) async fn node(
     }
 }
 
-async fn report_when_ready(context: &Context, started: Instant, banner: bool) {
+async fn report_when_ready(context: &Context, started: Instant, banner: Option<Banner>) {
     while !context.health.is_ready(&context.node.status()) {
         tokio::time::sleep(READY_POLL).await;
     }
@@ -239,7 +257,7 @@ async fn report_when_ready(context: &Context, started: Instant, banner: bool) {
             "a higher cluster version is available: once all nodes run this release, run `annals cluster raise` (ANN-3019)"
         );
     }
-    if banner {
+    if let Some(banner) = banner {
         let address = context.config.own_address();
         let url = local_url(&context.config);
         let scheme = if context.config.has_tls() {
@@ -254,12 +272,13 @@ async fn report_when_ready(context: &Context, started: Instant, banner: bool) {
         eprintln!(
             "\n  Annals {} is ready\n\
              \n  clients    {url}\
-             \n  console    {scheme}://{address}/   (also /api /readyz /metrics)\
+             \n  console    {scheme}://{address}/   (also /api /readyz /metrics){}\
              \n  data       {}\
              \n  cluster    {cluster}, node {}\
              \n\n  try        annals stream append orders-1 --type OrderPlaced --data '{{\"total\": 42}}'{}\
              \n             annals stream read orders-1{}\n",
             version::VERSION,
+            banner.sql_lines(),
             context.config.data.display(),
             status.node,
             server_flag(&url),

@@ -252,7 +252,8 @@ pub(crate) fn spawn_cluster(ports: Range<u16>, configure: impl Fn(u16) -> Serve)
 pub(crate) fn dev_command(port: u16, nodes: u16) -> Command {
     let mut command = annals();
     command
-        .arg("dev")
+        // A test must not depend on whether `annals-sql` has been built.
+        .args(["dev", "--no-sql"])
         .args(["--port", &port.to_string(), "--nodes", &nodes.to_string()]);
     command
 }
