@@ -147,6 +147,17 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
             BTreeSet::from(["annals-client", "annals-proto", "tonic"]),
         ),
         ("annals-program", BTreeSet::from(["annals-client"])),
+        (
+            "annals-sql",
+            BTreeSet::from([
+                "annals-client",
+                "annals-program",
+                "annals-proto",
+                "arrow",
+                "datafusion",
+                "pgwire",
+            ]),
+        ),
         ("annals-es", BTreeSet::from(["annals-client"])),
         (
             "annals-bench",
@@ -191,11 +202,14 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
     ])
 }
 
-const WATCHED: [&str; 9] = [
+const WATCHED: [&str; 12] = [
+    "arrow",
     "async-nats",
+    "datafusion",
     "krafka",
     "lapin",
     "openraft",
+    "pgwire",
     "rocksdb",
     "rquickjs",
     "tonic",
@@ -203,8 +217,8 @@ const WATCHED: [&str; 9] = [
     "annals",
 ];
 
-#[test]
-fn dependencies_point_one_way() {
+/// Returns the members of the workspace in a directory, as `cargo metadata` describes them.
+fn packages(workspace: &Path) -> Vec<serde_json::Value> {
     let output = Command::new(env!("CARGO"))
         .args([
             "metadata",
@@ -213,7 +227,7 @@ fn dependencies_point_one_way() {
             "--no-deps",
             "--offline",
         ])
-        .current_dir(root())
+        .current_dir(workspace)
         .output()
         .expect("cargo runs");
     assert!(
@@ -223,11 +237,17 @@ fn dependencies_point_one_way() {
     );
     let metadata: serde_json::Value =
         serde_json::from_slice(&output.stdout).expect("cargo prints JSON");
+    metadata["packages"].as_array().expect("packages").clone()
+}
+
+#[test]
+fn dependencies_point_one_way() {
+    let both_workspaces = [packages(&root()), packages(&root().join("sql"))].concat();
     let allowed = allowed();
     // Examples have only what their readers have.
     let application = BTreeSet::from(["annals-es"]);
     let mut seen = BTreeSet::new();
-    for package in metadata["packages"].as_array().expect("packages") {
+    for package in &both_workspaces {
         let name = package["name"].as_str().expect("a name");
         let may = if name.starts_with("annals") {
             seen.insert(name.to_owned());
@@ -265,6 +285,28 @@ fn dependencies_point_one_way() {
         allowed.keys().map(|name| (*name).to_owned()).collect(),
         "every crate is in the list"
     );
+}
+
+/// A member with DataFusion would slow down the first build, even if that member were not built.
+#[test]
+fn the_main_workspace_has_no_sql_engine() {
+    let lock_file = std::fs::read_to_string(root().join("Cargo.lock")).expect("a lock file");
+    assert!(lock_file.contains("name = \"rocksdb"));
+    for prefix in ["annals-sql", "arrow", "datafusion", "pgwire"] {
+        assert!(
+            !lock_file.contains(&format!("name = \"{prefix}")),
+            "{prefix} belongs only in sql/Cargo.lock"
+        );
+    }
+}
+
+/// `annals dev` starts only an `annals-sql` of its own version, and `sql/` cannot inherit it.
+#[test]
+fn both_workspaces_have_the_same_version() {
+    let members = packages(&root().join("sql"));
+    assert_eq!(members.len(), 1);
+    assert_eq!(members[0]["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(members[0]["rust_version"], env!("CARGO_PKG_RUST_VERSION"));
 }
 
 /// Follows dependencies through all crates, also those of other projects.
@@ -319,13 +361,19 @@ fn sources(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
+/// Returns the directories of the crates that make up the programs.
+fn crate_directories() -> Vec<PathBuf> {
+    let mut directories = vec![root().join("sql")];
+    for entry in std::fs::read_dir(root().join("crates")).expect("the crates are there") {
+        directories.push(entry.expect("an entry").path());
+    }
+    directories
+}
+
 #[test]
 fn every_crate_forbids_unsafe_code() {
-    for entry in std::fs::read_dir(root().join("crates"))
-        .expect("crates")
-        .flatten()
-    {
-        let src = entry.path().join("src");
+    for directory in crate_directories() {
+        let src = directory.join("src");
         let top = if src.join("lib.rs").exists() {
             src.join("lib.rs")
         } else {
@@ -374,7 +422,9 @@ fn has_part(file: &Path, name: &str) -> bool {
 #[test]
 fn no_queue_is_unbounded() {
     let mut files = Vec::new();
-    sources(&root().join("crates"), &mut files);
+    for directory in crate_directories() {
+        sources(&directory, &mut files);
+    }
     assert!(files.len() > 30, "the sources were found");
     for file in files.iter().filter(|file| has_part(file, "src")) {
         let text = std::fs::read_to_string(file).expect("a readable file");
@@ -426,7 +476,9 @@ fn no_decision_is_made_from_the_text_of_an_error() {
     ];
 
     let mut files = Vec::new();
-    sources(&root().join("crates"), &mut files);
+    for directory in crate_directories() {
+        sources(&directory, &mut files);
+    }
     files.retain(|file| {
         has_part(file, "src") && !has_part(file, "simulation") && !file.ends_with("tests.rs")
     });
@@ -486,8 +538,7 @@ fn names_of_system_streams_come_from_their_table() {
         .collect();
 
     let mut directories: Vec<PathBuf> = Vec::new();
-    for entry in std::fs::read_dir(root().join("crates")).expect("the crates are there") {
-        let directory = entry.expect("an entry").path();
+    for directory in crate_directories() {
         if !directory.ends_with("system-streams") {
             directories.push(directory.join("src"));
         }
