@@ -3,6 +3,7 @@
 #
 #   docker compose -f deploy/compose/cluster.yaml up --wait
 #   annals cluster status --server 'kurrentdb://172.30.113.11:2113,172.30.113.12:2113,172.30.113.13:2113?tls=false'
+#   psql postgresql://annals@172.30.113.20:5433/annals
 #
 # Applications add the keepalive options to that string: see docs/guides/clients.md.
 #
@@ -36,6 +37,7 @@ x-options: &options
   # node that has lost its volume finds the other two, and never bootstraps a second one.
   ANNALS_JOIN: 172.30.113.11:2113,172.30.113.12:2113,172.30.113.13:2113
   ANNALS_BOOTSTRAP_EXPECT: "3"
+  ANNALS_SQL_ADDRESS: 172.30.113.20:5433
 
 services:
   node1:
@@ -62,6 +64,20 @@ services:
       ANNALS_NODE_ADDRESS: 172.30.113.13:2113
     networks: { annals: { ipv4_address: 172.30.113.13 } }
     volumes: ["node3:/var/lib/annals"]
+  sql:
+    image: annals/annals:0.3.0
+    pull_policy: never
+    entrypoint: [/usr/local/bin/annals-sql]
+    environment:
+      ANNALS_SQL_SERVER: kurrentdb://172.30.113.11:2113,172.30.113.12:2113,172.30.113.13:2113?tls=false
+      ANNALS_SQL_LISTEN: 0.0.0.0:5433
+    networks: { annals: { ipv4_address: 172.30.113.20 } }
+    restart: unless-stopped
+    user: "65532:65532"
+    read_only: true
+    tmpfs: [/tmp]
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
 
 networks:
   annals:

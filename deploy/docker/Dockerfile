@@ -13,9 +13,11 @@ COPY . .
 ARG ANNALS_COMMIT=unknown
 # Enables hardware-accelerated checksums: see scripts/native-libraries.
 RUN CXXFLAGS_x86_64_unknown_linux_gnu="-msse4.2 -mpclmul" cargo build --locked --release -p annals -p annals-connect \
-    && mkdir -p /out/data \
-    && strip -o /out/annals target/release/annals \
-    && strip -o /out/annals-connect target/release/annals-connect
+    && cargo build --locked --release --manifest-path sql/Cargo.toml --target-dir target \
+    && mkdir -p /out/bin /out/data \
+    && strip -o /out/bin/annals target/release/annals \
+    && strip -o /out/bin/annals-connect target/release/annals-connect \
+    && strip -o /out/bin/annals-sql target/release/annals-sql
 
 # Set RUNTIME to choose the base image. CI builds its own from Debian packages.
 # checkov:skip=CKV_DOCKER_7:the tag is where RUNTIME is set
@@ -25,7 +27,7 @@ LABEL org.opencontainers.image.title="Annals" \
       org.opencontainers.image.description="A replicated event log that KurrentDB clients use unchanged" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.source="https://github.com/annals-db/annals"
-COPY --from=build --chmod=0755 /out/annals /out/annals-connect /usr/local/bin/
+COPY --from=build --chmod=0755 /out/bin/ /usr/local/bin/
 # A new volume inherits the owner of the directory on which it is mounted.
 COPY --from=build --chown=65532:65532 /out/data /var/lib/annals
 USER 65532:65532

@@ -37,7 +37,9 @@ def annals(binary, connect=None):
         # A mount namespace keeps buildah's mounts from outliving an interrupted build.
         private = ["unshare", "--mount"]
         storage = ["--root", work / "store", "--runroot", work / "run", "--storage-driver", "overlay"]
-        run(*private, REPOSITORY / "deploy/docker/assemble", work / "annals", ARCHIVED_NAME, *storage, seconds=1800)
+        # No scenario uses annals-sql, whose build takes minutes.
+        assemble = ["env", "SQL_PROGRAM=", REPOSITORY / "deploy/docker/assemble"]
+        run(*private, *assemble, work / "annals", ARCHIVED_NAME, *storage, seconds=1800)
         destination = f"docker-archive:{directory / 'image.tar'}:{ARCHIVED_NAME}"
         run(*private, "buildah", *storage, "push", "--quiet", ARCHIVED_NAME, destination)
         shutil.rmtree(work)
