@@ -23,7 +23,7 @@ jobs:
           - { architecture: amd64, runner: ubuntu-24.04 }
           - { architecture: arm64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 180
+    timeout-minutes: 240
     permissions:
       contents: read
     container:
@@ -40,6 +40,7 @@ jobs:
         run: |
           version="${GITHUB_REF_NAME#v}"
           grep -Fx "version = \"$version\"" Cargo.toml
+          grep -Fx "version = \"$version\"" sql/Cargo.toml
           grep -Fx "version: $version" deploy/helm/annals/Chart.yaml
           grep -Fx "appVersion: $version" deploy/helm/annals/Chart.yaml
 
