@@ -111,7 +111,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsErrorsLogged.md
 
       - alert: AnnalsFileDescriptors
-        expr: process_open_fds{cluster=~".*",job=~".*annals.*",job!~".*annals-connect.*"} / process_max_fds{cluster=~".*",job=~".*annals.*",job!~".*annals-connect.*"} > 0.8
+        expr: process_open_fds{cluster=~".*",job=~".*annals.*",job!~".*annals-(connect|sql).*"} / process_max_fds{cluster=~".*",job=~".*annals.*",job!~".*annals-(connect|sql).*"} > 0.8
         for: 10m
         labels:
           severity: warning

@@ -414,12 +414,14 @@ tests:
           - labels: 'ALERTS{alertname="AnnalsDown",alertstate="firing",severity="critical"}'
             value: 1
 
-  - name: a connector worker that is down is not a node
+  - name: a connector worker or annals-sql that is down is not a node
     interval: 1m
     input_series:
       - series: 'up{cluster="c",job="annals",instance="n1"}'
         values: '1x60'
       - series: 'up{cluster="c",job="annals-connect",instance="w1"}'
+        values: '0x60'
+      - series: 'up{cluster="c",job="annals-sql",instance="s1"}'
         values: '0x60'
     promql_expr_test:
       - expr: ALERTS

@@ -43,7 +43,7 @@ import type {
 /** Selects the chosen cluster. There is only one, because the pods of two clusters may have the same names. */
 export const CLUSTER = 'cluster="$cluster"';
 /** Selects the chosen nodes. The job excludes other programs that export `up`, `process_*` or `grpc_*`. */
-export const NODE = `${CLUSTER},job=~".*annals.*",job!~".*annals-connect.*",instance=~"$node"`;
+export const NODE = `${CLUSTER},job=~".*annals.*",job!~".*annals-(connect|sql).*",instance=~"$node"`;
 
 /** Units as Grafana names them. */
 export type Unit =

@@ -13,10 +13,10 @@ groups:
         # The delay gives the Prometheus operator time to unload the rules of a cluster that was stopped on purpose.
         expr: |
           (
-            group by (cluster) (last_over_time(up{cluster=~".*",job=~".*annals.*",job!~".*annals-connect.*"}[1d]))
-            unless on (cluster) up{cluster=~".*",job=~".*annals.*",job!~".*annals-connect.*"} == 1
+            group by (cluster) (last_over_time(up{cluster=~".*",job=~".*annals.*",job!~".*annals-(connect|sql).*"}[1d]))
+            unless on (cluster) up{cluster=~".*",job=~".*annals.*",job!~".*annals-(connect|sql).*"} == 1
           )
-          or on () absent(up{cluster=~".*",job=~".*annals.*",job!~".*annals-connect.*"})
+          or on () absent(up{cluster=~".*",job=~".*annals.*",job!~".*annals-(connect|sql).*"})
         for: 3m
         labels:
           severity: critical
@@ -40,7 +40,7 @@ groups:
       - alert: AnnalsQuorumLost
         expr: |
           cluster:annals_voters_up:count{cluster=~".*"} < on (cluster, job) floor(cluster:annals_raft_voters:max{cluster=~".*"} / 2) + 1
-          or sum by (cluster, job) (up{cluster=~".*",job=~".*annals.*",job!~".*annals-connect.*"}) == 0
+          or sum by (cluster, job) (up{cluster=~".*",job=~".*annals.*",job!~".*annals-(connect|sql).*"}) == 0
         for: 1m
         labels:
           severity: critical
@@ -64,7 +64,7 @@ groups:
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsQuorumAtRisk.md
 
       - alert: AnnalsMemberDown
-        expr: up{cluster=~".*",job=~".*annals.*",job!~".*annals-connect.*"} == 0
+        expr: up{cluster=~".*",job=~".*annals.*",job!~".*annals-(connect|sql).*"} == 0
         for: 10m
         labels:
           severity: warning
@@ -78,7 +78,7 @@ groups:
         # AnnalsMemberDown needs a target that fails. A pod that is pending or deleted has no target.
         expr: |
           cluster:annals_nodes:expected{cluster=~".*"}
-          - on (cluster, job) count by (cluster, job) (group by (cluster, job, instance) (up{cluster=~".*",job=~".*annals.*",job!~".*annals-connect.*"}))
+          - on (cluster, job) count by (cluster, job) (group by (cluster, job, instance) (up{cluster=~".*",job=~".*annals.*",job!~".*annals-(connect|sql).*"}))
           > 0
         for: 10m
         labels:
