@@ -53,6 +53,11 @@ connectors:
   envSecret: NAME
   s3Buckets: [NAME]
   extraArgs: [NAME]
+sql:
+  enabled: true
+  config: { log: NAME }
+  tls: { existingSecret: sql }
+  priorityClassName: NAME
 monitoring:
   cluster: NAME
   podMonitor: { enabled: true, basicAuthSecret: NAME }
@@ -160,6 +165,11 @@ class Rejections(unittest.TestCase):
             ("backup.enabled=true,backup.destination=/tmp/b", [], "would be lost"),
             ("backup.enabled=true,backup.destination=s3://b,backup.account.create=false", [], "ANNALS_URL"),
             ("connectors.enabled=true,connectors.account.create=false", [], "ANNALS_URL"),
+            ("sql.enabled=true,config.sql_address=a:1", [], "Remove sql_address"),
+            ("sql.enabled=true,sql.config.listen=a", [], "from sql.config"),
+            ("sql.enabled=true,tls.mode=existingSecret,tls.existingSecret=s", [], "set sql.tls.existingSecret"),
+            (f"{NO_TLS},sql.enabled=true,sql.tls.existingSecret=s", [], "certificate for SQL needs TLS"),
+            ("sql.enabled=true,sql.tls.existingSecret=annals-node", [], "a certificate of its own"),
             ("restore.enabled=true,restore.source=s3://b", [], "needs bootstrap=false"),
             ("restore.enabled=true,bootstrap=false", [], "Set restore.source"),
             (f"{RESTORE},restore.toTime=2026-01-01T12:00:00Z,restore.toPosition=0", [], "only one of restore"),
@@ -349,6 +359,31 @@ class Objects(unittest.TestCase):
             ]
             keys = [item["key"] for source in volume["projected"]["sources"] for item in source["secret"]["items"]]
             self.assertEqual(keys, ["ca.crt", "password"])
+
+    def test_sql_has_a_certificate_of_its_own_for_the_address_that_nodes_use(self):
+        objects = render(release="shop", namespace="prod", values=EVERYTHING)
+        certificate = find(objects, "Certificate", "shop-annals-sql")["spec"]
+        self.assertEqual(certificate["issuerRef"], find(objects, "Certificate", "shop-annals-node")["spec"]["issuerRef"])
+        self.assertNotIn("client auth", certificate["usages"])
+        self.assertFalse({"uris", "commonName"} & set(certificate))
+
+        [port] = find(objects, "Service", "shop-annals-sql")["spec"]["ports"]
+        for name in ["shop-annals", "shop-annals-replica"]:
+            address = environment(find(objects, "StatefulSet", name))["ANNALS_SQL_ADDRESS"]
+            self.assertEqual(address.replace("$(POD_NAMESPACE)", "prod"), f"{certificate['dnsNames'][0]}:{port['port']}")
+
+        volumes = pod(find(objects, "Deployment", "shop-annals-sql"))["spec"]["volumes"]
+        [sources] = [volume["projected"]["sources"] for volume in volumes if volume["name"] == "tls"]
+        keys = [(source["secret"]["name"], item["key"]) for source in sources for item in source["secret"]["items"]]
+        own = certificate["secretName"]
+        self.assertEqual(keys, [("shop-annals-node", "ca.crt"), (own, "tls.crt"), (own, "tls.key")])
+
+    def test_the_sql_port_is_never_open_to_all_addresses(self):
+        # An ingress rule without peers would allow everyone.
+        objects = render("sql.enabled=true,networkPolicy.clientsFrom=null,networkPolicy.monitoringFrom=null")
+        [rule] = find(objects, "NetworkPolicy", "annals-sql")["spec"]["ingress"]
+        nodes = find(objects, "NetworkPolicy", "annals-to-sql")["spec"]["podSelector"]
+        self.assertEqual(rule, {"ports": [{"port": 5433}], "from": [{"podSelector": nodes}]})
 
     def test_the_manifests_keep_the_immutable_fields_of_release_0_2(self):
         labels = {"app.kubernetes.io/name": "annals", "app.kubernetes.io/component": "voter"}

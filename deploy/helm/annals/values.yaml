@@ -354,6 +354,45 @@ connectors:
   tolerations: []
   priorityClassName: ""
 
+# --- SQL -----------------------------------------------------------------------------------------
+
+# annals-sql, which serves read-only SQL to PostgreSQL clients at FULLNAME-sql:5433. It has no state
+# and no account: each session has the permissions of its caller.
+sql:
+  # A change restarts the nodes one at a time, because they need the address for the console.
+  enabled: false
+  replicaCount: 2
+  # Options by the names of the flags in `annals-sql --help`, with underscores, such as
+  # {sessions_max: 64, statement_timeout: 5m}. The chart rejects those that it sets itself.
+  config: {}
+  # With TLS, annals-sql has a certificate of its own, so that it never holds the nodes' key.
+  tls:
+    # A Secret with tls.crt and tls.key, for the name FULLNAME-sql.NAMESPACE.svc. It is required
+    # with tls.mode existingSecret. If it is not from the cluster's CA, set config.sql_ca_file too.
+    # Default: cert-manager issues it, with the issuer of the node certificate.
+    existingSecret: ""
+    # Additional names for the certificate from cert-manager.
+    extraDnsNames: []
+  service:
+    annotations: {}
+  # The NetworkPolicy peers that may connect, besides the nodes. Default: networkPolicy.clientsFrom.
+  clientsFrom: []
+  # The disk space for the temporary files of all statements in a pod. Beyond it, the pod is evicted.
+  tempSize: 16Gi
+  # Sessions may use 80 % of the memory limit, up to 4 GiB (config.memory_max). Beyond that, the
+  # largest session is ended.
+  resources:
+    requests: { cpu: 500m, memory: 2Gi }
+    limits: { memory: 2Gi }
+  podLabels: {}
+  podAnnotations: {}
+  affinity: {}
+  # Default: spread over machines where possible.
+  topologySpreadConstraints: []
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
 # --- monitoring ----------------------------------------------------------------------------------
 
 # See docs/guides/monitoring.md. `podMonitor` and `rules` need the Prometheus operator.
@@ -361,7 +400,7 @@ monitoring:
   # The label `cluster` of all series and alerts. It must be unique in your Prometheus.
   # Default: NAMESPACE/FULLNAME.
   cluster: ""
-  # Scrapes the nodes and the connector workers. networkPolicy.monitoringFrom must allow it.
+  # Scrapes the nodes, connector workers and annals-sql. networkPolicy.monitoringFrom must allow it.
   podMonitor:
     enabled: false
     # The labels by which your Prometheus selects PodMonitors, such as {release: prometheus}.

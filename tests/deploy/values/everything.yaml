@@ -20,3 +20,7 @@ connectors:
   envSecret: s3
   s3Buckets: [lake, archive]
   webhooks: { enabled: true }
+sql:
+  enabled: true
+  config: { sessions_max: 64, statement_timeout: 5m }
+  tls: { extraDnsNames: [sql.example.net] }

@@ -32,3 +32,7 @@ externalAccess:
 readReplicas: { count: 1, autoscaled: true, config: { block_cache_bytes: 1073741824 } }
 bootstrap: false
 restore: { enabled: true, source: s3://backups/annals, toPosition: 10000000000 }
+sql:
+  enabled: true
+  tls: { existingSecret: sql }
+  clientsFrom: [{ podSelector: { matchLabels: { app: grafana } } }]

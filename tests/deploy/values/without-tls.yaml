@@ -13,3 +13,4 @@ backup:
   extraVolumes: [{ name: backups, persistentVolumeClaim: { claimName: backups } }]
   extraVolumeMounts: [{ name: backups, mountPath: /backups }]
 connectors: { enabled: true }
+sql: { enabled: true }

@@ -88,6 +88,14 @@ labels:
 app.kubernetes.io/component: {{ index . 1 }}
 {{- end }}
 
+{{/* A label selector for all nodes. */}}
+{{- define "annals.votersAndReplicas" -}}
+matchLabels:
+  {{- include "annals.selectorLabels" . | nindent 2 }}
+matchExpressions:
+  - { key: app.kubernetes.io/component, operator: In, values: [voter, replica] }
+{{- end }}
+
 {{- define "annals.serviceAccountName" -}}
 {{- $default := ternary (include "annals.fullname" .) "default" .Values.serviceAccount.create }}
 {{- .Values.serviceAccount.name | default $default }}
@@ -143,6 +151,11 @@ file as floats, and would print 1000000000 as 1e+09. Kubernetes would expand $(N
 {{- else }}
   {{- .Values.tls.public.existingSecret }}
 {{- end }}
+{{- end }}
+
+{{/* The name of the Secret with the certificate of annals-sql. */}}
+{{- define "annals.sqlSecret" -}}
+{{ .Values.sql.tls.existingSecret | default (printf "%s-sql" (include "annals.fullname" .)) }}
 {{- end }}
 
 {{/* The port of a Service that leads to nodes. gRPC and HTTP share it. */}}

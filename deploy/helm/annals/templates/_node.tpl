@@ -78,6 +78,11 @@ time, and a rollback undoes it. Nothing here may depend on replicaCount.
 - name: ANNALS_INSECURE
   value: "true"
 {{- end }}
+{{- if $values.sql.enabled }}
+# For the console, /api/sql and `annals sql`.
+- name: ANNALS_SQL_ADDRESS
+  value: {{ $fullname }}-sql.$(POD_NAMESPACE).svc:5433
+{{- end }}
 
 {{- /* The defaults for external access, then `config`, then the options of replicas. */}}
 {{- $options := dict }}

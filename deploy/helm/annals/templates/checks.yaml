@@ -26,6 +26,9 @@ tests/deploy/chart.py has a test for each message.
   "admin_password_file" "use auth.admin" "users_file" "use auth.users"
   "connector_worker" "use connectors.enabled" "url" "it is not a node option"
 }}
+{{- if $values.sql.enabled }}
+  {{- $_ := set $owned "sql_address" "with sql.enabled, the chart sets it" }}
+{{- end }}
 {{- range $name := concat (keys $values.config) (keys $values.readReplicas.config) }}
   {{- if hasKey $owned $name }}
     {{- fail (printf "Remove %s from config: %s." $name (get $owned $name)) }}
@@ -55,7 +58,7 @@ tests/deploy/chart.py has a test for each message.
 
 {{- /* --- labels and annotations --- */}}
 
-{{- $labels := dict "commonLabels" $values.commonLabels "podLabels" $values.podLabels "connectors.podLabels" $values.connectors.podLabels }}
+{{- $labels := dict "commonLabels" $values.commonLabels "podLabels" $values.podLabels "connectors.podLabels" $values.connectors.podLabels "sql.podLabels" $values.sql.podLabels }}
 {{- range $path, $map := $labels }}
   {{- range list "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
     {{- if hasKey ($map | default dict) . }}
@@ -146,6 +149,26 @@ tests/deploy/chart.py has a test for each message.
   {{- end }}
 {{- else if or $restore.backupId $restore.toTime (include "annals.text" $restore.toPosition) }}
   {{- fail "Clear restore.backupId, restore.toTime and restore.toPosition while restore.enabled is false, for example with --set restore.toTime=\"\". A later restore would otherwise stop at this old target." }}
+{{- end }}
+
+{{- /* --- SQL --- */}}
+
+{{- if $values.sql.enabled }}
+  {{- range list "server" "listen" "http_listen" "tls_cert" "tls_key" "temp_dir" }}
+    {{- if hasKey ($values.sql.config | default dict) . }}
+      {{- fail (printf "Remove %s from sql.config: the chart sets this option itself." .) }}
+    {{- end }}
+  {{- end }}
+  {{- $sqlSecret := $values.sql.tls.existingSecret }}
+  {{- if and (eq $values.tls.mode "existingSecret") (not $sqlSecret) }}
+    {{- fail "With tls.mode=existingSecret, set sql.tls.existingSecret to a Secret with the certificate and key of annals-sql." }}
+  {{- end }}
+  {{- if and $sqlSecret (not $tls) }}
+    {{- fail "A certificate for SQL needs TLS between the nodes too. Enable TLS, or remove sql.tls.existingSecret." }}
+  {{- end }}
+  {{- if and $tls (eq (include "annals.sqlSecret" .) (include "annals.nodeSecret" .)) }}
+    {{- fail "annals-sql needs a certificate of its own, because the holder of the node certificate is an administrator. Set sql.tls.existingSecret to another Secret." }}
+  {{- end }}
 {{- end }}
 
 {{- /*

@@ -11,10 +11,7 @@ metadata:
   {{- include "annals.monitoring.metadata" (list . "" $settings.labels) | nindent 2 }}
 spec:
   selector:
-    matchLabels:
-      {{- include "annals.selectorLabels" . | nindent 6 }}
-    matchExpressions:
-      - { key: app.kubernetes.io/component, operator: In, values: [voter, replica] }
+    {{- include "annals.votersAndReplicas" . | nindent 4 }}
   podMetricsEndpoints:
     - port: grpc
       path: /metrics
@@ -49,5 +46,22 @@ spec:
       interval: {{ $settings.interval }}
       relabelings:
         {{- include "annals.monitoring.relabelings" (list . "annals-connect") | nindent 8 }}
+{{- end }}
+{{- if .Values.sql.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  {{- include "annals.monitoring.metadata" (list . "-sql" $settings.labels) | nindent 2 }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "annals.selector" (list . "sql") | nindent 6 }}
+  podMetricsEndpoints:
+    - port: metrics
+      path: /metrics
+      interval: {{ $settings.interval }}
+      relabelings:
+        {{- include "annals.monitoring.relabelings" (list . "annals-sql") | nindent 8 }}
 {{- end }}
 {{- end }}
