@@ -24,10 +24,10 @@ spec:
           summary: No node of cluster {{ $labels.cluster }} is up
         expr: |
           (
-            group by (cluster) (last_over_time(up{cluster="annals/annals",job=~".*annals.*",job!~".*annals-connect.*"}[1d]))
-            unless on (cluster) up{cluster="annals/annals",job=~".*annals.*",job!~".*annals-connect.*"} == 1
+            group by (cluster) (last_over_time(up{cluster="annals/annals",job=~".*annals.*",job!~".*annals-(connect|sql).*"}[1d]))
+            unless on (cluster) up{cluster="annals/annals",job=~".*annals.*",job!~".*annals-(connect|sql).*"} == 1
           )
-          or on () absent(up{cluster="annals/annals",job=~".*annals.*",job!~".*annals-connect.*"})
+          or on () absent(up{cluster="annals/annals",job=~".*annals.*",job!~".*annals-(connect|sql).*"})
         for: 3m
         labels:
           namespace: annals
@@ -51,7 +51,7 @@ spec:
           summary: Cluster {{ $labels.cluster }} has lost its quorum
         expr: |
           cluster:annals_voters_up:count{cluster="annals/annals"} < on (cluster, job) floor(cluster:annals_raft_voters:max{cluster="annals/annals"} / 2) + 1
-          or sum by (cluster, job) (up{cluster="annals/annals",job=~".*annals.*",job!~".*annals-connect.*"}) == 0
+          or sum by (cluster, job) (up{cluster="annals/annals",job=~".*annals.*",job!~".*annals-(connect|sql).*"}) == 0
         for: 1m
         labels:
           namespace: annals
@@ -75,7 +75,7 @@ spec:
             host or the network to it is down.
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsMemberDown.md
           summary: '{{ $labels.instance }} is down or unreachable'
-        expr: up{cluster="annals/annals",job=~".*annals.*",job!~".*annals-connect.*"}
+        expr: up{cluster="annals/annals",job=~".*annals.*",job!~".*annals-(connect|sql).*"}
           == 0
         for: 10m
         labels:
@@ -89,7 +89,7 @@ spec:
           summary: Cluster {{ $labels.cluster }} is missing a node
         expr: |
           cluster:annals_nodes:expected{cluster="annals/annals"}
-          - on (cluster, job) count by (cluster, job) (group by (cluster, job, instance) (up{cluster="annals/annals",job=~".*annals.*",job!~".*annals-connect.*"}))
+          - on (cluster, job) count by (cluster, job) (group by (cluster, job, instance) (up{cluster="annals/annals",job=~".*annals.*",job!~".*annals-(connect|sql).*"}))
           > 0
         for: 10m
         labels:
