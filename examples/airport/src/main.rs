@@ -5,6 +5,7 @@ mod models;
 
 use std::collections::BTreeMap;
 
+use annals_es::client::select::StateQuery;
 use annals_es::client::{self, Filter, Item, Place};
 use annals_es::read_model::{Postgres, Projector};
 use annals_es::web::{self, Body, Fresh, Problem};
@@ -37,6 +38,7 @@ async fn main() -> Result<(), BoxError> {
     let audit = Projector::spawn(store.clone(), database.clone(), models::Audit);
     let routes = Router::new()
         .route("/", get(Html(include_str!("page.html"))))
+        .route("/delays", get(delays))
         .route("/legs", get(board))
         .route("/legs/{id}", get(show))
         .route("/legs/{id}/timeline", get(timeline))
@@ -104,6 +106,26 @@ async fn timeline(app: State<App>, id: Path<String>) -> Result<Json<Value>, Prob
         json!({ "time": Time(event.created), "type": event.event_type, "who": event.meta("by"), "changes": changes })
     });
     Ok(Json(lines.collect()))
+}
+
+/// Returns the 50 most delayed legs. The server keeps the states and their index: see flights.js.
+async fn delays(app: State<App>) -> Result<Json<Vec<Value>>, Problem> {
+    let query = StateQuery {
+        conditions: vec!["status=Delayed".parse().map_err(BoxError::from)?],
+        order: vec!["-delay".parse().map_err(BoxError::from)?],
+        limit: Some(50),
+        with_state: true,
+        ..StateQuery::default()
+    };
+    // A linearizable read waits until the projection has every acknowledged append.
+    let projections = app.store.client().linearizable().projections();
+    let mut selected = projections.select("flights", &query).await?;
+
+    let mut legs = Vec::new();
+    for row in selected.collect().await? {
+        legs.push(serde_json::from_slice(&row.state).map_err(BoxError::from)?);
+    }
+    Ok(Json(legs))
 }
 
 /// Returns all legs: the current state from the read model, or a past state from the log.
