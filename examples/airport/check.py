@@ -8,7 +8,7 @@ import uuid
 from contextlib import ExitStack
 from datetime import datetime, timedelta
 
-from harness import HERE, QUICK, App, Kills, annals, check, main, parallel, pick, sql, until
+from harness import HERE, QUICK, App, Kills, annals, check, documented_sql, main, parallel, pick, sql, table, until
 
 LEGS = 500 if QUICK else 10_000
 INCIDENT = "2025-08-01T12:00:00Z"
@@ -20,6 +20,7 @@ def year():
     begins = [datetime(2025, 1, 1, 6) + timedelta(days=leg * 330 // LEGS, seconds=leg) for leg in range(LEGS)]
     third = [leg for leg in range(LEGS) if 7 <= begins[leg].month <= 9]
     delayed = {*chance.sample(third, 41), *chance.sample(sorted(set(range(LEGS)) - set(third)), 96)}
+    minutes = dict(zip(sorted(delayed), chance.sample(range(15, 600), len(delayed)), strict=True))
     for leg in range(LEGS):
         stands = [str(chance.randrange(60)) for _ in range(3)]
         story = [
@@ -29,7 +30,7 @@ def year():
             *(("GateAssigned", {"gate": f"B{chance.randrange(30)}"}) for _ in range(4)),
             ("FlightLegUpdated", {"changes": {"stand": stands[2]}}),
             ("StatusChanged", {"from": "Scheduled", "to": "Boarding"}),
-            ("FlightDelayed", {"minutes": 30})
+            ("FlightDelayed", {"minutes": minutes[leg]})
             if leg in delayed
             else ("StatusChanged", {"from": "Boarding", "to": "Departed"}),
         ]
@@ -38,6 +39,23 @@ def year():
             event = {"stream": f"flightleg-Y{leg}", "type": type, "data": data, "created": created}
             events.append(event | {"id": str(uuid.uuid4()), "metadata": {"by": "system"}})
     return sorted(events, key=lambda event: event["created"])
+
+
+def morning_events():
+    return [json.loads(line) for line in (HERE / "history.ndjson").read_text().splitlines()]
+
+
+def most_delayed():
+    """Returns the flight number and the delay of the 50 most delayed legs of the year."""
+    delays = [event for event in year() if event["type"] == "FlightDelayed"]
+    delays.sort(key=lambda event: -event["data"]["minutes"])
+    return [(event["stream"].replace("flightleg-Y", "SK"), event["data"]["minutes"]) for event in delays[:50]]
+
+
+def create_projection():
+    """Call it after the imports, because it writes events with the current time."""
+    annals("projection", "create", "flights", "--file", HERE / "flights.js")
+    until("the projection has caught up", lambda: annals("projection", "show", "flights")[0]["progress"] == 100)
 
 
 def load(app, events):
@@ -57,7 +75,9 @@ def the_year(app):
     load(app, [event for event in events if event["created"] > INCIDENT])
     check(f"6 delayed, of {LEGS} legs", sql("select count(*) from dashboard where status = 'Delayed'"), ["137"])
     third = sql("select count, delay_minutes from analytics where quarter = '2025-Q3' and status = 'Delayed'")
-    check("6 in the third quarter", third, [f"41|{41 * 30}"])
+    delays = [event for event in events if event["type"] == "FlightDelayed"]
+    minutes = sum(event["data"]["minutes"] for event in delays if "2025-07" <= event["created"] < "2025-10")
+    check("6 in the third quarter", third, [f"41|{minutes}"])
     check("6 a row for each event", sql("select count(*) from audit"), [str(LEGS * 10)])
     july = [f"{event['stream']}|{event['type']}" for event in events if event["created"].startswith("2025-07-04")]
     found = sql("select 'flightleg-' || leg, type from audit where at::date = '2025-07-04' order by position")
@@ -120,11 +140,30 @@ def clocks(app):
     check("10 by the writers' clocks it would board for ever", latest["data"]["to"], "Boarding")
 
 
+def delays(app):
+    create_projection()
+    expected = most_delayed()
+    check("the 50 most delayed", [pick(leg, "flight", "delay") for leg in app.get("/delays").body], expected)
+    rows = table("projection", "find", "flights", "--where", "status=Delayed", "--order", "-delay", "--limit", 50)
+    check("the same from the command line", [(row["flight"], int(row["delay"])) for row in rows], expected)
+    app.post("/legs/124/delay", {"minutes": 600})
+    check("a new delay is there at once", pick(app.get("/delays").body[0], "flight", "delay"), ("SK1240", 600))
+
+
+def sql_steps():
+    annals("import", "--file", "-", stdin="".join(f"{json.dumps(event)}\n" for event in year() + morning_events()))
+    create_projection()
+    delayed, before, after, overrides = documented_sql()
+    check("SQL: the 50 most delayed", delayed, [f"{flight}|{delay}" for flight, delay in most_delayed()])
+    check("SQL: at 10:15 and at 10:45", (before, after), (["Scheduled|42A|"], ["Boarding|42A|B12"]))
+    check("SQL: overrides", overrides, [f"system|{LEGS}", "john@airport.com|1"])
+
+
 def steps():
     app = App()
     with ExitStack() as more, Kills():
         the_year(app)
-        load(app, [json.loads(line) for line in (HERE / "history.ndjson").read_text().splitlines()])
+        load(app, morning_events())
         if "--connectors" in sys.argv:
             from connected import connectors
 
@@ -135,11 +174,13 @@ def steps():
         clocks(app)
     [answer] = annals("projection", "query", "--file", HERE / "overrides.js")
     check("the server counts overrides", answer["state"], {"system": LEGS, "john@airport.com": 1})
+    delays(app)
 
 
 def demo():
     annals("import", "--file", HERE / "history.ndjson")
+    create_projection()
     return App()
 
 
-main(steps, demo, "flightleg-")
+main(steps, demo, "flightleg-", sql_steps=sql_steps)

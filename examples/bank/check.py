@@ -1,9 +1,10 @@
 """The questions of an auditor, two hands in one account, and read models that come late."""
 
+import json
 import random
 import time
 
-from harness import HERE, QUICK, App, Kills, annals, check, main, parallel, pick, sql, until
+from harness import HERE, QUICK, App, Kills, annals, check, documented_sql, main, parallel, pick, sql, table, until
 
 ACCOUNT = "/accounts/ACC-001"
 
@@ -35,6 +36,8 @@ def the_past(app):
         (200, "user:456", "2024-01-15T10:05:00Z", stored[3]["id"]),
     ]
     check("3 January", [(line["data"]["amount"], *pick(line, "by", "at", "id")) for line in january], expected)
+    rows = table("stream", "read", "account-ACC-001", "--since", "2024-01-01", "--until", "2024-01-31")
+    check("3 January as CSV", [json.loads(row["data"])["amount"] for row in rows], [500, 300, 200])
     check("4 all deposits have a currency", [line["data"]["currency"] for line in january], ["USD"] * 3)
     check("4 the log is as it was", annals("stream", "read", "account-ACC-001")[1]["data"], {"amount": 500})
 
@@ -132,4 +135,17 @@ def steps():
         fraud(app)
 
 
-main(steps, start, "account-")
+def sql_steps():
+    app = start()
+    app.post(f"{create(app, 'ACC-002')}/deposits", {"amount": 1000})
+    january, balances = documented_sql()
+    expected = [
+        "2024-01-05 09:00:00+00|MoneyDeposited|500|user:123",
+        "2024-01-15 10:00:00+00|MoneyDeposited|300|user:123",
+        "2024-01-15 10:05:00+00|MoneyDeposited|200|user:456",
+    ]
+    check("SQL: January", january, expected)
+    check("SQL: the balance after each event", [row.split("|")[-1] for row in balances], "0 500 800 1000 800".split())
+
+
+main(steps, start, "account-", sql_steps=sql_steps)

@@ -1,8 +1,9 @@
 """A morning of one camera, and what the service withstands."""
 
 import os
+from datetime import UTC, datetime
 
-from harness import HERE, QUICK, App, Kills, annals, check, main, parallel, pick, sql, types, until
+from harness import HERE, QUICK, App, Kills, annals, check, documented_sql, main, parallel, pick, sql, table, types, until
 
 ENTRANCE = {"location": "Building A - Entrance", "model": "Matrix IPC-HFW5442", "ipAddress": "192.168.1.101"}
 LOBBY = {"location": "Building A - Lobby", "model": "Matrix IPC-HFW5842T", "ipAddress": "192.168.1.102"}
@@ -11,6 +12,7 @@ CONFIG = {"resolution": "1920x1080", "frameRate": 30, "bitrate": "2Mbps", "night
 
 def start():
     annals("projection", "create", "camera-statistics", "--file", HERE / "statistics.json")
+    annals("projection", "create", "cameras", "--file", HERE / "cameras.json")
     return App()
 
 
@@ -60,6 +62,9 @@ def morning(app):
     check("10 it can still be read", app.get(camera, gone.token).body["isActive"], False)
     active = app.get("/cameras?active=true", gone.token).body
     check("11 it is not among the active", [f"/cameras/{each['cameraId']}" for each in active], [other])
+    rows = table("projection", "find", "cameras", "--where", "active=true", "--at-least", gone.token)
+    found = [row["partition"].replace("camera-", "/cameras/") for row in rows]
+    check("11 nor in the server's index", found, [other])
     history = "CameraCreated ConfigChanged MotionDetected StreamOn AlarmOn AlarmOff StreamOff ConfigChanged"
     check("its stream has the whole morning", types(stream), [*history.split(), "CameraDecommissioned"])
     check("the server has counted", app.get("/statistics", gone.token).body, {"cameras": 1, "motions": 2, "alarms": 1})
@@ -110,6 +115,23 @@ def steps():
         own_writes(app)
 
 
+def sql_steps():
+    app = start()
+    entrance, lobby, garage = (
+        app.post("/cameras", ENTRANCE | {"location": location}).body["cameraId"]
+        for location in ("Entrance", "Lobby", "Garage")
+    )
+    app.call("PUT", f"/cameras/{garage}", ENTRANCE | {"location": "Garage", "isActive": False}, if_match='"0"')
+    # Starting a program separates this time from that of the next event.
+    earlier = datetime.now(UTC).isoformat()
+    annals("stream", "read", f"camera-{entrance}")
+    app.call("DELETE", f"/cameras/{entrance}")
+
+    now, then = documented_sql(("2026-01-31T10:15:00Z", earlier))
+    check("SQL: the active cameras", now, [f"camera-{lobby}|Lobby"])
+    check("SQL: those that were active", sorted(then), sorted([f"camera-{entrance}", f"camera-{lobby}"]))
+
+
 def demo():
     app = start()
     for details in ENTRANCE, LOBBY:
@@ -119,4 +141,4 @@ def demo():
     return app
 
 
-main(steps, demo, "camera-")
+main(steps, demo, "camera-", sql_steps=sql_steps)

@@ -5,10 +5,11 @@ import os
 import re
 import threading
 import time
+import uuid
 from collections import defaultdict
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from harness import App, Program, annals, check, main, parallel, types, until
+from harness import App, Program, annals, check, documented_sql, main, parallel, types, until
 
 REJECTED, UNANSWERED = 13, 99  # amounts
 keys = defaultdict(set)  # the idempotency keys that the payment service has seen, by path and order
@@ -142,10 +143,29 @@ def steps():
     check(f"7 the worker has crashed {crashes} times", crashes >= 15)
 
 
+def sql_steps():
+    # Two earlier days, with payments on both sides of midnight.
+    payments = [("2024-01-14T23:59:59Z", 30), ("2024-01-15T00:00:00Z", 45), ("2024-01-15T12:00:00Z", 25)]
+    lines = ""
+    for number, (created, amount) in enumerate(payments):
+        for type, data in ("OrderCreated", {"checkout": None}), ("PaymentReceived", {"amount": amount}):
+            event = {"stream": f"order-OLD-{number}", "type": type, "data": data, "created": created}
+            lines += json.dumps(event | {"id": str(uuid.uuid4())}) + "\n"
+    annals("import", "--file", "-", stdin=lines)
+
+    app = start()
+    app.post("/orders", {"order_id": "ORD-1", "items": ["SKU-123"]})
+    app.post("/orders/ORD-1/payments", {"amount": 100})
+    today = annals("stream", "read", "order-ORD-1")[-1]["created"][:10]
+    expected = [("2024-01-14", 1, 30), ("2024-01-15", 2, 70), (today, 1, 100)]
+    [totals] = documented_sql()
+    check("SQL: daily totals", totals, [f"{day} 00:00:00+00|{count}|{total}" for day, count, total in expected])
+
+
 def demo():
     app = start()
     Program("worker")
     return app
 
 
-main(steps, demo, "order-", "inventory-", "payment-")
+main(steps, demo, "order-", "inventory-", "payment-", sql_steps=sql_steps)

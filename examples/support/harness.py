@@ -1,10 +1,12 @@
 """Everything that the checks of the examples share: programs, requests, kills, and the tally."""
 
 import atexit
+import csv
 import http.client
 import json
 import os
 import random
+import re
 import signal
 import socket
 import subprocess
@@ -51,15 +53,37 @@ def parallel(work, items, threads=8):
         return list(pool.map(work, items))
 
 
-def annals(*words, stdin=None):
-    """Runs the command line and returns its lines of JSON. It is repeated if a kill has cut it off."""
+def output_lines(words, stdin=None):
+    """Runs the command line and returns its output. It is repeated if a kill has cut it off."""
     for _ in range(20 if CLUSTER else 1):
-        command = [os.environ["SERVER"], *map(str, words), "-o", "json"]
+        command = [os.environ["SERVER"], *map(str, words)]
         done = subprocess.run(command, input=stdin, capture_output=True, text=True)
         if done.returncode == 0:
-            return [json.loads(line) for line in done.stdout.splitlines()]
+            return done.stdout.splitlines()
         time.sleep(0.5)
     raise RuntimeError(f"annals {words}: {done.stderr}")
+
+
+def annals(*words, stdin=None):
+    """Runs the command line and returns its lines of JSON."""
+    return [json.loads(line) for line in output_lines([*words, "-o", "json"], stdin)]
+
+
+def table(*words):
+    """Runs the command line with `-o csv`, and returns each row as a dictionary of strings."""
+    return list(csv.DictReader(output_lines([*words, "-o", "csv"])))
+
+
+def documented_sql(*replacements):
+    """Runs each statement in the SQL blocks of the example's README, after replacing (old, new) pairs in it.
+
+    Returns the rows of each statement, with their columns between bars.
+    """
+    text = "".join(re.findall(r"```sql\n(.*?)```", (HERE / "README.md").read_text(), re.DOTALL))
+    for old, new in replacements:
+        text = text.replace(old, new)
+    statements = re.sub(r"--.*", "", text).split(";")[:-1]
+    return [["|".join(row.values()) for row in table("sql", statement)] for statement in statements]
 
 
 def types(stream, *options):
@@ -67,7 +91,7 @@ def types(stream, *options):
 
 
 def sql(statement):
-    """Returns the rows of a statement, with their columns between bars."""
+    """Returns the rows of a statement in the example's PostgreSQL, with their columns between bars."""
     command = ["psql", "-XqAt", os.environ["DATABASE_URL"], "-c", statement]
     return subprocess.check_output(command, text=True, env=os.environ | {"PGTZ": "UTC"}).splitlines()
 
@@ -164,14 +188,16 @@ class Kills:
         return kills
 
 
-def main(steps, demo, *prefixes):
-    """Checks the steps. With --serve it calls `demo` instead, which returns a running App."""
+def main(steps, demo, *prefixes, sql_steps=None):
+    """Checks the steps, or with --sql the `sql_steps`. With --serve it calls `demo`, which returns a running App."""
     if "--serve" in sys.argv:
         app = demo()
         print(f"\nIt runs at http://{app.address} until Ctrl-C. To look behind it:\n")
         print(f"  export ANNALS_URL='{os.environ['ANNALS_URL']}'\n  psql '{os.environ['DATABASE_URL']}'")
         signal.signal(signal.SIGINT, lambda *_: sys.exit())
         sys.exit(app.process.wait())
+    if "--sql" in sys.argv:
+        steps = sql_steps or sys.exit("this example has no SQL")
     try:
         steps()
         events = [event for prefix in prefixes for event in annals("export", "--prefix", prefix)]

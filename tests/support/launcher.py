@@ -115,6 +115,7 @@ class Node:
         namespace=None,
         port=None,
         dev=False,
+        sql=False,
         bootstrap=(),
         join=(),
         certs=None,
@@ -128,6 +129,7 @@ class Node:
         host:       the IP address to listen on
         namespace:  the network namespace to run in, by the name that `ip netns` shows
         dev:        run `annals dev` instead of `annals serve`
+        sql:        with `dev`: also run annals-sql, which must be beside the binary or on the PATH
         bootstrap:  the addresses of all initial members, including this node
         join:       addresses in an existing cluster. With neither this nor `bootstrap`, the
                     node uses restored data or waits to be added to a cluster.
@@ -138,6 +140,7 @@ class Node:
                     (such as Ctrl-C) do not reach
         """
         assert not (dev and (bootstrap or join or certs)), "annals dev runs alone and without TLS"
+        assert dev or not sql, "only annals dev starts annals-sql"
         directory = Path(directory).absolute()
         port = port or free_ports(1)[0]
         address = f"{host}:{port}"
@@ -145,6 +148,8 @@ class Node:
 
         if dev:
             arguments = ["dev", "--port", str(port)]
+            # Nothing may depend on whether annals-sql happens to be built. With a port, it must start.
+            arguments += ["--sql-port", "0"] if sql else ["--no-sql"]
         else:
             arguments = ["serve", "--listen", address, "--node-address", address]
             if certs:
@@ -613,6 +618,7 @@ def run_in(directory, arguments):
         tls=arguments.tls,
         dev=arguments.nodes == 1 and not arguments.tls,
         settings=[*RUN_SETTINGS, *arguments.set],
+        sql=arguments.sql,
         detached=True,
     )
     failures = []
@@ -715,6 +721,7 @@ def parse_arguments(words):
     action.add_argument("--nodes", type=int, choices=[1, 3], default=1)
     action.add_argument("--tls", action="store_true", help="with TLS and accounts")
     action.add_argument("--set", action="append", default=[], metavar="NAME=VALUE")
+    action.add_argument("--sql", action="store_true", help="on one node without TLS: also run annals-sql")
     action.add_argument("--history", type=Path, help="with --tls: import these events first, with their times")
 
     action = actions.add_parser("start", help="start a cluster and print its nodes as JSON")
@@ -753,6 +760,8 @@ def parse_arguments(words):
             parser.error("give a command after --")
         if arguments.history and not arguments.tls:
             parser.error("--history requires --tls")
+        if arguments.sql and (arguments.tls or arguments.nodes > 1):
+            parser.error("--sql requires one node without TLS")
     return arguments
 
 
