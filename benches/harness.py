@@ -181,6 +181,14 @@ def scratch_directory(name):
         shutil.rmtree(directory, ignore_errors=True)
 
 
+def link_or_copy(source, destination):
+    """Copies a data file. RocksDB never modifies an SST file, so a hard link is enough for those."""
+    if source.endswith(".sst"):
+        os.link(source, destination)
+    else:
+        shutil.copy2(source, destination)
+
+
 def files_in(directory):
     """Returns the paths of all files below a directory."""
     return [Path(parent, name) for parent, _, names in os.walk(directory) for name in names]
