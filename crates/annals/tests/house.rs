@@ -154,8 +154,8 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "annals-program",
                 "annals-proto",
                 "arrow",
-                "datafusion",
-                "pgwire",
+                "datafusion-physical-plan",
+                "sqlparser",
             ]),
         ),
         ("annals-es", BTreeSet::from(["annals-client"])),
@@ -205,13 +205,13 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
 const WATCHED: [&str; 12] = [
     "arrow",
     "async-nats",
-    "datafusion",
+    "datafusion-physical-plan",
     "krafka",
     "lapin",
     "openraft",
-    "pgwire",
     "rocksdb",
     "rquickjs",
+    "sqlparser",
     "tonic",
     "object_store",
     "annals",
@@ -292,7 +292,7 @@ fn dependencies_point_one_way() {
 fn the_main_workspace_has_no_sql_engine() {
     let lock_file = std::fs::read_to_string(root().join("Cargo.lock")).expect("a lock file");
     assert!(lock_file.contains("name = \"rocksdb"));
-    for prefix in ["annals-sql", "arrow", "datafusion", "pgwire"] {
+    for prefix in ["annals-sql", "arrow", "datafusion", "sqlparser"] {
         assert!(
             !lock_file.contains(&format!("name = \"{prefix}")),
             "{prefix} belongs only in sql/Cargo.lock"

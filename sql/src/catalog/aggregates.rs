@@ -1,9 +1,9 @@
 //! The functions that read or return several rows: aggregates, `row_number` and set-returning ones.
 
-use datafusion::sql::sqlparser::ast::{
+use postgres_types::Type;
+use sqlparser::ast::{
     DuplicateTreatment, Expr, FunctionArgumentClause, FunctionArgumentList, WindowSpec,
 };
-use postgres_types::Type;
 
 use super::functions::unnamed_arguments;
 use super::query::{SortOrder, remove_duplicates};

@@ -1,10 +1,10 @@
 //! Compiles expressions, except for operators and functions.
 
-use datafusion::sql::sqlparser::ast::{
+use postgres_types::Type;
+use sqlparser::ast::{
     AccessExpr, BinaryOperator, CaseWhen, CastKind, Expr, Query, Subscript, TrimWhereField,
     UnaryOperator, Value as Literal,
 };
-use postgres_types::Type;
 
 use super::names::{normalize, parts};
 use super::operators::Quantifier;

@@ -6,10 +6,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
-use datafusion::sql::sqlparser::ast::{
+use postgres_types::Type;
+use sqlparser::ast::{
     BinaryOperator, Expr, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableWithJoins,
 };
-use postgres_types::Type;
 
 use super::functions::unnamed_arguments;
 use super::names::{self, normalize, parts};

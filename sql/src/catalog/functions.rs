@@ -1,9 +1,7 @@
 //! The scalar functions that clients use in catalog queries.
 
-use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, WindowType,
-};
 use postgres_types::Type;
+use sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, WindowType};
 
 use super::aggregates::is_aggregate;
 use super::names::{parse_identifiers, parts, quote_identifier};

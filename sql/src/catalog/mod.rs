@@ -25,8 +25,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{Expr, Query, TableFactor, Visit as _, Visitor};
 use postgres_types::Type;
+use sqlparser::ast::{Expr, Query, TableFactor, Visit as _, Visitor};
 
 pub(crate) use self::names::{parse_identifiers, quote_identifier};
 use self::objects::Class;

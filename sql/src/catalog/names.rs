@@ -1,6 +1,6 @@
 //! Identifiers: their case, their quotes, and the keywords that need quotes.
 
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
+use sqlparser::ast::{Ident, ObjectName};
 
 /// Returns PostgreSQL's keywords with their categories. `U` means unreserved.
 pub(super) fn keywords() -> impl Iterator<Item = (&'static str, &'static str)> {

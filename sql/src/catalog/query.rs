@@ -5,11 +5,11 @@ use std::cmp::Ordering;
 use std::collections::HashSet;
 use std::rc::Rc;
 
-use datafusion::sql::sqlparser::ast::{
+use postgres_types::Type;
+use sqlparser::ast::{
     Cte, Expr, LimitClause, OrderByExpr, OrderByKind, Query, SetExpr, SetOperator, SetQuantifier,
     TableAlias, Value as Literal, Values,
 };
-use postgres_types::Type;
 
 use super::names::normalize;
 use super::scope::{Frame, Relation, Row, Rows, Scalar, Scope};

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 
-use datafusion::sql::sqlparser::ast::{
+use sqlparser::ast::{
     AccessExpr, Distinct, Expr, GroupByExpr, OrderByExpr, Select, SelectItem,
     SelectItemQualifiedWildcardKind, SetExpr,
 };

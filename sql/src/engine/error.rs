@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use annals_client::{ErrorCode, Kind};
-use datafusion::arrow::error::ArrowError;
-use datafusion::error::DataFusionError;
+use arrow::error::ArrowError;
+use datafusion_common::DataFusionError;
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 

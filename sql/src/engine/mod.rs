@@ -23,14 +23,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use annals_client::Client;
-use datafusion::arrow::array::RecordBatch;
-use datafusion::execution::TaskContext;
-use datafusion::execution::memory_pool::FairSpillPool;
-use datafusion::execution::runtime_env::RuntimeEnvBuilder;
-use datafusion::prelude::SessionConfig;
-use datafusion::sql::sqlparser::ast;
-pub(crate) use datafusion::sql::sqlparser::ast::Statement;
+use arrow::array::RecordBatch;
+use datafusion_execution::TaskContext;
+use datafusion_execution::config::SessionConfig;
+use datafusion_execution::memory_pool::FairSpillPool;
+use datafusion_execution::runtime_env::RuntimeEnvBuilder;
 use postgres_types::Type as WireType;
+use sqlparser::ast;
+pub(crate) use sqlparser::ast::Statement;
 use tokio::sync::{OnceCell, mpsc};
 use tokio::task::JoinHandle;
 

@@ -1,7 +1,7 @@
 //! The messages that the server sends.
 
+use arrow::array::{Array, RecordBatch};
 use bytes::{BufMut as _, BytesMut};
-use datafusion::arrow::array::{Array, RecordBatch};
 use postgres_types::Type;
 
 use super::{Format, binary};

@@ -5,14 +5,14 @@
 
 use std::fmt::Write as _;
 
-use bytes::{BufMut as _, BytesMut};
-use datafusion::arrow::array::{Array, AsArray as _};
-use datafusion::arrow::datatypes::{
+use arrow::array::{Array, AsArray as _};
+use arrow::datatypes::{
     DataType, Date32Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type,
     IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, Time64MicrosecondType, TimeUnit,
     TimestampMicrosecondType,
 };
-use datafusion::common::ScalarValue;
+use bytes::{BufMut as _, BytesMut};
+use datafusion_common::ScalarValue;
 use postgres_types::{Kind, Type};
 
 use super::backend::length_field;

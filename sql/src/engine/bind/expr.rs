@@ -1,6 +1,6 @@
 //! Expressions.
 
-use datafusion::sql::sqlparser::ast::{self, CeilFloorKind, DateTimeField};
+use sqlparser::ast::{self, CeilFloorKind, DateTimeField};
 
 use super::literal::{self, data_type};
 use super::{Binder, builtin_name, unsupported};

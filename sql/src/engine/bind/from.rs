@@ -1,6 +1,6 @@
 //! The `FROM` clause: tables, subqueries, functions and joins.
 
-use datafusion::sql::sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
+use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
 use super::expr::{Special, forbid};
 use super::scope::{self, Scope};

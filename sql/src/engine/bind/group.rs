@@ -1,6 +1,6 @@
 //! `GROUP BY`, with `ROLLUP`, `CUBE` and `GROUPING SETS`.
 
-use datafusion::sql::sqlparser::ast;
+use sqlparser::ast;
 
 use super::expr::{Special, forbid};
 use super::select::result_column;

@@ -1,6 +1,6 @@
 //! Literals, parameters, the names of types, and the names that result columns get.
 
-use datafusion::sql::sqlparser::ast::{self, DataType, ExactNumberInfo, TimezoneInfo};
+use sqlparser::ast::{self, DataType, ExactNumberInfo, TimezoneInfo};
 
 use super::{Binder, builtin_name, name_of, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};

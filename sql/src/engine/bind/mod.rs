@@ -19,7 +19,7 @@ mod window;
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast;
+use sqlparser::ast;
 
 use self::scope::Scope;
 use super::Settings;

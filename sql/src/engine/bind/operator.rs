@@ -1,6 +1,6 @@
 //! Operators, and comparisons with lists, arrays and rows.
 
-use datafusion::sql::sqlparser::ast::{self, BinaryOperator, UnaryOperator};
+use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::coerce::comparison_type;
 use super::{Binder, syntax_error, unsupported};

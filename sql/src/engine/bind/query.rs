@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use datafusion::sql::sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier};
+use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier};
 
 use super::call::direction;
 use super::coerce::common_type;

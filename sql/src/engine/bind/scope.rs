@@ -1,6 +1,6 @@
 //! The columns that the expressions of a query can name.
 
-use datafusion::sql::sqlparser::ast;
+use sqlparser::ast;
 
 use super::{Binder, Field, name_of};
 use crate::engine::error::{Error, Result, code};

@@ -1,6 +1,6 @@
 //! One `SELECT` with its `ORDER BY`. The clauses are planned in the order in which they apply.
 
-use datafusion::sql::sqlparser::ast::{self, SelectItem};
+use sqlparser::ast::{self, SelectItem};
 
 use super::call::direction;
 use super::expr::{Special, forbid};

@@ -8,7 +8,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast;
+use sqlparser::ast;
 
 use super::{Binder, Relation};
 use crate::engine::error::{Error, Result, code};

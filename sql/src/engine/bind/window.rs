@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{self, WindowFrameBound, WindowFrameUnits};
+use sqlparser::ast::{self, WindowFrameBound, WindowFrameUnits};
 
 use super::expr::{Special, forbid};
 use super::{Binder, name_of, unsupported};

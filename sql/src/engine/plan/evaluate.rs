@@ -4,7 +4,7 @@
 //! Events of different types have different JSON, so statements rely on that:
 //! `type = 'Paid' AND (data->>'amount')::int > 0` must not fail on events of another type.
 
-use datafusion::arrow::array::ArrayRef;
+use arrow::array::ArrayRef;
 
 use super::{ColumnId, Expr, Modifier, Op};
 use crate::engine::error::{Error, Result, code};

@@ -3,15 +3,15 @@
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray};
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::ScalarValue;
-use datafusion::error::Result as DataFusionResult;
-use datafusion::functions_aggregate::count::count_udaf;
-use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{self, AggregateUDF, AggregateUDFImpl, Signature, Volatility};
-use datafusion::physical_expr::aggregate::AggregateExprBuilder;
-use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
+use arrow::array::{ArrayRef, AsArray};
+use arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion_common::Result as DataFusionResult;
+use datafusion_common::ScalarValue;
+use datafusion_expr::function::{AccumulatorArgs, StateFieldsArgs};
+use datafusion_expr::{AggregateUDF, AggregateUDFImpl, Signature, Volatility};
+use datafusion_functions_aggregate::count::count_udaf;
+use datafusion_physical_expr::aggregate::AggregateExprBuilder;
+use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 
 use super::Runner;
 use super::flow::{Flow, Layout};
@@ -164,7 +164,7 @@ impl AggregateUDFImpl for Function {
     fn accumulator(
         &self,
         _: AccumulatorArgs<'_>,
-    ) -> DataFusionResult<Box<dyn logical_expr::Accumulator>> {
+    ) -> DataFusionResult<Box<dyn datafusion_expr::Accumulator>> {
         Ok(Box::new(Group {
             aggregate: Arc::clone(&self.aggregate),
             zone: self.zone,
@@ -188,7 +188,7 @@ struct Group {
     accumulator: Accumulator,
 }
 
-impl logical_expr::Accumulator for Group {
+impl datafusion_expr::Accumulator for Group {
     fn update_batch(&mut self, columns: &[ArrayRef]) -> DataFusionResult<()> {
         let (filter, inputs) = columns.split_last().expect("there is a filter");
         let mut row: Vec<Value<'_>> = Vec::with_capacity(inputs.len());

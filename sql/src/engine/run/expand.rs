@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{RecordBatch, UInt32Array};
-use datafusion::arrow::compute::take;
+use arrow::array::{RecordBatch, UInt32Array};
+use arrow::compute::take;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::Runner;

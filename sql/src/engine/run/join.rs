@@ -6,14 +6,14 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Int64Array, RecordBatch};
-use datafusion::arrow::datatypes::{DataType, Schema};
-use datafusion::common::{JoinSide, JoinType, NullEquality};
-use datafusion::error::Result as DataFusionResult;
-use datafusion::logical_expr::ColumnarValue;
-use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter};
-use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, PartitionMode};
+use arrow::array::{Int64Array, RecordBatch};
+use arrow::datatypes::{DataType, Schema};
+use datafusion_common::Result as DataFusionResult;
+use datafusion_common::{JoinSide, JoinType, NullEquality};
+use datafusion_expr::ColumnarValue;
+use datafusion_physical_expr::PhysicalExpr;
+use datafusion_physical_plan::joins::utils::{ColumnIndex, JoinFilter};
+use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, PartitionMode};
 use futures::{StreamExt, TryStreamExt};
 
 use super::flow::{Flow, Layout};

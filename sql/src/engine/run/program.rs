@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Instant;
 
-use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{Field, Schema};
-use datafusion::execution::TaskContext;
+use arrow::array::RecordBatch;
+use arrow::compute::cast;
+use arrow::datatypes::{Field, Schema};
+use datafusion_execution::TaskContext;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;

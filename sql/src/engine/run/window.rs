@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::compute::concat_batches;
-use datafusion::execution::memory_pool::MemoryReservation;
+use arrow::array::RecordBatch;
+use arrow::compute::concat_batches;
+use datafusion_execution::memory_pool::MemoryReservation;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::Runner;

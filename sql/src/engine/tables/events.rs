@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use annals_client::scan::{Field, Revisions, ScanPage, ScanQuery, Values};
 use annals_client::{Direction as ReadDirection, Place};
-use datafusion::arrow::array::ArrayRef;
+use arrow::array::ArrayRef;
 use futures::{StreamExt, stream};
 
 use super::predicate::{Predicate, Test};

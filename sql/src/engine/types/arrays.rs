@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{
+use arrow::array::{
     Array, ArrayRef, AsArray, BinaryBuilder, BooleanArray, Date32Array, Float64Array, Int64Array,
     IntervalMonthDayNanoArray, ListArray, StringBuilder, Time64MicrosecondArray,
     TimestampMicrosecondArray,
 };
-use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
-use datafusion::arrow::datatypes::{
+use arrow::buffer::{NullBuffer, OffsetBuffer};
+use arrow::datatypes::{
     DataType, Date32Type, Field, Float64Type, Int16Type, Int32Type, Int64Type,
     IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, Time64MicrosecondType, TimeUnit,
     TimestampMicrosecondType,

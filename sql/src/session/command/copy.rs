@@ -1,6 +1,6 @@
 //! Parses `COPY … TO STDOUT`, with options in parentheses or in the older syntax without them.
 
-use datafusion::sql::sqlparser::tokenizer::Token;
+use sqlparser::tokenizer::Token;
 
 use super::tokens::Tokens;
 use super::{Command, query, read_only};
