@@ -118,16 +118,22 @@ impl<'d> ViewWrites<'d> {
                 stored_keys = stored.stored_keys;
             }
 
-            // The database does not have what earlier commands of this entry have changed.
-            if let Some(earlier) = self.pending.remove(&key) {
-                stored_keys = earlier.stored_keys;
+            let view = PendingView::Whole(view, change.after);
+            match self.pending.entry(key) {
+                // The database still has the keys from before the earlier command of this entry.
+                Entry::Occupied(earlier) => {
+                    let earlier = earlier.into_mut();
+                    earlier.position = position;
+                    earlier.view = view;
+                }
+                Entry::Vacant(new) => {
+                    new.insert(Pending {
+                        position,
+                        view,
+                        stored_keys,
+                    });
+                }
             }
-            let pending = Pending {
-                position,
-                view: PendingView::Whole(view, change.after),
-                stored_keys,
-            };
-            self.pending.insert(key, pending);
         }
         Ok(())
     }
