@@ -114,6 +114,12 @@ fn the_inline_projection_runs_as_it_is_written() {
     type_page("concepts/inline-projections.md", 4, &node.url());
 }
 
+#[test]
+fn the_columns_and_indexes_run_as_they_are_written() {
+    let node = Running::dev(1, &[]);
+    type_page("guides/columns-and-indexes.md", 4, &node.url());
+}
+
 /// Starts the nodes of one cluster, each a process with a name.
 fn named(count: u16, directory: &Path) -> Vec<Running> {
     let first = free_ports(count);

@@ -8,6 +8,7 @@ mod incomplete;
 mod node;
 mod reports;
 mod resumed_scan;
+mod select;
 mod states;
 #[path = "../support/mod.rs"]
 mod support;

@@ -1,12 +1,13 @@
 //! A node with a directory for its backups, and the steps that the tests have in common.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use annals_client::{Client, Expected, Lifetime, NewEvent};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{CommandOutput, Running, Serve, eventually, free_ports, run};
+use crate::support::{CommandOutput, Running, Serve, WAIT_TIMEOUT, eventually, free_ports, run};
 
 pub(crate) struct Node {
     pub(crate) running: Running,
@@ -89,6 +90,32 @@ impl Node {
             ]);
             (ran.code == 0).then(|| ran.json())
         })
+    }
+
+    /// Waits until a rebuild has made this generation the live one.
+    pub(crate) async fn wait_for_generation(&self, name: &str, generation: u32) {
+        let projections = self.client.projections();
+        let began = Instant::now();
+        while projections
+            .describe(name)
+            .await
+            .expect("described")
+            .generation
+            != generation
+        {
+            assert!(began.elapsed() < WAIT_TIMEOUT, "{name} is never rebuilt");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Kills a node that was started from a restore, and starts it again.
+    pub(crate) fn crash_and_restart(&mut self, data: &Path) {
+        self.running.kill();
+        let serve = Serve::new(self.running.port, data)
+            .insecure()
+            .log_level("warn");
+        self.running = serve.start();
+        self.client = Client::from_connection_string(&self.running.url()).expect("valid");
     }
 
     pub(crate) fn read(&self, stream: &str) -> Vec<Value> {

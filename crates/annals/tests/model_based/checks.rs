@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use annals_client::select::StateQuery;
 use annals_client::{
     Cursor, Direction, Filter, Group, Item, NewGroup, QueryScript, ReadOptions, Source,
 };
@@ -39,11 +40,12 @@ pub(crate) enum Check {
     Groups,
     Http,
     States,
+    Selects,
     Queries,
 }
 
 impl Check {
-    pub(crate) const ALL: [Check; 10] = [
+    pub(crate) const ALL: [Check; 11] = [
         Check::Streams,
         Check::Log,
         Check::Indexes,
@@ -53,6 +55,7 @@ impl Check {
         Check::Groups,
         Check::Http,
         Check::States,
+        Check::Selects,
         Check::Queries,
     ];
 
@@ -72,6 +75,7 @@ impl Check {
             Check::Groups => groups(world).await,
             Check::Http => http(world),
             Check::States => states(world).await,
+            Check::Selects => selects(world).await,
             Check::Queries => queries(world).await,
         }
     }
@@ -387,6 +391,33 @@ async fn states(world: &World) -> Result<()> {
             &parse_states(page.partitions)?,
             &folded.states,
         )?;
+    }
+    Ok(())
+}
+
+/// A select through the index returns the states with a sum, the greatest first.
+async fn selects(world: &World) -> Result<()> {
+    let query = StateQuery {
+        conditions: vec!["sum>0".parse()?],
+        order: vec!["-sum".parse()?, "-partition".parse()?],
+        with_state: true,
+        ..StateQuery::default()
+    };
+    let projections = world.node.client.projections();
+    for (projection, folded) in &world.model.projections {
+        let mut selecting = projections.select(&projection.name(), &query).await?;
+        ensure!(selecting.summary().index == "sum", "the index is not used");
+        let mut found = Vec::new();
+        for row in selecting.collect().await? {
+            let state = State::parse(&serde_json::from_slice(&row.state)?);
+            found.push((row.partition, state.context("a state has another form")?));
+        }
+
+        let mut expected: Vec<_> = folded.states.clone().into_iter().collect();
+        expected.retain(|(_, state)| state.sum() > 0);
+        expected.sort_by_key(|(_, state)| state.sum());
+        expected.reverse();
+        compare(&format!("a select of {projection:?}"), &found, &expected)?;
     }
     Ok(())
 }

@@ -31,6 +31,11 @@ pub(crate) struct State {
 }
 
 impl State {
+    /// Returns the value of the indexed column.
+    pub(crate) fn sum(self) -> u64 {
+        self.sum
+    }
+
     /// Parses a state of the node. `None` if it has another form.
     pub(crate) fn parse(json: &Value) -> Option<State> {
         Some(State {
@@ -94,7 +99,8 @@ impl Projection {
             ""
         };
         format!(
-            "{source}.when({{
+            "options({{ columns: {{ count: 'bigint', sum: 'bigint' }}, indexes: [['sum']] }});
+             {source}.when({{
                $init: () => ({{ count: 0, sum: 0, deletions: 0 }}),
                Added: (s, e) => {{ s.count += 1; s.sum += {factor} * e.data.amount; {emit} }},
                {deleted}
