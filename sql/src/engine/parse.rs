@@ -113,14 +113,10 @@ fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             rewritten.extend(["IS", "NULL"].map(keyword));
             continue;
         }
-        // The tokenizer takes the sign in `data->>-1` for a part of the operator.
         if let Token::CustomBinaryOperator(symbol) = &token.token
-            && let Some(arrow) = [Token::Arrow, Token::LongArrow]
-                .into_iter()
-                .find(|arrow| *symbol == format!("{arrow}-"))
+            && let Some(parts) = split_sign(symbol)
         {
-            rewritten
-                .extend([arrow, Token::Minus].map(|part| TokenWithSpan::new(part, token.span)));
+            rewritten.extend(parts.map(|part| TokenWithSpan::new(part, token.span)));
             continue;
         }
         let is_short_as_of = is_word(index, "AS")
@@ -135,6 +131,27 @@ fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         rewritten.push(token.clone());
     }
     rewritten
+}
+
+/// Splits `>=-` or `->>-`, where the tokenizer takes the sign of a number for a part of the operator.
+fn split_sign(symbol: &str) -> Option<[Token; 2]> {
+    let operators = [
+        Token::Arrow,
+        Token::LongArrow,
+        Token::Gt,
+        Token::GtEq,
+        Token::Lt,
+        Token::LtEq,
+        Token::Neq,
+    ];
+    for operator in operators {
+        for sign in [Token::Minus, Token::Plus] {
+            if symbol == format!("{operator}{sign}") {
+                return Some([operator, sign]);
+            }
+        }
+    }
+    None
 }
 
 /// Distinguishes `AS OF value` from an alias named `of`.
@@ -214,12 +231,15 @@ impl Dialect for Grammar {
 
     /// A sign binds more tightly than `^`: `-2 ^ 2` is 4.
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
-        if !parser.consume_token(&Token::Minus) {
-            return None;
-        }
+        let op = match parser.peek_token_ref().token {
+            Token::Minus => UnaryOperator::Minus,
+            Token::Plus => UnaryOperator::Plus,
+            _ => return None,
+        };
+        parser.advance_token();
         let operand = parser.parse_subexpr(self.prec_value(Precedence::AtTz));
         Some(operand.map(|operand| Expr::UnaryOp {
-            op: UnaryOperator::Minus,
+            op,
             expr: Box::new(operand),
         }))
     }

@@ -27,3 +27,5 @@ SELECT json_object_keys('{"b": 1, "a": 2}'), jsonb_object_keys('{"b": 1, "a": 2}
 SELECT json_build_object('a', 1, 2, 'x"', 'n', NULL, true, ARRAY[1.50, NULL]), jsonb_build_object('b', data, 'a', id), json_build_object(), jsonb_build_array(), jsonb_build_array(1, 'a', 'NaN'::float8, 1e20::float8, bytes) FROM events WHERE position % 50 = 0;
 SELECT json_agg(data->'total' ORDER BY position), jsonb_agg(revision ORDER BY position DESC), json_object_agg(revision, type ORDER BY position), jsonb_object_agg(type, revision ORDER BY position) FROM events GROUP BY stream;
 SELECT data::jsonb->'delay', count(*) FROM events GROUP BY 1 ORDER BY 1;
+SELECT j #> '{a,b}', j #>> '{a,c}', j->'a'->'b', j::jsonb #> '{a,b}' FROM (VALUES ('{"a": {"b": 1}, "a": {"c": 2}}'::json)) v(j);
+SELECT j #> '{}', j #>> '{}', j::jsonb #> '{}', j::jsonb #>> '{}' FROM unnest(ARRAY[' 1 ', ' "a" ', ' null ', ' true ', ' [1] ', ' {} ']::json[]) j;

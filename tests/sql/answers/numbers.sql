@@ -34,3 +34,6 @@ SELECT CASE WHEN n > 1 THEN 'big' WHEN n > 0 THEN 'small' END, CASE n WHEN 1 THE
 SELECT generate_series(1, 3), generate_series(10, 0, -5), generate_series(1::int8, 2);
 SELECT * FROM generate_series(9223372036854775806, 9223372036854775807) n;
 SELECT n::int8, n, n::int2::int4 FROM generate_series(1, 2) n ORDER BY n::int8;
+SELECT '0'::float8, '-0'::float8, avg(n), sum(n) FROM (VALUES ('-0'::float8)) v(n);
+SELECT n = 'NaN', count(*) FROM (VALUES (1::float8)) v(n) GROUP BY n = 'NaN';
+SELECT - + 2 ^ 2, 2*-3, 2<-3, 2>-3, 2=-2, 2>=-2, 2<=-2, 2+-2, 2<>-2, 2/-1, 2>+1, 2<+1;

@@ -74,3 +74,4 @@ WITH RECURSIVE n(i, factorial) AS (SELECT 1, 1::numeric UNION ALL SELECT i + 1, 
 WITH RECURSIVE n(i) AS (VALUES (0) UNION SELECT (i + step) % 7 FROM n, (VALUES (2), (4)) steps(step)) SELECT * FROM n;
 WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT * FROM n LIMIT 4;
 SELECT count(*), sum(a.n) FROM generate_series(1, 20000) a(n) JOIN generate_series(1, 40000, 2) b(n) USING (n);
+SELECT (SELECT * FROM (SELECT 1 AS a) t), (SELECT t.* FROM (SELECT 1 AS b) t)::text, (SELECT 1 AS c UNION SELECT 1);

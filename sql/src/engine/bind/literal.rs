@@ -2,6 +2,7 @@
 
 use sqlparser::ast::{self, DataType, ExactNumberInfo, TimezoneInfo};
 
+use super::subquery::{SubqueryId, SubqueryNames};
 use super::{Binder, builtin_name, name_of, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::plan::{Expr, Modifier, Op};
@@ -180,14 +181,15 @@ pub(crate) fn data_type(written: &DataType) -> Result<(Type, Modifier, String)> 
 }
 
 /// Returns the name of a result column without an alias.
-pub(crate) fn column_name(expr: &ast::Expr) -> String {
-    suggest_name(expr).map_or_else(|| "?column?".to_owned(), |(name, _)| name)
+pub(crate) fn column_name(expr: &ast::Expr, subqueries: &SubqueryNames) -> String {
+    suggest_name(expr, subqueries).map_or_else(|| "?column?".to_owned(), |(name, _)| name)
 }
 
 /// Returns a name, and true if it outlasts a cast around the expression.
-fn suggest_name(expr: &ast::Expr) -> Option<(String, bool)> {
+fn suggest_name(expr: &ast::Expr, subqueries: &SubqueryNames) -> Option<(String, bool)> {
     use ast::Expr as E;
 
+    let suggest_name = |inner: &E| suggest_name(inner, subqueries);
     let strong = |name: &str| Some((name.to_owned(), true));
     let or_weak = |inner: Option<&E>, name: String| match inner.and_then(suggest_name) {
         Some((inner, true)) => Some((inner, true)),
@@ -216,7 +218,7 @@ fn suggest_name(expr: &ast::Expr) -> Option<(String, bool)> {
         E::TypedString(literal) => or_weak(None, data_type(&literal.data_type).ok()?.2),
         E::Interval(_) => or_weak(None, "interval".to_owned()),
         E::Case { else_result, .. } => or_weak(else_result.as_deref(), "case".to_owned()),
-        E::Subquery(query) => strong(&first_column_name(&query.body)),
+        E::Subquery(query) => strong(subqueries.get(&SubqueryId::of(query))?),
         E::Exists { negated: false, .. } => strong("exists"),
         E::Array(_) => strong("array"),
         E::AtTimeZone { .. } => strong("timezone"),
@@ -227,21 +229,6 @@ fn suggest_name(expr: &ast::Expr) -> Option<(String, bool)> {
         E::Substring { shorthand, .. } => strong(if *shorthand { "substr" } else { "substring" }),
         E::Trim { trim_where, .. } => strong(trim_function(trim_where.as_ref())),
         _ => None,
-    }
-}
-
-fn first_column_name(body: &ast::SetExpr) -> String {
-    match body {
-        ast::SetExpr::Query(query) => first_column_name(&query.body),
-        ast::SetExpr::SetOperation { left, .. } => first_column_name(left),
-        ast::SetExpr::Select(select) => match select.projection.first() {
-            Some(ast::SelectItem::ExprWithAlias { alias, .. }) => {
-                name_of(alias).unwrap_or_default()
-            }
-            Some(ast::SelectItem::UnnamedExpr(expr)) => column_name(expr),
-            _ => "?column?".to_owned(),
-        },
-        _ => "column1".to_owned(),
     }
 }
 

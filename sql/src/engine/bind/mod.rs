@@ -22,6 +22,7 @@ use std::sync::Arc;
 use sqlparser::ast;
 
 use self::scope::Scope;
+use self::subquery::SubqueryNames;
 use super::Settings;
 use super::error::{Error, Result, code, excerpt};
 use super::parse::too_complex;
@@ -86,6 +87,7 @@ pub(crate) struct Binder<'a> {
     /// The names of the enclosing queries, the innermost last.
     scopes: Vec<Scope>,
     named_queries: Vec<NamedQuery>,
+    subquery_names: SubqueryNames,
     depth: usize,
     operations: usize,
     relations: usize,
@@ -107,6 +109,7 @@ impl<'a> Binder<'a> {
             steps: Vec::new(),
             scopes: Vec::new(),
             named_queries: Vec::new(),
+            subquery_names: SubqueryNames::new(),
             depth: 0,
             operations: 0,
             relations: 0,

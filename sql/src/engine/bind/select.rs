@@ -234,7 +234,7 @@ impl Binder<'_> {
             match item {
                 SelectItem::UnnamedExpr(expr) => fields.push(Field {
                     expr: self.expr(expr)?,
-                    name: column_name(expr),
+                    name: column_name(expr, &self.subquery_names),
                 }),
                 SelectItem::ExprWithAlias { expr, alias } => fields.push(Field {
                     expr: self.expr(expr)?,

@@ -6,6 +6,7 @@
 //! use that row. It becomes a [`Node::GroupJoin`].
 
 use std::cmp::Ordering;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use sqlparser::ast;
@@ -17,6 +18,19 @@ use crate::engine::plan::{
     ColumnId, ColumnSet, Comparison, Correlated, Direction, Expr, Node, Op, Plan, Step, StepKind,
 };
 use crate::engine::types::{Type, Value};
+
+/// Identifies a subquery by its address in the syntax tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct SubqueryId(usize);
+
+impl SubqueryId {
+    pub(crate) fn of(query: &ast::Query) -> Self {
+        SubqueryId(std::ptr::from_ref(query).addr())
+    }
+}
+
+/// The name of the column of each scalar subquery. For `SELECT *`, the syntax does not show it.
+pub(crate) type SubqueryNames = HashMap<SubqueryId, String>;
 
 /// A correlated subquery, taken apart.
 struct Parts {
@@ -110,6 +124,8 @@ impl Binder<'_> {
     pub(super) fn scalar_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
         let relation = self.typed_query(query)?;
         let value = only_column(&relation)?;
+        self.subquery_names
+            .insert(SubqueryId::of(query), relation.fields[0].name.clone());
         let ty = value.ty;
         let outer = relation.plan.free_columns();
         if outer.is_empty() {

@@ -300,7 +300,8 @@ impl Accumulator {
             (Fold::Count, _) => Value::Int(self.count),
             (_, Value::Null) => Value::Null,
             (Fold::Sum, sum) => cast::apply(sum, aggregate.result, Zone::default())?,
-            (Fold::Average, Value::Float(sum)) => Value::Float(sum / self.count as f64),
+            // PostgreSQL starts this sum with 0, so it is never -0.
+            (Fold::Average, Value::Float(sum)) => Value::Float((0.0 + sum) / self.count as f64),
             (Fold::Average, Value::Interval(sum)) => {
                 Value::Interval(sum.scale(|field| field / self.count as f64)?)
             }

@@ -21,7 +21,7 @@ pub(super) fn register(r: &mut Registry) {
                 part(element(&a[0], a[1].int()), a.ty)
             });
             r.scalar(by_path, &[ty, TEXTS], result, |a| {
-                part(follow(a[0].str(), a[1].elements()), a.ty)
+                at_path(a[0].str(), a[1].elements(), a.ty)
             });
         }
         for (result, name) in [
@@ -32,7 +32,7 @@ pub(super) fn register(r: &mut Registry) {
             ),
         ] {
             r.scalar(name, &[ty, Text], result, |a| {
-                part(follow(a[0].str(), &a[1..]), a.ty)
+                at_path(a[0].str(), &a[1..], a.ty)
             })
             .variadic();
         }
@@ -172,18 +172,35 @@ fn element<'a>(value: &'a Value<'_>, index: i64) -> Option<&'a str> {
     json::element(value.str(), index)
 }
 
-fn follow<'a>(mut json: &'a str, path: &[Value<'_>]) -> Option<&'a str> {
-    for step in path {
-        json = match Kind::of(json) {
-            _ if step.is_null() => return None,
-            Kind::Array => json::element(
-                json,
-                step.str().trim_ascii_start().parse::<i32>().ok()?.into(),
-            )?,
-            _ => json::field(json, step.str())?,
-        };
+/// Returns the part at a path. If keys are repeated, the last value that has the whole path counts.
+fn at_path(json: &str, path: &[Value<'_>], ty: Type) -> Result<Value<'static>> {
+    // For the empty path, PostgreSQL keeps the space before a scalar that it does not convert.
+    let is_converted = ty == Text && matches!(Kind::of(json), Kind::Null | Kind::String);
+    if path.is_empty() && Kind::of(json).is_scalar() && !is_converted && ty != Jsonb {
+        let written = json.trim_ascii_end().to_owned().into();
+        return Ok(if ty == Json {
+            Value::Json(written)
+        } else {
+            Value::Text(written)
+        });
     }
-    Some(json)
+
+    let mut found = vec![json];
+    for step in path {
+        if step.is_null() {
+            return Ok(Value::Null);
+        }
+        let index = step.str().trim_ascii_start().parse::<i32>().ok();
+        for parent in std::mem::take(&mut found) {
+            match index {
+                Some(index) if Kind::of(parent) == Kind::Array => {
+                    found.extend(json::element(parent, index.into()))
+                }
+                _ => found.extend(json::fields(parent, step.str())),
+            }
+        }
+    }
+    part(found.pop(), ty)
 }
 
 /// Returns the first argument, which must be of this kind.

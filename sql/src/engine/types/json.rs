@@ -118,8 +118,13 @@ pub(crate) fn members(json: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// Returns the value of a key. If the key is repeated, the last one counts.
 pub(crate) fn field<'a>(json: &'a str, name: &str) -> Option<&'a str> {
-    let matching = members(json).filter(|(key, _)| unquote(key).is_ok_and(|key| key == name));
-    matching.last().map(|(_, value)| value)
+    fields(json, name).last()
+}
+
+/// Returns all values of a key.
+pub(crate) fn fields<'a>(json: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
+    let matching = members(json).filter(move |(key, _)| unquote(key).is_ok_and(|key| key == name));
+    matching.map(|(_, value)| value)
 }
 
 /// Returns an element of an array. A negative index counts from the end.

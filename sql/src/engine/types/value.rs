@@ -10,7 +10,7 @@ use crate::engine::error::{Error, Result};
 /// A value. Strings may be borrowed from a batch or from a constant.
 ///
 /// `==` compares representations. SQL's equality is [`Value::compare`].
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(crate) enum Value<'a> {
     Null,
     Bool(bool),
@@ -35,6 +35,22 @@ pub(crate) enum Value<'a> {
     Timestamptz(i64),
     Interval(Interval),
     Array(Arc<[Value<'static>]>),
+}
+
+impl PartialEq for Value<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        if std::mem::discriminant(self) != std::mem::discriminant(other) {
+            return false;
+        }
+        match self {
+            Value::Float(number) => number.to_bits() == other.float().to_bits(),
+            Value::Numeric(number) => number == other.numeric(),
+            Value::Json(text) | Value::Jsonb(text) => text == other.str(),
+            Value::Interval(interval) => *interval == other.interval(),
+            Value::Array(elements) => **elements == *other.elements(),
+            _ => self.compare(other).is_eq(),
+        }
+    }
 }
 
 impl<'a> Value<'a> {
