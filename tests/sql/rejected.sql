@@ -1,11 +1,11 @@
 -- PostgreSQL answers these, and annals-sql rejects them: one for each row of docs/reference/sql-differences.md.
 SELECT * FROM streams s, LATERAL (SELECT * FROM events e WHERE e.stream = s.stream LIMIT 1) latest;
 SELECT (SELECT max(position) FROM events e WHERE e.stream = s.stream GROUP BY e.stream) FROM streams s;
-SELECT row_to_json(e) FROM events e;
+SELECT e FROM events e;
 SELECT position FROM events ORDER BY revision FETCH FIRST 1 ROW WITH TIES;
 SELECT 1.5::real;
 SELECT ln(2.0);
-SELECT to_char(1234.5, 'FM9,999.00');
+SELECT to_char(1234.5, '9.99EEEE');
 SELECT 'Jan 31 2026'::date;
 SELECT 'aa' ~ '(a)\1';
-SELECT '{"a": 1}'::jsonb || '{"b": 2}';
+SELECT ARRAY[1] || 2;

@@ -7,12 +7,21 @@ use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::coerce::comparison_type;
 use super::expr::{Special, forbid};
-use super::{Binder, builtin_name, unsupported};
+use super::{Binder, builtin_name, literal, unsupported};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::aggregate::{Aggregate, Fold};
 use crate::engine::functions::{self, Body, Function};
 use crate::engine::plan::{Comparison, Direction, Expr, Op};
 use crate::engine::types::Type;
+
+/// The functions whose argument can be a whole row.
+const ROW_TO_JSON: [&str; 5] = [
+    "row_to_json",
+    "to_json",
+    "to_jsonb",
+    "json_agg",
+    "jsonb_agg",
+];
 
 /// Returns the direction of an item of `ORDER BY`. By default NULL is the greatest value.
 pub(crate) fn direction(item: &ast::OrderByExpr) -> Result<Direction> {
@@ -96,6 +105,32 @@ impl Binder<'_> {
         arguments.iter().map(bind).collect()
     }
 
+    /// Binds `(a, b)` as bytes that are equal for rows that are not distinct.
+    fn row_key(&mut self, fields: &[ast::Expr]) -> Result<Expr> {
+        let mut values = Vec::new();
+        for field in fields {
+            let value = self.expr(field)?;
+            values.push(self.comparable(value)?);
+        }
+        let row = Expr::new(Op::Array, values, Type::AnyArray);
+        Ok(Expr::new(Op::Key, vec![row], Type::Bytea))
+    }
+
+    /// Binds the name of a table as a JSON object of its columns. Returns `None` for other expressions.
+    fn row_as_json(&mut self, expr: &ast::Expr) -> Result<Option<Expr>> {
+        let ast::Expr::Identifier(name) = expr else {
+            return Ok(None);
+        };
+        let Some(fields) = self.whole_row(name)? else {
+            return Ok(None);
+        };
+        self.count_operations(2 * fields.len())?;
+        let pairs = fields
+            .into_iter()
+            .flat_map(|field| [literal::text(field.name), field.expr]);
+        self.call("row_to_json", pairs.collect()).map(Some)
+    }
+
     /// Binds the functions that are called without brackets.
     pub(super) fn keyword_function(&mut self, name: &ast::Ident) -> Result<Option<Expr>> {
         let (function, ty) = match name.value.to_ascii_lowercase().as_str() {
@@ -129,7 +164,7 @@ impl Binder<'_> {
         else {
             return Err(unsupported(call));
         };
-        let name = builtin_name(path)?;
+        let mut name = builtin_name(path)?;
         let has_suffix = filter.is_some() || over.is_some() || !within_group.is_empty();
         let list = match args {
             FunctionArguments::List(list) => list,
@@ -143,19 +178,45 @@ impl Binder<'_> {
             }
             _ => return Err(unsupported(call)),
         };
+        let mut has_row = false;
         let mut arguments = match &list.args[..] {
             [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]
                 if name == "count" && list.duplicate_treatment.is_none() =>
             {
                 vec![Expr::bool(true)]
             }
+            [FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Tuple(fields)))]
+                if name == "count" =>
+            {
+                vec![self.row_key(fields)?]
+            }
+            [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))]
+                if ROW_TO_JSON.contains(&name.as_str()) =>
+            {
+                let row = self.row_as_json(argument)?;
+                has_row = row.is_some();
+                vec![match row {
+                    Some(row) => row,
+                    None => self.expr(argument)?,
+                }]
+            }
             arguments => self.arguments(arguments)?,
         };
+        if name == "row_to_json" {
+            if !has_row {
+                return Err(unsupported(call)
+                    .with_hint("Its argument must be the name or alias of a table."));
+            }
+            name = "to_json".to_owned();
+        }
         let is_plain = !has_suffix && list.duplicate_treatment.is_none() && list.clauses.is_empty();
         if is_plain
             && ["coalesce", "greatest", "least", "nullif", "grouping"].contains(&name.as_str())
         {
             return self.conditional(&name, arguments);
+        }
+        if let ("date", [value], true) = (name.as_str(), &arguments[..], is_plain) {
+            return self.cast(value.clone(), Type::Date);
         }
 
         // The sorted value of `WITHIN GROUP` becomes the first argument.
@@ -188,6 +249,11 @@ impl Binder<'_> {
         match (function.body, over) {
             (Body::Scalar(_) | Body::Set(..), _) if is_plain => self.call(&name, arguments),
             (Body::Aggregate(fold), _) if fold.is_ordered_set() != within_group.is_empty() => {
+                let fold = if has_row && ty == Type::Json {
+                    Fold::JsonRows
+                } else {
+                    fold
+                };
                 let aggregate = Aggregate {
                     name: function.name,
                     fold,

@@ -55,6 +55,29 @@ pub(crate) fn forbid(expr: &Expr, forbidden: &[Special], place: &str) -> Result<
     ))
 }
 
+/// Returns `x` of `LIKE ALL (x)`, which the parser takes for the call of a function.
+fn all_operand(pattern: &ast::Expr) -> Option<&ast::Expr> {
+    let ast::Expr::Function(function) = pattern else {
+        return None;
+    };
+    let ast::FunctionArguments::List(list) = &function.args else {
+        return None;
+    };
+    let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(operand))] = &list.args[..] else {
+        return None;
+    };
+    if !function.name.to_string().eq_ignore_ascii_case("all") {
+        return None;
+    }
+
+    // A call with further clauses prints more than this.
+    if function.to_string() == format!("{}({operand})", function.name) {
+        Some(operand)
+    } else {
+        None
+    }
+}
+
 impl Binder<'_> {
     pub(super) fn expr(&mut self, expr: &ast::Expr) -> Result<Expr> {
         self.nested(|binder| match binder.predicate(expr)? {
@@ -168,6 +191,33 @@ impl Binder<'_> {
                 compare_op,
                 right,
             } => self.quantified(left, compare_op, true, right)?,
+            E::Like {
+                negated,
+                any,
+                expr: operand,
+                pattern,
+                escape_char: None,
+            }
+            | E::ILike {
+                negated,
+                any,
+                expr: operand,
+                pattern,
+                escape_char: None,
+            } if *any || all_operand(pattern).is_some() => {
+                let negation = if *negated { "!" } else { "" };
+                let operator = if matches!(expr, E::Like { .. }) {
+                    "~~"
+                } else {
+                    "~~*"
+                };
+                let patterns = if *any {
+                    pattern
+                } else {
+                    all_operand(pattern).unwrap_or(pattern)
+                };
+                self.quantified_pattern(operand, &format!("{negation}{operator}"), !any, patterns)?
+            }
             E::Like {
                 negated,
                 any: false,

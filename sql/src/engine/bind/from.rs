@@ -111,6 +111,15 @@ impl Binder<'_> {
         constraint: &JoinConstraint,
     ) -> Result<Source> {
         let mut scope = left.scope.clone().merge(right.scope.clone())?;
+        for (index, table) in scope.tables.iter_mut().enumerate() {
+            let is_left = index < left.scope.tables.len();
+            table.is_padded |= match kind {
+                JoinKind::Inner => false,
+                JoinKind::Left => !is_left,
+                JoinKind::Right => is_left,
+                JoinKind::Full => true,
+            };
+        }
         let mut conditions = Vec::new();
         let shared_names = match constraint {
             JoinConstraint::None => Vec::new(),

@@ -144,7 +144,7 @@ impl Binder<'_> {
             Some(field) => field.expr.clone(),
             None => self.expr(expr)?,
         };
-        forbid(&key, Special::ALL, "GROUP BY")?;
+        forbid(&key, &[Special::Aggregate, Special::Window], "GROUP BY")?;
         let key = self.comparable(key)?;
         Ok(keys
             .iter()
@@ -159,9 +159,13 @@ impl Binder<'_> {
     pub(super) fn plan_grouping(
         &mut self,
         mut plan: Plan,
-        grouping: Grouping,
+        mut grouping: Grouping,
         exprs: &mut [&mut Expr],
     ) -> Result<Plan> {
+        // Set-returning functions in keys run before the rows are grouped.
+        let written_keys = grouping.keys.clone();
+        plan = self.plan_set_returning(plan, &mut grouping.keys.iter_mut().collect::<Vec<_>>())?;
+
         let mut keys = Vec::new();
         let mut key_columns = Vec::new();
         for key in &grouping.keys {
@@ -176,6 +180,7 @@ impl Binder<'_> {
             None
         };
         let set_column = set_key.as_ref().map(|(_, column)| column.clone());
+        grouping.keys = written_keys;
         let mut groups = Groups {
             grouping,
             key_columns,

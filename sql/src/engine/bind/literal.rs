@@ -171,6 +171,11 @@ pub(crate) fn data_type(written: &DataType) -> Result<(Type, Modifier, String)> 
         DataType::Time(None, TimezoneInfo::WithoutTimeZone) => "time".to_owned(),
         DataType::Timestamp(None, TimezoneInfo::WithoutTimeZone) => "timestamp".to_owned(),
         DataType::Timestamp(None, TimezoneInfo::WithTimeZone) => "timestamptz".to_owned(),
+        DataType::Timestamp(Some(digits @ 0..=6), zone) => {
+            modifier = Modifier::Fraction(*digits as u32);
+            let has_zone = matches!(zone, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz);
+            if has_zone { "timestamptz" } else { "timestamp" }.to_owned()
+        }
         DataType::Custom(name, modifiers) if modifiers.is_empty() => builtin_name(name)?,
         other => other.to_string().to_ascii_lowercase(),
     };

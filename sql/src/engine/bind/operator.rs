@@ -6,7 +6,7 @@ use super::coerce::comparison_type;
 use super::{Binder, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::plan::{Comparison, Expr, Op};
-use crate::engine::types::Type;
+use crate::engine::types::{Type, Value};
 
 /// Returns the symbol of an operator, also for `OPERATOR(pg_catalog.=)`.
 fn symbol(operator: &BinaryOperator) -> String {
@@ -168,7 +168,7 @@ impl Binder<'_> {
         right: &ast::Expr,
     ) -> Result<Expr> {
         let Some(comparison) = Comparison::from_symbol(&symbol(operator)) else {
-            return Err(Error::unsupported(format!("{operator} with ANY or ALL")));
+            return self.quantified_pattern(left, &symbol(operator), is_all, right);
         };
         let value = self.expr(left)?;
         if let ast::Expr::Subquery(query) = right {
@@ -176,6 +176,46 @@ impl Binder<'_> {
         }
         let array = self.expr(right)?;
         self.quantified_array(value, comparison, is_all, array)
+    }
+
+    /// Binds `value LIKE ANY (ARRAY[...])`, and the same for other pattern operators and for `ALL`.
+    pub(super) fn quantified_pattern(
+        &mut self,
+        value: &ast::Expr,
+        operator: &str,
+        is_all: bool,
+        patterns: &ast::Expr,
+    ) -> Result<Expr> {
+        if !["~~", "~~*", "~", "~*"].contains(&operator.trim_start_matches('!')) {
+            return Err(Error::unsupported(format!("{operator} with ANY or ALL")));
+        }
+        let value = self.expr(value)?;
+        let array = self.expr(patterns)?;
+        let array = self.coerce(array, Type::Text.array()?, operator)?;
+        let patterns = match array.op {
+            Op::Array => array.args,
+            Op::Constant(Value::Array(elements)) => elements
+                .iter()
+                .map(|element| Expr::constant(element.clone(), Type::Text))
+                .collect(),
+            _ => {
+                return Err(
+                    Error::unsupported("matching with a computed array of patterns")
+                        .with_hint("List the patterns, as in ARRAY['a%', 'b%']."),
+                );
+            }
+        };
+        let mut tests = Vec::new();
+        for pattern in patterns {
+            let value = self.copy(&value)?;
+            tests.push(self.call(operator, vec![value, pattern])?);
+        }
+        if tests.is_empty() {
+            return Err(Error::unsupported(
+                "matching with an empty array of patterns",
+            ));
+        }
+        Ok(Expr::test(if is_all { Op::And } else { Op::Or }, tests))
     }
 
     pub(super) fn quantified_array(

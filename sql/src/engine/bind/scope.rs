@@ -22,6 +22,8 @@ pub(crate) struct ScopeTable {
     pub(crate) fields: Vec<Field>,
     /// True for a function that returns single values. The table's name then stands for the value.
     pub(crate) is_scalar: bool,
+    /// True if an outer join may replace its row by NULL.
+    pub(crate) is_padded: bool,
 }
 
 impl Scope {
@@ -30,6 +32,7 @@ impl Scope {
             name,
             fields: fields.clone(),
             is_scalar,
+            is_padded: false,
         };
         Scope {
             fields,
@@ -101,6 +104,27 @@ impl Binder<'_> {
                 format!("missing FROM-clause entry for table \"{}\"", path.join(".")),
             )
         })
+    }
+
+    /// Returns the columns of a table if a name stands for its whole row.
+    pub(super) fn whole_row(&self, name: &ast::Ident) -> Result<Option<Vec<Field>>> {
+        let name = name_of(name)?;
+        let is_column = self
+            .scopes
+            .iter()
+            .flat_map(|scope| &scope.fields)
+            .any(|field| field.name == name);
+        match self.scope_table(&[name]) {
+            Ok(table)
+                if !is_column
+                    && !table.is_scalar
+                    && !table.is_padded
+                    && !table.fields.is_empty() =>
+            {
+                Ok(Some(table.fields.clone()))
+            }
+            _ => Ok(None),
+        }
     }
 
     pub(super) fn column(&self, identifiers: &[ast::Ident]) -> Result<Expr> {

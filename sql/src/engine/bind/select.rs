@@ -131,14 +131,11 @@ impl Binder<'_> {
         check_clauses(select)?;
         let mut source = self.sources(&select.from)?;
         source.scope.windows.clone_from(&select.named_window);
-        let (condition, mut clauses) = self.within(source.scope, |binder| {
-            let condition = select
-                .selection
-                .as_ref()
-                .map(|condition| binder.condition(condition, "WHERE"));
-            Ok((condition.transpose()?, binder.clauses(select, order_by)?))
+        let (conditions, mut clauses) = self.within(source.scope, |binder| {
+            let conditions = binder.where_clause(select.selection.as_ref())?;
+            Ok((conditions, binder.clauses(select, order_by)?))
         })?;
-        let mut plan = self.then(source.plan, Node::Filter(condition.into_iter().collect()))?;
+        let mut plan = self.then(source.plan, Node::Filter(conditions))?;
 
         let has_aggregates = clauses
             .expressions()
@@ -186,6 +183,33 @@ impl Binder<'_> {
         }
         relation.plan = relation.plan.then(Node::Sort(order));
         Ok(relation)
+    }
+
+    /// Binds the conditions that `AND` joins in a `WHERE` clause.
+    fn where_clause(&mut self, clause: Option<&ast::Expr>) -> Result<Vec<Expr>> {
+        let mut pending = Vec::from_iter(clause);
+        let mut conditions = Vec::new();
+        while let Some(next) = pending.pop() {
+            match next {
+                ast::Expr::Nested(inner) => pending.push(inner),
+                ast::Expr::BinaryOp {
+                    left,
+                    op: ast::BinaryOperator::And,
+                    right,
+                } => pending.extend([&**right, &**left]),
+                ast::Expr::InSubquery {
+                    expr,
+                    subquery,
+                    negated: false,
+                } if let ast::Expr::Tuple(row) = &**expr => {
+                    let condition = self.nested(|binder| binder.row_in_subquery(row, subquery))?;
+                    forbid(&condition, Special::ALL, "WHERE")?;
+                    conditions.push(condition);
+                }
+                other => conditions.push(self.condition(other, "WHERE")?),
+            }
+        }
+        Ok(conditions)
     }
 
     fn clauses(&mut self, select: &ast::Select, order_by: &[ast::OrderByExpr]) -> Result<Clauses> {
@@ -271,7 +295,12 @@ impl Binder<'_> {
         Ok(fields)
     }
 
-    fn plan_set_returning(&mut self, plan: Plan, exprs: &mut [&mut Expr]) -> Result<Plan> {
+    /// Moves the set-returning functions of expressions into an operator.
+    pub(super) fn plan_set_returning(
+        &mut self,
+        plan: Plan,
+        exprs: &mut [&mut Expr],
+    ) -> Result<Plan> {
         let mut calls = Vec::new();
         for expr in exprs {
             self.extract(expr, Special::SetReturning, &mut calls);

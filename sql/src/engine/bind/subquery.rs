@@ -154,7 +154,7 @@ impl Binder<'_> {
                 self.add_aggregate(&mut parts, only)
             }
         };
-        Ok(self.correlated(parts, result, &outer, None))
+        Ok(self.correlated(parts, result, &outer, Vec::new()))
     }
 
     pub(super) fn exists(&mut self, query: &ast::Query) -> Result<Expr> {
@@ -169,7 +169,7 @@ impl Binder<'_> {
                 return Ok(Expr::bool(true));
             }
             let count = self.add_aggregate(&mut parts, count);
-            self.correlated(parts, count, &outer, None)
+            self.correlated(parts, count, &outer, Vec::new())
         };
         Ok(count.compare(Comparison::Greater, Expr::int(0)))
     }
@@ -229,8 +229,49 @@ impl Binder<'_> {
             parts,
             Expr::test(Op::Case, branches),
             &outer,
-            Some((id, value)),
+            vec![(id, value)],
         ))
+    }
+
+    /// Binds `(a, b) IN (SELECT ...)`. The result is false where it should be NULL, so it is only
+    /// for the conditions of `WHERE`.
+    pub(super) fn row_in_subquery(
+        &mut self,
+        row: &[ast::Expr],
+        query: &ast::Query,
+    ) -> Result<Expr> {
+        let values = self.exprs(row)?;
+        let relation = self.typed_query(query)?;
+        if relation.fields.len() != values.len() {
+            let message = "the row and the subquery have different numbers of columns";
+            return Err(Error::new(code::SYNTAX_ERROR, message));
+        }
+        if !relation.plan.free_columns().is_empty() {
+            return Err(unsupported_correlation());
+        }
+
+        // Join the distinct rows of the subquery on all fields.
+        let relation = self.distinct(relation)?;
+        let mut arguments = Vec::new();
+        let mut conditions = Vec::new();
+        for (value, field) in values.into_iter().zip(relation.fields) {
+            let mut is_equal = self.compare(value, Comparison::Equal, field.expr)?;
+            let (id, column) = self.define("value", is_equal.args[0].ty);
+            arguments.push((id, std::mem::replace(&mut is_equal.args[0], column)));
+            conditions.push(is_equal);
+        }
+        let mut parts = Parts {
+            inner: relation.plan,
+            conditions,
+            aggregates: None,
+            order: Vec::new(),
+            is_limited: false,
+            value: Expr::bool(true),
+        };
+        let count = Expr::bool(true).folded("count", Fold::Count, Vec::new(), Type::Int8);
+        let count = self.add_aggregate(&mut parts, count);
+        let matches = self.correlated(parts, count, &ColumnSet::new(), arguments);
+        Ok(matches.compare(Comparison::Greater, Expr::int(0)))
     }
 
     /// Returns the values of a query as an array.
@@ -255,7 +296,7 @@ impl Binder<'_> {
                     .clone()
                     .folded("array_agg", Fold::Array, parts.order.clone(), ty);
             let values = self.add_aggregate(&mut parts, values);
-            self.correlated(parts, values, &outer, None)
+            self.correlated(parts, values, &outer, Vec::new())
         };
         Ok(Expr::new(
             Op::Coalesce,
@@ -289,16 +330,15 @@ impl Binder<'_> {
         )
     }
 
-    /// Makes the outer columns, and one more value, the arguments of a subquery. The outer query may
+    /// Makes the outer columns, and these values, the arguments of a subquery. The outer query may
     /// then replace them, as it does when it groups its rows.
     fn correlated(
         &mut self,
         parts: Parts,
         mut result: Expr,
         outer: &ColumnSet,
-        value: Option<(ColumnId, Expr)>,
+        mut arguments: Vec<(ColumnId, Expr)>,
     ) -> Expr {
-        let mut arguments: Vec<_> = value.into_iter().collect();
         let mut renamed = Vec::new();
         for id in outer {
             let (name, ty) = self.columns[*id].clone();

@@ -30,14 +30,27 @@ pub(crate) enum Fold {
         is_sample: bool,
         is_root: bool,
     },
+    Regression(Regression),
     Strings,
     Array,
     JsonArray,
+    /// `json_agg` of whole rows, which starts a line for each.
+    JsonRows,
     JsonObject,
     /// The arguments of these are the sorted value and, for percentiles, the fraction.
     PercentileContinuous,
     PercentileDiscrete,
     Mode,
+}
+
+/// A statistic of pairs of numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Regression {
+    Correlation,
+    SampleCovariance,
+    PopulationCovariance,
+    Slope,
+    Intercept,
 }
 
 pub(super) fn register(r: &mut Registry) {
@@ -66,6 +79,20 @@ pub(super) fn register(r: &mut Registry) {
         ] {
             add(name, &[ty], exact, Fold::Spread { is_sample, is_root });
         }
+    }
+    for (name, regression) in [
+        ("corr", Regression::Correlation),
+        ("covar_samp", Regression::SampleCovariance),
+        ("covar_pop", Regression::PopulationCovariance),
+        ("regr_slope", Regression::Slope),
+        ("regr_intercept", Regression::Intercept),
+    ] {
+        add(
+            name,
+            &[Float8, Float8],
+            Float8,
+            Fold::Regression(regression),
+        );
     }
     add("sum", &[Type::Interval], Type::Interval, Fold::Sum);
     add("avg", &[Type::Interval], Type::Interval, Fold::Average);
@@ -353,6 +380,11 @@ fn fold_rows(
             Ok(Value::Array(values.cloned().collect()))
         }
         Fold::JsonArray => json::array(values, aggregate.result, zone),
+        Fold::JsonRows => {
+            Value::check_size(values.clone().map(Value::size).sum())?;
+            let objects: Vec<_> = values.map(Value::str).collect();
+            Ok(Value::Json(format!("[{}]", objects.join(", \n ")).into()))
+        }
         Fold::JsonObject => json::object(rows.iter().copied(), " ", aggregate.result, zone),
         Fold::Strings => {
             let mut joined = String::new();
@@ -393,6 +425,7 @@ fn fold_rows(
                 variance
             }))
         }
+        Fold::Regression(regression) => regress(regression, rows),
         Fold::Mode => {
             // Of several longest runs, the first one wins.
             let runs = rows.chunk_by(|left, right| left[0].compare(&right[0]).is_eq());
@@ -422,6 +455,50 @@ fn squared_deviations(values: impl Iterator<Item = f64>) -> f64 {
         }
     }
     squares
+}
+
+/// Computes a statistic of the pairs `(y, x)` without NULL, also with the algorithm of Youngs and Cramer.
+fn regress(regression: Regression, rows: &[&[Value<'static>]]) -> Result<Value<'static>> {
+    let pairs = rows.iter().filter(|row| !row[1].is_null());
+    let mut count = 0.0;
+    let mut sum_x = 0.0;
+    let mut sum_y = 0.0;
+    let mut squares_x = 0.0;
+    let mut squares_y = 0.0;
+    let mut products = 0.0;
+    for (y, x) in pairs.map(|row| (row[0].float(), row[1].float())) {
+        count += 1.0;
+        sum_x += x;
+        sum_y += y;
+        if count > 1.0 {
+            let deviation_x = x * count - sum_x;
+            let deviation_y = y * count - sum_y;
+            let scale = 1.0 / (count * (count - 1.0));
+            squares_x += deviation_x * deviation_x * scale;
+            squares_y += deviation_y * deviation_y * scale;
+            products += deviation_x * deviation_y * scale;
+        }
+    }
+    if ![sum_x, sum_y, squares_x, squares_y, products]
+        .into_iter()
+        .all(f64::is_finite)
+    {
+        return Err(Error::new(
+            code::OUT_OF_RANGE,
+            "value out of range: overflow",
+        ));
+    }
+
+    Ok(Value::Float(match regression {
+        Regression::SampleCovariance if count > 1.0 => products / (count - 1.0),
+        Regression::PopulationCovariance if count > 0.0 => products / count,
+        Regression::Correlation if squares_x != 0.0 && squares_y != 0.0 => {
+            products / (squares_x * squares_y).sqrt()
+        }
+        Regression::Slope if squares_x != 0.0 => products / squares_x,
+        Regression::Intercept if squares_x != 0.0 => (sum_y - sum_x * products / squares_x) / count,
+        _ => return Ok(Value::Null),
+    }))
 }
 
 fn exact_variance(

@@ -1,4 +1,4 @@
-//! `to_char` for timestamps.
+//! `to_char` for timestamps and intervals.
 //!
 //! PostgreSQL copies letters that are no pattern. Since we know only some of its patterns, every
 //! other letter outside of double quotes is rejected.
@@ -28,13 +28,33 @@ const UNSUPPORTED: [&str; 5] = ["SSSS", "IDDD", "IYYYY", "TZH", "TZM"];
 pub(super) fn register(r: &mut Registry) {
     r.scalar("to_char", &[Timestamp, Text], Text, to_char);
     r.scalar("to_char", &[Timestamptz, Text], Text, to_char);
-    for ty in [Type::Float8, Type::Interval] {
-        r.reject(
-            "to_char",
-            &[ty, Text],
-            "Use round() or extract(), and cast the result to text.",
-        );
+    r.scalar("to_char", &[Type::Interval, Text], Text, duration_to_char);
+}
+
+/// Formats an interval that has no negative field with `DD`, `HH24`, `MI` and `SS`.
+fn duration_to_char(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let interval = arguments[0].interval();
+    let mut text = arguments[1].str().to_owned();
+    let fields = [
+        ("DD", interval.days),
+        ("HH24", interval.micros / datetime::HOUR),
+        ("MI", interval.micros / datetime::MINUTE % 60),
+        ("SS", interval.micros / datetime::SECOND % 60),
+    ];
+    let is_supported =
+        |word: &str| word.is_empty() || fields.iter().any(|(pattern, _)| *pattern == word);
+    if text.is_empty()
+        || !text.split([':', ' ']).all(is_supported)
+        || interval.days < 0
+        || interval.micros < 0
+    {
+        return Err(Error::unsupported("this call of to_char with an interval")
+            .with_hint("Use DD, HH24, MI and SS between colons and spaces, for intervals that are not negative."));
     }
+    for (pattern, number) in fields {
+        text = text.replace(pattern, &format!("{number:02}"));
+    }
+    Ok(Value::text(text))
 }
 
 /// What a pattern prints.

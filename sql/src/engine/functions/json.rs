@@ -148,7 +148,72 @@ pub(super) fn register(r: &mut Registry) {
     r.scalar("?&", &[Jsonb, TEXTS], Bool, |a| {
         Ok(Value::Bool(keys(a).all(|key| has_key(a[0].str(), key))))
     });
-    r.reject("||", &[Jsonb, Jsonb], "Use jsonb_build_object().");
+    r.scalar("||", &[Jsonb, Jsonb], Jsonb, concatenate);
+    r.scalar("-", &[Jsonb, Text], Jsonb, without_key);
+
+    // The binder passes the name and the value of each column.
+    r.scalar("row_to_json", &[Text, Any], Json, row_to_json)
+        .variadic()
+        .accepting_nulls();
+}
+
+fn row_to_json(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let mut out = String::from("{");
+    for (index, pair) in arguments.chunks(2).enumerate() {
+        out.push_str(if index > 0 { "," } else { "" });
+        json::quote(pair[0].str(), &mut out);
+        out.push(':');
+        pair[1].write_json(arguments.context.zone(), &mut out)?;
+    }
+    out.push('}');
+    Ok(Value::Json(out.into()))
+}
+
+/// Merges two objects, or else joins two arrays. Any other value counts as an array of itself.
+fn concatenate(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    if arguments
+        .iter()
+        .all(|operand| Kind::of(operand.str()) == Kind::Object)
+    {
+        return object_of(
+            arguments
+                .iter()
+                .flat_map(|operand| json::members(operand.str())),
+        );
+    }
+    let mut elements = Vec::new();
+    for operand in arguments.iter().map(Value::str) {
+        match Kind::of(operand) {
+            Kind::Array => elements.extend(json::elements(operand)),
+            _ => elements.push(operand),
+        }
+    }
+    json::normalize(&format!("[{}]", elements.join(",")))
+}
+
+/// Removes a key from an object, or a string from an array.
+fn without_key(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let jsonb = arguments[0].str();
+    let mut quoted = String::new();
+    json::quote(arguments[1].str(), &mut quoted);
+    match Kind::of(jsonb) {
+        Kind::Object => object_of(json::members(jsonb).filter(|(key, _)| *key != quoted)),
+        Kind::Array => {
+            let others: Vec<_> = json::elements(jsonb)
+                .filter(|element| *element != quoted)
+                .collect();
+            json::normalize(&format!("[{}]", others.join(",")))
+        }
+        _ => Err(invalid_parameter("cannot delete from scalar")),
+    }
+}
+
+/// Builds a `jsonb` object from quoted keys and values. Of a repeated key, the last value counts.
+fn object_of<'a>(members: impl Iterator<Item = (&'a str, &'a str)>) -> Result<Value<'static>> {
+    let members: Vec<_> = members
+        .map(|(key, value)| format!("{key}:{value}"))
+        .collect();
+    json::normalize(&format!("{{{}}}", members.join(",")))
 }
 
 /// Converts a part of a JSON value to `json`, `jsonb` or text.

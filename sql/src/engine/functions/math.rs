@@ -8,6 +8,8 @@ use crate::engine::types::{self, Rounding, Value};
 
 const USE_FLOAT: &str = "Cast the argument to double precision.";
 
+const RADIANS_PER_DEGREE: f64 = std::f64::consts::PI / 180.0;
+
 pub(super) fn register(registry: &mut Registry) {
     register_integers(registry);
     register_numerics(registry);
@@ -96,6 +98,12 @@ fn register_numerics(r: &mut Registry) {
             round(a, Rounding::TowardZero)
         });
     }
+    r.scalar(
+        "width_bucket",
+        &[Numeric, Numeric, Numeric, Int4],
+        Int4,
+        width_bucket,
+    );
     for name in ["exp", "ln", "log", "log10"] {
         r.reject(name, &[Numeric], USE_FLOAT);
     }
@@ -140,6 +148,28 @@ fn register_floats(r: &mut Registry) {
     for (name, body) in unary {
         r.scalar(name, &[Float8], Float8, body);
     }
+    let trigonometric: [(&str, Scalar); 8] = [
+        ("sin", |a| real(a, a[0].float().sin())),
+        ("cos", |a| real(a, a[0].float().cos())),
+        ("tan", |a| real(a, a[0].float().tan())),
+        ("asin", |a| real(a, a[0].float().asin())),
+        ("acos", |a| real(a, a[0].float().acos())),
+        ("atan", |a| real(a, a[0].float().atan())),
+        ("radians", |a| nonzero(a, a[0].float() * RADIANS_PER_DEGREE)),
+        ("degrees", |a| nonzero(a, a[0].float() / RADIANS_PER_DEGREE)),
+    ];
+    for (name, body) in trigonometric {
+        r.scalar(name, &[Float8], Float8, body);
+    }
+    r.scalar("atan2", &[Float8, Float8], Float8, |a| {
+        Ok(Value::Float(a[0].float().atan2(a[1].float())))
+    });
+    r.scalar(
+        "width_bucket",
+        &[Float8, Float8, Float8, Int4],
+        Int4,
+        width_bucket,
+    );
     r.scalar("pi", &[], Float8, |_| {
         Ok(Value::Float(std::f64::consts::PI))
     });
@@ -257,4 +287,49 @@ fn logarithm(arguments: &Arguments<'_>, logarithm: fn(f64) -> f64) -> Result<Val
         ));
     }
     Ok(Value::Float(logarithm(arguments[0].float())))
+}
+
+/// Rejects the result for an argument outside of a function's domain.
+fn real(arguments: &Arguments<'_>, result: f64) -> Result<Value<'static>> {
+    if result.is_nan() && !arguments[0].float().is_nan() {
+        return Err(Error::new(code::OUT_OF_RANGE, "input is out of range"));
+    }
+    Ok(Value::Float(result))
+}
+
+/// Returns the number of a value's bucket in a histogram. 0 is for values below the lower bound.
+fn width_bucket(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let [value, low, high, count] = arguments.values else {
+        unreachable!("it has four parameters")
+    };
+    let count = count.int();
+    let is_finite =
+        |operand: &Value<'_>| !matches!(operand, Value::Float(number) if !number.is_finite());
+    if count <= 0 || low.compare(high).is_ge() || !arguments.iter().all(is_finite) {
+        return Err(invalid_parameter(
+            "width_bucket needs finite numbers, ascending bounds and a positive count",
+        ));
+    }
+    let bucket = match value {
+        _ if value.compare(low).is_lt() => Some(0),
+        _ if value.compare(high).is_ge() => Some(count + 1),
+        Value::Float(number) => {
+            let place = count as f64 * (number - low.float()) / (high.float() - low.float());
+            if place.is_finite() {
+                Some((place + 1.0) as i64)
+            } else {
+                None
+            }
+        }
+        _ => {
+            let width = high.numeric().subtract(low.numeric())?;
+            let scaled = value
+                .numeric()
+                .subtract(low.numeric())?
+                .multiply(&count.into())?;
+            let place = scaled.divide(&width)?.round(0, Rounding::Floor)?;
+            place.to_int().map(|place| (place + 1).min(count))
+        }
+    };
+    integer(bucket, Int4)
 }

@@ -8,10 +8,13 @@
 //! of the wrong overload.
 
 pub(crate) mod aggregate;
+mod array;
 mod format;
+mod format_number;
 mod json;
 mod math;
 pub(crate) mod pattern;
+mod read_time;
 mod session;
 mod text;
 mod time;
@@ -33,6 +36,9 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
     pattern::register(&mut registry);
     time::register(&mut registry);
     format::register(&mut registry);
+    format_number::register(&mut registry);
+    read_time::register(&mut registry);
+    array::register(&mut registry);
     json::register(&mut registry);
     session::register(&mut registry);
     aggregate::register(&mut registry);
@@ -243,7 +249,16 @@ pub(crate) fn resolve(name: &str, arguments: &[Type]) -> Result<&'static Functio
     });
 
     // An untyped argument is text if possible. Otherwise all candidates must agree on its category.
-    for (index, _) in positions().filter(|(_, ty)| *ty == Type::Unknown) {
+    let mut untyped: Vec<_> = (0..arguments.len())
+        .filter(|index| arguments[*index] == Type::Unknown)
+        .collect();
+    if !untyped
+        .iter()
+        .all(|index| has_one_category(&candidates, *index))
+    {
+        untyped.clear();
+    }
+    for index in untyped {
         keep_best(&mut candidates, |function| {
             usize::from(function.parameter(index) == Type::Text)
         });
@@ -278,6 +293,18 @@ pub(crate) fn resolve(name: &str, arguments: &[Type]) -> Result<&'static Functio
         )
         .with_hint("Add explicit type casts.")),
     }
+}
+
+/// True if a candidate takes text at this position, or all take types of one category.
+fn has_one_category(candidates: &[&'static Function], index: usize) -> bool {
+    let category = |function: &&Function| match function.parameter(index) {
+        ty if ty.is_number() => Type::Float8,
+        Type::Date | Type::Time | Type::Timestamp => Type::Timestamptz,
+        Type::Json => Type::Jsonb,
+        other => other,
+    };
+    let categories: Vec<_> = candidates.iter().map(category).collect();
+    categories.contains(&Type::Text) || categories.windows(2).all(|pair| pair[0] == pair[1])
 }
 
 fn keep_best(candidates: &mut Vec<&'static Function>, score: impl Fn(&Function) -> usize) {

@@ -70,6 +70,18 @@ pub(super) fn register(r: &mut Registry) {
         Type::Array(&Text),
         first_match,
     );
+    r.scalar("regexp_like", &[Text, Text], Bool, |a| {
+        is_match(a, false).map(Value::Bool)
+    });
+    r.scalar(
+        "regexp_split_to_array",
+        &[Text, Text],
+        Type::Array(&Text),
+        |a| Ok(Value::Array(split(a)?.into())),
+    );
+    r.set("regexp_split_to_table", &[Text, Text], Text, |a| {
+        Ok(Box::new(split(a)?.into_iter().map(|part| vec![part])))
+    });
     r.scalar("regexp_replace", &[Text, Text, Text], Text, replace);
     r.scalar("regexp_replace", &[Text, Text, Text, Text], Text, replace);
 }
@@ -478,4 +490,30 @@ fn replace(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     }
     out.push_str(&text[copied..]);
     Ok(Value::text(out))
+}
+
+/// Splits a string at the matches. Empty matches do not count at its ends or right after a match.
+fn split(arguments: &Arguments<'_>) -> Result<Vec<Value<'static>>> {
+    let text = arguments[0].str();
+    let pattern = Pattern::get(arguments[1].str(), false)?;
+    let mut parts = Vec::new();
+    let mut part_start = 0;
+    let mut offset = 0;
+    while let Some(found) = pattern.find(text, offset)? {
+        if found.start == text.len() {
+            break;
+        }
+        if found.end > part_start {
+            Value::check_size(parts.len() * size_of::<Value<'_>>())?;
+            parts.push(Value::text(text[part_start..found.start].to_owned()));
+            part_start = found.end;
+        }
+        offset = if found.is_empty() {
+            text.ceil_char_boundary(found.end + 1)
+        } else {
+            found.end
+        };
+    }
+    parts.push(Value::text(text[part_start..].to_owned()));
+    Ok(parts)
 }

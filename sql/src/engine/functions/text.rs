@@ -122,6 +122,10 @@ fn register_strings(r: &mut Registry) {
         };
         text(a[0].str().chars().filter_map(translate).collect::<String>())
     });
+    r.scalar("initcap", &[Text], Text, initcap);
+    r.scalar("format", &[Text, Any], Text, format)
+        .variadic()
+        .accepting_nulls();
     r.scalar("split_part", &[Text, Text, Int4], Text, split_part);
 }
 
@@ -287,4 +291,45 @@ fn string_to_array(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     Ok(Value::Array(
         parts().map(|part| Value::text(part.to_owned())).collect(),
     ))
+}
+
+fn initcap(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let mut converted = String::new();
+    for character in arguments[0].str().chars() {
+        let is_within_word = converted.ends_with(|previous: char| previous.is_ascii_alphanumeric());
+        converted.push(if is_within_word {
+            character.to_ascii_lowercase()
+        } else {
+            character.to_ascii_uppercase()
+        });
+    }
+    text(converted)
+}
+
+/// `format` with the specifiers `%s` and `%%`.
+fn format(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    if arguments[0].is_null() {
+        return Ok(Value::Null);
+    }
+    let mut values = arguments[1..].iter();
+    let mut characters = arguments[0].str().chars();
+    let mut formatted = String::new();
+    while let Some(character) = characters.next() {
+        if character != '%' {
+            formatted.push(character);
+            continue;
+        }
+        match characters.next() {
+            Some('%') => formatted.push('%'),
+            Some('s') => {
+                let value = values
+                    .next()
+                    .ok_or_else(|| invalid_parameter("too few arguments for format()"))?;
+                value.write_text(arguments.context.zone(), &mut formatted)?;
+                Value::check_size(formatted.len())?;
+            }
+            _ => return Err(Error::unsupported("a format specifier other than %s")),
+        }
+    }
+    text(formatted)
 }

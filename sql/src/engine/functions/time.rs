@@ -57,6 +57,19 @@ fn register_operators(r: &mut Registry) {
         Ok(Value::Timestamp(a[0].int() * DAY + a[1].int()))
     });
 
+    r.scalar("-", &[Time, Time], INTERVAL, |a| {
+        Interval::new(0, 0, a[0].int() - a[1].int()).map(Value::Interval)
+    });
+    r.scalar("+", &[Time, INTERVAL], Time, |a| {
+        Ok(Value::Time(
+            (a[0].int() + a[1].interval().micros).rem_euclid(DAY),
+        ))
+    });
+    r.scalar("-", &[Time, INTERVAL], Time, |a| {
+        Ok(Value::Time(
+            (a[0].int() - a[1].interval().micros).rem_euclid(DAY),
+        ))
+    });
     r.scalar("+", &[INTERVAL, INTERVAL], INTERVAL, |a| {
         a[0].interval().add(a[1].interval()).map(Value::Interval)
     });
@@ -109,11 +122,13 @@ fn register_functions(r: &mut Registry) {
         });
         r.scalar("date_bin", &[INTERVAL, ty, ty], ty, bin);
         r.scalar("age", &[ty, ty], INTERVAL, age);
+        r.scalar("age", &[ty], INTERVAL, age_today);
         r.set("generate_series", &[ty, ty, INTERVAL], ty, series);
     }
     r.scalar("date_trunc", &[Text, Timestamptz, Text], Timestamptz, |a| {
         truncate(a, Zone::parse_operand(a[2].str())?)
     });
+    r.reject("age", &[Int4], "Transactions have no ids.");
     r.reject("date_trunc", &[Text, INTERVAL], "Use extract().");
     for ty in [Date, Time, Timestamp, Timestamptz, INTERVAL] {
         r.scalar("extract", &[Text, ty], Type::Numeric, |a| {
@@ -269,6 +284,23 @@ fn bin(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     let since_origin = i128::from(arguments[1].int() - arguments[2].int());
     let start = i128::from(arguments[1].int()) - since_origin.rem_euclid(stride.span());
     Ok(timestamp(datetime::checked(start)?, arguments.ty))
+}
+
+/// Returns the age at the start of the current day.
+fn age_today(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let context = arguments.context;
+    let ty = if matches!(arguments[0], Value::Timestamptz(_)) {
+        Timestamptz
+    } else {
+        Timestamp
+    };
+    let today = cast::apply(Value::Timestamptz(context.now), Date, context.zone())?;
+    let values = [cast::apply(today, ty, context.zone())?, arguments[0].view()];
+    age(&Arguments {
+        values: &values,
+        ty: INTERVAL,
+        context,
+    })
 }
 
 /// Subtracts field by field, and borrows from the month of the earlier time.

@@ -9,7 +9,7 @@ use arrow::array::ArrayRef;
 use super::{ColumnId, Expr, Modifier, Op};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::{Arguments, Body, Context};
-use crate::engine::types::{Rounding, Value, arrays, cast};
+use crate::engine::types::{Rounding, Value, arrays, cast, datetime};
 
 /// One row of a batch.
 #[derive(Clone, Copy)]
@@ -194,6 +194,12 @@ fn modify(value: Value<'_>, modifier: Modifier) -> Result<Value<'_>> {
                 return Err(Error::new(code::OUT_OF_RANGE, "numeric field overflow"));
             }
             Value::Numeric(rounded)
+        }
+        (Value::Timestamp(micros), Modifier::Fraction(digits)) => {
+            Value::Timestamp(datetime::round(micros, digits)?)
+        }
+        (Value::Timestamptz(micros), Modifier::Fraction(digits)) => {
+            Value::Timestamptz(datetime::round(micros, digits)?)
         }
         (value, _) => value,
     })

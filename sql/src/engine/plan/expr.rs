@@ -67,6 +67,8 @@ pub(crate) enum Modifier {
     None,
     /// `varchar(length)`
     Length(usize),
+    /// `timestamp(digits)`
+    Fraction(u32),
     /// `numeric(precision, scale)`
     Digits {
         precision: i64,

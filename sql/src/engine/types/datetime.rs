@@ -41,6 +41,15 @@ pub(crate) fn checked_days(days: i64) -> Result<i64> {
     }
 }
 
+/// Rounds a timestamp to at most six fractional digits. As in PostgreSQL, halves move away from
+/// the start of the year 2000.
+pub(crate) fn round(micros: i64, digits: u32) -> Result<i64> {
+    const YEAR_2000: i64 = 946_684_800 * SECOND;
+    let unit = SECOND / 10_i64.pow(digits);
+    let distance = micros - YEAR_2000;
+    checked(YEAR_2000 + distance.signum() * ((distance.abs() + unit / 2) / unit * unit))
+}
+
 /// Returns the calendar fields of a timestamp.
 pub(crate) fn civil(micros: i64) -> Result<NaiveDateTime> {
     let time = DateTime::from_timestamp_micros(checked(micros)?).ok_or_else(out_of_range)?;

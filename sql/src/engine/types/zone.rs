@@ -41,18 +41,24 @@ impl Zone {
             .ok_or_else(|| unknown(name))
     }
 
-    /// Finds a name of the IANA database, except those that are also abbreviations of a standard
-    /// time. In values PostgreSQL takes `CET` for the abbreviation, without daylight saving time.
+    /// Finds an abbreviation, or else a name of the IANA database. In values PostgreSQL takes `CET`
+    /// for the abbreviation, without daylight saving time.
     pub(crate) fn unambiguous(name: &str) -> Option<Zone> {
-        let name_upper = name.to_ascii_uppercase();
-        match name_upper.as_str() {
-            "CET" | "EET" | "MET" | "WET" => None,
-            "EST" => Some(Zone::Fixed(-5 * 3600)),
-            "MST" => Some(Zone::Fixed(-7 * 3600)),
-            "HST" => Some(Zone::Fixed(-10 * 3600)),
-            "Z" => Some(Zone::Fixed(0)),
-            _ => Zone::named(name),
-        }
+        let hours_east = match name.to_ascii_uppercase().as_str() {
+            "HST" => -10,
+            "PST" => -8,
+            "PDT" | "MST" => -7,
+            "MDT" | "CST" => -6,
+            "CDT" | "EST" => -5,
+            "EDT" => -4,
+            "Z" | "WET" => 0,
+            "BST" | "CET" | "MET" => 1,
+            "CEST" | "EET" => 2,
+            "EEST" => 3,
+            "JST" => 9,
+            _ => return Zone::named(name),
+        };
+        Some(Zone::Fixed(hours_east * 3600))
     }
 
     fn named(name: &str) -> Option<Zone> {

@@ -1,0 +1,25 @@
+-- Idioms of reports and dashboards.
+SELECT date(created), date(created::text), date('2024-03-10'), count(*) FROM events GROUP BY date(created), 2;
+SELECT created::timestamp(0), created::timestamptz(3), created::timestamp(1) with time zone, '1999-12-31 23:59:58.5'::timestamp(0) FROM events WHERE position % 9 = 0;
+SELECT zone, timestamp '2024-07-01' AT TIME ZONE zone, ('2024-01-01 10:00 ' || zone)::timestamptz FROM unnest(string_to_array('HST PST PDT MST MDT CST CDT EST EDT WET BST CET MET CEST EET EEST jst', ' ')) zone;
+SELECT count(DISTINCT (category, correlation_id)), count((category, correlation_id)), count(DISTINCT (1, NULL::int)) FROM events;
+SELECT position FROM events WHERE type <> 'Noted' AND (stream, position) IN (SELECT stream, max(position) FROM events GROUP BY 1);
+SELECT partition FROM flights WHERE ((status, delay, 'x') IN (SELECT status, delay + 5.0, 'x' FROM flights) AND gate IS NOT NULL);
+SELECT type LIKE ANY (ARRAY['Order%', NULL]), type NOT LIKE ALL (ARRAY['Order%', '%d']), type ILIKE ALL ('{order%,%D}'), category NOT ILIKE ANY (ARRAY['ORDER']), type ~ ANY (ARRAY['^F', 'ped$']), count(*) FROM events GROUP BY type, category;
+SELECT json_object_keys(data), count(*) FROM events WHERE category IN ('order', 'flight') AND type <> 'Noted' GROUP BY 1;
+SELECT upper(json_array_elements(data->'items')->>'sku') AS sku, count(*), generate_series(1, 2) FROM events WHERE type = 'OrderPlaced' GROUP BY sku ORDER BY 1, 3;
+SELECT row_to_json(e), to_json(e), to_jsonb(e) FROM events e WHERE position % 20 = 0;
+SELECT json_agg(s ORDER BY stream), jsonb_agg(s ORDER BY stream), json_agg(stream ORDER BY stream) FROM streams s GROUP BY category;
+SELECT to_json(s), to_json(n), row_to_json(j) FROM (SELECT 1 AS s) s, generate_series(1, 1) n, json_each('{"a": [1]}') j;
+SELECT a || b, a - 'a' FROM unnest(ARRAY['{"a": 1, "c": 2}', '["a", 1, "a"]', '[]', '{}']::jsonb[]) a, unnest(ARRAY['{"b": 1, "a": [2]}', '[[1]]', '[]', '{}', 'null', '"a"']::jsonb[]) b;
+SELECT n, pattern, to_char(n, pattern) FROM unnest(ARRAY[0, 0.001, -0.001, 0.5, -0.5, 1, 9.996, -12.30, 100, 123.456, -1234.5, 1234567]) n, unnest(ARRAY['9', '999', '000', '9099', '9.9', '999.99', '990.00', '999.00', '9,999.09', '0,000.90', '9G999G999D99', '$9,999.99', '990.9%']) digits, unnest(ARRAY[digits, 'FM' || digits]) pattern;
+SELECT to_char(-12, '9,990.00'), to_char(count(*), 'fm999,999'), to_char(interval '3 days 100:05:06.7', 'DD HH24:MI:SS'), to_char(avg(created - created), 'MI:SS') FROM events;
+SELECT to_date('31/01/2024', 'DD/MM/YYYY'), to_date('20240229', 'yyyymmdd'), to_date('2024-03', 'YYYY-MM'), to_timestamp('2024-03-10 23:59:07', 'YYYY-MM-DD HH24:MI:SS');
+SELECT age(created) = age(current_date, created), age(created::timestamp) = age(current_date, created::timestamp), created::time - time '12:00', created::time + interval '1 day 13 hours', created::time - interval '13 hours' FROM events WHERE position % 30 = 0;
+SELECT a @> b, a <@ b, a && b, array_position(a, b[1]), array_remove(a, b[1]) FROM (VALUES (ARRAY[1, 2, 1]), ('{1,NULL}'), ('{}'), (NULL)) l(a), (VALUES (ARRAY[1]), ('{NULL}'), ('{}'), ('{2,3}')) r(b);
+SELECT array_position(ARRAY['Scheduled', 'Delayed'], status), array_remove(array_agg(gate ORDER BY partition), NULL), array_agg(delay) @> '{5}' FROM flights GROUP BY status;
+SELECT initcap('o''neil mC-ée 1st_a'), format('%s: %s%% %s%s', 'a', 1.50, NULL, true), regexp_like('abc', '^a');
+SELECT regexp_split_to_array(s, p), part FROM unnest(ARRAY['', 'a, b,é', ',a,', ' a  b ']) s, unnest(ARRAY['', ',\s*', '\s*', '^', '$', 'x']) p, regexp_split_to_table(s, p) part;
+SELECT width_bucket(delay, 0, 50, 7), width_bucket(load, 0, 0.875, 7), width_bucket(delay / 3.0, 0, 10, 3), count(*) FROM flights GROUP BY 1, 2, 3;
+SELECT sin(n), cos(n), tan(n), asin(n), acos(n), atan(n), atan2(n, -2), radians(n * 77), degrees(n) FROM unnest(ARRAY[0, 0.3, -1, 'NaN']::float8[]) n;
+SELECT n / 20, corr(n % 7, n), covar_samp(n % 7, n), covar_pop(n, 1), regr_slope(nullif(n % 3, 1), n / 3.0), regr_intercept(n % 7, nullif(n % 5, 0)) FROM generate_series(1, 60) n GROUP BY 1;
