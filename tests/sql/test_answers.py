@@ -12,12 +12,14 @@ from pathlib import Path
 
 import oracle
 import pytest
+import random_queries
 from support import FULL
 
 ANSWERS = Path(__file__).parent / "answers"
 REJECTED = ANSWERS.parent / "rejected.sql"
 ZONES = ["UTC", "America/New_York", "Europe/Berlin", "Asia/Kolkata"]
 RANDOM_STATEMENTS = 2000 if FULL else 400
+SEED = int(os.environ.get("SEED", "1"))
 
 
 @pytest.fixture(scope="module")
@@ -101,30 +103,48 @@ def random_call(chance, names, arguments):
     return f"{values[0]} {name} ({chance.choice(arguments)})"
 
 
+def count_same_answers(annals, postgres, statements):
+    """Returns the number of statements that are not rejected. These must have PostgreSQL's rows, in any order."""
+    answered = 0
+    differences = []
+    for statement in statements:
+        actual, message = oracle.ask(annals, statement, False)
+        if actual.sqlstate in (None, "XX000"):
+            answered += 1
+            expected, _ = oracle.ask(postgres, statement, False)
+            if actual != expected:
+                differences.append(difference(statement, expected, actual, message))
+    assert not differences, "\n".join(sorted(differences, key=len))
+    return answered
+
+
 def test_random_calls_are_rejected_or_have_the_answers_of_postgresql(annals, postgres):
-    chance = random.Random(int(os.environ.get("SEED", "1")))
+    chance = random.Random(SEED)
     reference = (ANSWERS.parents[2] / "docs/reference/sql.md").read_text()
     table = reference.split("| kind | names |")[1].split("| windows |")[0].replace("\\|", "|")
     names = [name for name in re.findall("`(.*?)`", table) if name == name.lower()]
     names += ["coalesce", "nullif", "greatest"] + ["=", "<", "+", "-", "||"] * 3 + ["::"] * 15
     arguments = [argument.strip() for argument in re.split(";|\n", ARGUMENTS.strip())]
-    
     set_zone("America/New_York", annals, postgres)
 
-    answered = 0
-    differences = []
-    for _ in range(RANDOM_STATEMENTS * 10):
-        statement = f"SELECT {random_call(chance, names, arguments)}"
-        expected, _ = oracle.ask(postgres, statement, False)
-        # A call for which PostgreSQL has no overload must not find one here either.
-        actual, message = oracle.ask(annals, statement, False)
-        assert actual.sqlstate != "XX000", f"{statement}: {message}"
-        if actual.sqlstate is None:
-            answered += 1
-            if actual != expected:
-                differences.append(difference(statement, expected, actual, message))
-    assert not differences, "\n".join(differences)
-    assert answered > RANDOM_STATEMENTS
+    # A call for which PostgreSQL has no overload must not find one here either.
+    calls = [f"SELECT {random_call(chance, names, arguments)}" for _ in range(RANDOM_STATEMENTS * 10)]
+    assert count_same_answers(annals, postgres, calls) > RANDOM_STATEMENTS
+
+
+def test_random_expressions_have_the_precedences_of_postgresql(annals, postgres):
+    chance = random.Random(SEED)
+    candidates = [f"SELECT {random_queries.unbracketed(chance)}" for _ in range(RANDOM_STATEMENTS * 5)]
+    valid = [statement for statement in candidates if oracle.ask(postgres, statement, False)[1] is None]
+    assert count_same_answers(annals, postgres, valid) > RANDOM_STATEMENTS
+
+
+def test_random_nested_queries_have_the_answers_of_postgresql(annals, postgres):
+    queries = random_queries.Queries(random.Random(SEED))
+    candidates = [queries.statement() for _ in range(RANDOM_STATEMENTS // 2)]
+    valid = [statement for statement in candidates if oracle.ask(postgres, statement, False)[1] is None]
+    answered = count_same_answers(annals, postgres, valid)
+    assert answered > RANDOM_STATEMENTS // 3, f"only {answered} of {len(valid)} are answered"
 
 
 def quote(value):
@@ -210,7 +230,7 @@ class Generator:
 
 
 def test_random_predicates_select_the_same_rows_with_and_without_pushdown(annals, postgres):
-    chance = random.Random(int(os.environ.get("SEED", "1")))
+    chance = random.Random(SEED)
     event_columns = ["position", "stream", "category", "revision", "type", "created", "correlation_id"]
     flight_columns = ["partition", "status", "delay", "load", '"full"', "due", "gate"]
     events = Generator(chance, postgres, "events", "position", event_columns)
