@@ -3,7 +3,22 @@
 import os
 from datetime import UTC, datetime
 
-from harness import HERE, QUICK, App, Kills, annals, check, documented_sql, main, parallel, pick, sql, table, types, until
+from harness import (
+    HERE,
+    QUICK,
+    App,
+    Kills,
+    annals,
+    check,
+    documented_sql,
+    main,
+    parallel,
+    pick,
+    sql,
+    table,
+    types,
+    until,
+)
 
 ENTRANCE = {"location": "Building A - Entrance", "model": "Matrix IPC-HFW5442", "ipAddress": "192.168.1.101"}
 LOBBY = {"location": "Building A - Lobby", "model": "Matrix IPC-HFW5842T", "ipAddress": "192.168.1.102"}

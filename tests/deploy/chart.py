@@ -363,14 +363,18 @@ class Objects(unittest.TestCase):
     def test_sql_has_a_certificate_of_its_own_for_the_address_that_nodes_use(self):
         objects = render(release="shop", namespace="prod", values=EVERYTHING)
         certificate = find(objects, "Certificate", "shop-annals-sql")["spec"]
-        self.assertEqual(certificate["issuerRef"], find(objects, "Certificate", "shop-annals-node")["spec"]["issuerRef"])
+        self.assertEqual(
+            certificate["issuerRef"], find(objects, "Certificate", "shop-annals-node")["spec"]["issuerRef"]
+        )
         self.assertNotIn("client auth", certificate["usages"])
         self.assertFalse({"uris", "commonName"} & set(certificate))
 
         [port] = find(objects, "Service", "shop-annals-sql")["spec"]["ports"]
         for name in ["shop-annals", "shop-annals-replica"]:
             address = environment(find(objects, "StatefulSet", name))["ANNALS_SQL_ADDRESS"]
-            self.assertEqual(address.replace("$(POD_NAMESPACE)", "prod"), f"{certificate['dnsNames'][0]}:{port['port']}")
+            self.assertEqual(
+                address.replace("$(POD_NAMESPACE)", "prod"), f"{certificate['dnsNames'][0]}:{port['port']}"
+            )
 
         volumes = pod(find(objects, "Deployment", "shop-annals-sql"))["spec"]["volumes"]
         [sources] = [volume["projected"]["sources"] for volume in volumes if volume["name"] == "tls"]

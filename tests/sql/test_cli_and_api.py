@@ -171,6 +171,8 @@ def test_the_certificate_and_the_cluster_of_annals_sql_are_verified(site, single
         return ran.stderr
 
     # This connection string does not name the CA.
-    assert "cannot verify" in error([SERVER, "sql", "SELECT 1", "--server", single.url, "--sql-address", site.sql.address])
+    assert "cannot verify" in error(
+        [SERVER, "sql", "SELECT 1", "--server", single.url, "--sql-address", site.sql.address]
+    )
     assert "another cluster" in error(command(site, "SELECT 1", "--sql-address", single_sql.address))
     assert single.annals("sql", "SELECT 1 AS a", "-o", "csv", "--sql-address", single_sql.address) == "a\n1\n"

@@ -48,7 +48,9 @@ def test_psql_copies_to_a_file(sql, tmp_path):
 
 
 def test_psql_cancels_with_ctrl_c(sql):
-    endless = "SELECT sum(a.revision + b.revision + c.revision + d.revision) FROM events a, events b, events c, events d"
+    endless = (
+        "SELECT sum(a.revision + b.revision + c.revision + d.revision) FROM events a, events b, events c, events d"
+    )
     command = ["psql", "-X", "-At", "-c", "SELECT 'started'", "-c", endless, sql.uri()]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as psql:
         assert psql.stdout.readline() == "started\n"
@@ -80,7 +82,9 @@ def test_psycopg(sql, cluster, binary):
         assert connection.execute(statement, [["departure-1", "departure-2"], [0, 1, 500]]).fetchone() == (4,)
 
         with connection.cursor("named", binary=binary) as cursor:
-            cursor.execute("SELECT (data->>'delay')::int FROM events WHERE category = %s ORDER BY position", ["departure"])
+            cursor.execute(
+                "SELECT (data->>'delay')::int FROM events WHERE category = %s ORDER BY position", ["departure"]
+            )
             assert cursor.fetchmany(2) == [(0,), (1,)]
             assert [delay for (delay,) in cursor] == list(range(2, 1000))
 
@@ -95,14 +99,18 @@ def test_asyncpg(sql):
             assert isinstance(row["id"], uuid.UUID) and json.loads(row["data"]) == {"delay": 103}
 
             async with pool.acquire() as connection, connection.transaction(isolation="repeatable_read"):
-                cursor = connection.cursor("SELECT revision FROM events WHERE stream = 'departure-1' ORDER BY 1", prefetch=7)
+                cursor = connection.cursor(
+                    "SELECT revision FROM events WHERE stream = 'departure-1' ORDER BY 1", prefetch=7
+                )
                 assert [row[0] async for row in cursor] == list(range(100))
 
     asyncio.run(run())
 
 
 def test_pandas_and_sqlalchemy(sql):
-    engine = sqlalchemy.create_engine(sql.uri().replace("postgresql:", "postgresql+psycopg:"), poolclass=sqlalchemy.NullPool)
+    engine = sqlalchemy.create_engine(
+        sql.uri().replace("postgresql:", "postgresql+psycopg:"), poolclass=sqlalchemy.NullPool
+    )
     assert list(pandas.read_sql(LONGEST, engine).itertuples(index=False, name=None)) == LONGEST_ROWS
     table = pandas.read_sql("departures", engine)
     assert (list(table.columns), table["delay"].sum()) == (COLUMNS, 5490)
@@ -127,7 +135,9 @@ def test_adbc(sql):
 
 
 def jdbc_driver():
-    cache = os.environ.get("ANNALS_CACHE") or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "annals"
+    cache = (
+        os.environ.get("ANNALS_CACHE") or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "annals"
+    )
     jar = Path(cache) / "sql-jdbc" / f"postgresql-{JDBC_VERSION}.jar"
     if not jar.exists():
         artifact = f"-Dartifact=org.postgresql:postgresql:{JDBC_VERSION}"
@@ -141,7 +151,14 @@ def test_jdbc(cluster):
     with cluster.start_sql("--session-memory-max", "128MiB") as server:
         url = f"jdbc:postgresql://{server.address}/annals?user=admin&password={ADMIN_PASSWORD}"
         url += f"&sslmode=verify-full&sslrootcert={server.ca_file}"
-        command = ["java", "-Xmx64m", "-XX:TieredStopAtLevel=1", "-cp", jdbc_driver(), Path(__file__).with_name("Jdbc.java")]
+        command = [
+            "java",
+            "-Xmx64m",
+            "-XX:TieredStopAtLevel=1",
+            "-cp",
+            jdbc_driver(),
+            Path(__file__).with_name("Jdbc.java"),
+        ]
         result = subprocess.run([*command, url, str(rows)], capture_output=True, text=True, timeout=5 * TIMEOUT)
     assert result.returncode == 0, result.stderr
     assert result.stdout.splitlines() == [

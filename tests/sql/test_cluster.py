@@ -1,4 +1,4 @@
-"""Consistency across nodes, and permissions."""
+"""Consistency across nodes, permissions, and the loss of a node."""
 
 import json
 import threading
@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 from kurrentdbclient import NewEvent, StreamState
-from support import FULL
+from support import FULL, Deployment, wait_until
 
 ROUNDS = 1000 if FULL else 60
 PASSWORD = "analyst-password"
@@ -38,13 +38,15 @@ def sessions(cluster):
         yield [one, two, three]
 
 
-def test_an_acknowledged_event_and_its_state_are_visible_through_every_node(cluster, sessions):
+def test_an_acknowledged_event_and_its_state_are_visible_through_the_other_nodes(cluster, sessions):
     client = cluster.client()
     statement = """SELECT max(position), (SELECT count FROM tallies WHERE partition = 'tally-1')
                      FROM events WHERE stream = 'tally-1' AND position >= %s"""
+    leader = cluster.launched.leader()
+    followers = [session for session, node in zip(sessions, cluster.nodes, strict=True) if node is not leader]
     for count in range(1, ROUNDS + 1):
         position = append(client, "tally-1")
-        assert sessions[count % 3].execute(statement, [position]).fetchall() == [(position, count)]
+        assert followers[count % 2].execute(statement, [position]).fetchall() == [(position, count)]
 
 
 def test_events_of_one_append_are_counted_together_and_all_tables_have_one_position(cluster, sessions):
@@ -136,3 +138,30 @@ def test_an_account_finds_nothing_of_a_stream_that_it_may_not_read(cluster, sql)
         assert outcome(analyst, statements[0]) == ([], [])
         cluster.annals("user", "password", "analyst", "--password-stdin", stdin="another-" + PASSWORD)
         assert outcome(analyst, statements[0])[0] == "28P01"
+
+
+@pytest.mark.long
+def test_states_that_lose_their_node_fail_instead_of_ending_early():
+    # 40 MB are more than all buffers between a node and the client.
+    count = 400
+    script = """fromCategory("large").foreachStream().when({ $any: () => ({ text: "x".repeat(100000) }) });"""
+    with Deployment(nodes=1, tls=False) as deployment, deployment.start_sql() as server:
+        client = deployment.client()
+        for number in range(count):
+            append(client, f"large-{number}")
+        deployment.annals("projection", "create", "large", "--file", "-", stdin=script)
+        wait_until(lambda: has_states(server, count), "the projection has folded all events")
+
+        with server.connect(autocommit=False) as present, server.connect(autocommit=False) as past:
+            cursors = []
+            for connection, table in [(present, "large"), (past, "large AS OF now()")]:
+                cursors.append(connection.cursor("states"))
+                assert cursors[-1].execute(f"SELECT state FROM {table}").fetchone()
+            deployment.launched.kill()
+            for cursor in cursors:
+                with pytest.raises(psycopg.errors.ConnectionFailure):
+                    cursor.fetchall()
+
+
+def has_states(server, count):
+    return server.rows("SELECT count(*) FROM large", options="-c annals.consistency=local") == [(count,)]

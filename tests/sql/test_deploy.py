@@ -30,7 +30,9 @@ def test_annals_dev_prints_how_to_connect_and_a_kill_ends_sql_too(tmp_path):
     log = tmp_path / "log"
     with contextlib.ExitStack() as stack:
         command = [SERVER, "dev", "--port", str(port), "--data", tmp_path / "data"]
-        dev = stack.enter_context(subprocess.Popen(command, stderr=stack.enter_context(log.open("w")), env=environment()))
+        dev = stack.enter_context(
+            subprocess.Popen(command, stderr=stack.enter_context(log.open("w")), env=environment())
+        )
         stack.callback(dev.kill)
         wait_until(lambda: "annals stream read" in log.read_text(), "the banner is printed")
 

@@ -156,7 +156,9 @@ def test_a_length_of_1_gib_is_rejected_before_the_login(server):
 
 def test_random_bytes_crash_nothing(server):
     generator = random.Random(39)
-    valid = wire.parse("SELECT $1::numeric[]") + wire.bind(b"\0" * 12, formats=[1]) + wire.describe("P") + wire.execute()
+    valid = (
+        wire.parse("SELECT $1::numeric[]") + wire.bind(b"\0" * 12, formats=[1]) + wire.describe("P") + wire.execute()
+    )
     for _ in range(100):
         with wire.Connection(server.port) as connection:
             connection.send(wire.message("", generator.randbytes(generator.randrange(40))))

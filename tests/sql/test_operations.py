@@ -128,7 +128,9 @@ def test_an_operator_ends_a_session_with_sigint(single_sql):
 
 
 def test_the_largest_session_is_ended_when_memory_is_short(single):
-    growing = "SELECT count(*) FROM (SELECT DISTINCT repeat('x', 10000) || n FROM generate_series(1, 1000000) AS n) AS t"
+    growing = (
+        "SELECT count(*) FROM (SELECT DISTINCT repeat('x', 10000) || n FROM generate_series(1, 1000000) AS n) AS t"
+    )
     with single.start_sql("--memory-max", "150MiB") as server, server.connect() as small, server.connect() as large:
         with pytest.raises(psycopg.errors.OutOfMemory):
             large.execute(growing)

@@ -71,7 +71,10 @@ def create_counters(single, name):
         ("SELECT * FROM events WHERE date_trunc('day', created) = '2024-03-12'", "node narrows by"),
         ("SELECT * FROM events ORDER BY created DESC LIMIT 3", "order: position DESC"),
         ("SELECT * FROM events WHERE stream IN (SELECT 'plain')", "reads: plain"),
-        ("WITH e AS (SELECT * FROM events) SELECT * FROM e WHERE stream = 'plain' ORDER BY position LIMIT 2", "limit: 2"),
+        (
+            "WITH e AS (SELECT * FROM events) SELECT * FROM e WHERE stream = 'plain' ORDER BY position LIMIT 2",
+            "limit: 2",
+        ),
         ("SELECT * FROM flights WHERE status = 'Delayed' ORDER BY delay DESC LIMIT 3", "reads: index (status,delay)"),
     ],
 )
@@ -184,6 +187,19 @@ def test_a_stalled_projection_warns_or_fails(single, client, db):
     db.execute("RESET annals.min_position")
     append(client, "stalled-2", {}, event_type="Fail")
     assert wait_until(lambda: rows(db, "SELECT count(*) FROM stalled") and warnings, "the failure is reported")
+
+
+@pytest.mark.long
+def test_a_projection_that_lags_fails_unless_the_consistency_is_local():
+    # Folding these events takes minutes.
+    script = """fromCategory("slow").when({ $any: () => { for (let i = 0; i < 1e6; i++) {} return {}; } });"""
+    with Deployment(nodes=1, tls=False) as deployment, deployment.start_sql() as server, server.connect() as db:
+        append(deployment.client(), "slow-1", *[{}] * 10_000)
+        deployment.annals("projection", "create", "slow", "--file", "-", stdin=script)
+        with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState, match="did not reach position"):
+            rows(db, "SELECT count(*) FROM slow")
+        db.execute("SET annals.consistency = local")
+        assert rows(db, "SELECT count(*) FROM slow") in ([(0,)], [(1,)])
 
 
 def test_past_states_warn_of_deleted_events(single, client, db):
