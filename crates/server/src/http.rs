@@ -436,6 +436,7 @@ async fn unknown(mut request: Request) -> Response {
     if calls::is_grpc(request.headers()) {
         return calls::unimplemented(request.uri().path());
     }
+    let needs_watch = crate::web::needs_hang_up_watch(&request);
     let extensions = request.extensions_mut();
     if let Some((app, peer)) = extensions
         .remove::<App>()
@@ -445,6 +446,11 @@ async fn unknown(mut request: Request) -> Response {
         let caller = extensions
             .remove::<AuthenticatedCaller>()
             .unwrap_or_default();
+        let _watch = if needs_watch {
+            Some(peer.watch_for_hang_up())
+        } else {
+            None
+        };
         return site(request, peer.address(), app.in_memory(peer, caller)).await;
     }
     problem(

@@ -173,6 +173,17 @@ struct Traffic {
     is_node: AtomicBool,
     /// The total time that rejected calls should have waited, in nanoseconds.
     owed: AtomicU64,
+    /// True while a [`HangUpWatch`] exists.
+    is_watched: AtomicBool,
+}
+
+/// While it exists, the connection is dropped with its request as soon as the peer closes its side.
+pub(crate) struct HangUpWatch(Arc<Traffic>);
+
+impl Drop for HangUpWatch {
+    fn drop(&mut self) {
+        self.0.is_watched.store(false, Ordering::Relaxed);
+    }
 }
 
 impl RemotePeer {
@@ -229,6 +240,16 @@ impl RemotePeer {
     /// Returns and resets the total time that rejected calls should have waited.
     fn take_owed(&self) -> Duration {
         Duration::from_nanos(self.traffic.owed.swap(0, Ordering::Relaxed))
+    }
+
+    /// Watches for the end of an HTTP/1.1 connection, which has one request at a time.
+    pub(crate) fn watch_for_hang_up(&self) -> HangUpWatch {
+        self.traffic.is_watched.store(true, Ordering::Relaxed);
+        HangUpWatch(self.traffic.clone())
+    }
+
+    fn is_watched(&self) -> bool {
+        self.traffic.is_watched.load(Ordering::Relaxed)
     }
 
     /// Returns true if requests are running. `holders` is the number of clones held by others.

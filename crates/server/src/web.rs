@@ -13,7 +13,7 @@ use annals_log::audit::Decision;
 use axum::extract::Request;
 use axum::response::Response;
 use futures::future::BoxFuture;
-use http::{Extensions, HeaderMap, HeaderValue};
+use http::{Extensions, HeaderMap, HeaderValue, Method, Version};
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
 
@@ -40,6 +40,16 @@ pub(crate) struct ViaConsole;
 
 /// Creates the [`Site`] of a node, before the node listens.
 pub type MakeSite = Box<dyn FnOnce(&Shared) -> Site + Send>;
+
+/// Returns true for a SQL statement over HTTP/1.1, which must be cancelled when its client leaves.
+///
+/// That protocol cannot distinguish a client that has left from one that has only closed its sending
+/// side. All other requests are short, so they are answered in both cases.
+pub(crate) fn needs_hang_up_watch(request: &Request) -> bool {
+    request.version() < Version::HTTP_2
+        && request.method() == Method::POST
+        && matches!(request.uri().path(), "/sql" | "/api/sql")
+}
 
 /// Returns a connection to a member. It has this node's certificate, so a member believes whom its
 /// requests claim to act for. Never pass on a visitor's headers other than `authorization`.

@@ -5,6 +5,9 @@
 //! from its connection is therefore paused for the time that the rejected calls should have waited.
 //! The connection stays open, because a whole application may share it while only one part exceeds
 //! the limit.
+//!
+//! This is also where a [`HangUpWatch`](super::HangUpWatch) takes effect. HTTP/1.1 reads nothing
+//! while it handles a request, so the flush that ends each turn of the connection reads ahead.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -25,6 +28,8 @@ pub(crate) struct Paced<S> {
     socket: S,
     peer: RemotePeer,
     pause: Option<Pin<Box<Sleep>>>,
+    /// A byte that arrived while the connection was watched. The next read returns it.
+    read_ahead: Option<u8>,
 }
 
 impl<S> Paced<S> {
@@ -33,7 +38,31 @@ impl<S> Paced<S> {
             socket,
             peer,
             pause: None,
+            read_ahead: None,
         }
+    }
+}
+
+impl<S: AsyncRead + Unpin> Paced<S> {
+    /// Fails if the peer has closed its side. Otherwise the task is woken when it does.
+    fn check_connected(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        if self.read_ahead.is_some() {
+            return Ok(());
+        }
+        let mut byte = [0];
+        let mut buffer = ReadBuf::new(&mut byte);
+        let Poll::Ready(read) = Pin::new(&mut self.socket).poll_read(cx, &mut buffer) else {
+            return Ok(());
+        };
+        read?;
+        if buffer.filled().is_empty() {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+
+        // The request may be waiting for this byte of its body.
+        self.read_ahead = Some(byte[0]);
+        cx.waker().wake_by_ref();
+        Ok(())
     }
 }
 
@@ -51,11 +80,17 @@ impl<S: AsyncRead + Unpin> AsyncRead for Paced<S> {
             ready!(pause.as_mut().poll(cx));
             self.pause = None;
         }
+        if buffer.remaining() > 0
+            && let Some(byte) = self.read_ahead.take()
+        {
+            buffer.put_slice(&[byte]);
+            return Poll::Ready(Ok(()));
+        }
         Pin::new(&mut self.socket).poll_read(cx, buffer)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Paced<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Paced<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -77,6 +112,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Paced<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.peer.is_watched() {
+            self.check_connected(cx)?;
+        }
         Pin::new(&mut self.socket).poll_flush(cx)
     }
 
@@ -87,12 +125,35 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Paced<S> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::AsyncReadExt as _;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::time::Instant;
 
     use super::*;
     use crate::config::Config;
     use crate::limits::{QuotaKey, Quotas};
+
+    #[tokio::test]
+    async fn a_watch_loses_no_input_and_notices_its_end() {
+        let address = ([192, 0, 2, 1], 1).into();
+        let quota = Quotas::new(&Config::default()).of(QuotaKey::Local);
+        let peer = RemotePeer::new(address, quota);
+        let (mut client, server) = tokio::io::duplex(64);
+        let mut paced = Paced::new(server, peer.clone());
+        let watch = peer.watch_for_hang_up();
+        paced.flush().await.expect("the client is silent");
+
+        client.write_all(b"abc").await.expect("a write");
+        client.shutdown().await.expect("a shutdown");
+        for expected in *b"abc" {
+            paced.flush().await.expect("input is left");
+            paced.flush().await.expect("input is left");
+            assert_eq!(paced.read_u8().await.expect("a byte"), expected);
+        }
+        paced.flush().await.expect_err("the client has left");
+
+        drop(watch);
+        paced.flush().await.expect("other requests are answered");
+    }
 
     #[tokio::test(start_paused = true)]
     async fn only_rejected_calls_pause_reading() {
