@@ -80,10 +80,11 @@ impl Access {
         header: &[u8],
         address: Option<SocketAddr>,
     ) -> Result<Caller, Failure> {
-        // Fast path: these credentials were verified before.
+        // Fast path: this address has authenticated with these credentials before.
+        let client_ip = address.map(|address| address.ip());
         let passwords = &self.passwords;
         let secret = passwords.proofs.secret(header);
-        if let Some((login, hash)) = passwords.proofs.find(&secret) {
+        if let Some((login, hash)) = passwords.proofs.find_from(&secret, client_ip) {
             let caller = known(login, Some(hash), address);
             // If the account has changed since, fall through and check the password again.
             if self.log.principal(&caller).is_ok() {
@@ -112,7 +113,6 @@ impl Access {
         };
 
         // Verify the password, and audit a failure.
-        let client_ip = address.map(|address| address.ip());
         match passwords.check(secret, &given, hash, client_ip).await {
             Ok(hash) => Ok(known(given.login, Some(hash), address)),
             Err(failure) => {

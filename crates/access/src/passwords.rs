@@ -9,6 +9,7 @@
 //! - Repeated guesses for one account from one address are throttled with exponential backoff,
 //!   without any hashing. Repeating the same wrong password counts as one guess, so a program that
 //!   still uses an old password does not lock the account.
+//! - An address that is guessing does not benefit from the results that others have cached.
 //! - A check for an account that does not exist takes as long as a wrong password.
 
 use std::collections::HashMap;
@@ -157,7 +158,10 @@ impl Passwords {
         loop {
             let (checking, is_own) = self.checking((secret, hash.clone()), given, &source);
             match checking.await {
-                Ok(true) => return hash.ok_or(Failure::Unauthenticated),
+                Ok(true) => {
+                    self.proofs.record_use(secret, from);
+                    return hash.ok_or(Failure::Unauthenticated);
+                }
                 Ok(false) => return Err(Failure::Unauthenticated),
                 Err(failure) if is_own => return Err(failure),
                 // Another request started the check, and it was rejected for reasons that apply
@@ -179,8 +183,10 @@ impl Passwords {
         let mut in_progress = self.in_progress.lock();
         // A result is cached before its check is unregistered, so a request always finds one of the
         // two.
-        if let Some(matches) = self.proofs.cached_result(&key.0, key.1.as_ref()) {
-            return ready(Ok(matches));
+        match self.proofs.cached_result(&key.0, key.1.as_ref()) {
+            Some(false) => return ready(Ok(false)),
+            Some(true) if self.may_use_cached_match(&key.0, source) => return ready(Ok(true)),
+            Some(true) | None => {}
         }
         if self.is_throttled(source) {
             return ready(Err(Failure::Unauthenticated));
@@ -204,6 +210,20 @@ impl Passwords {
         let checking = checking.boxed().shared();
         in_progress.extend(checking.downgrade().map(|weak| (key, weak)));
         (checking, true)
+    }
+
+    /// Returns false if the credentials could be a guess that only the cache would confirm.
+    ///
+    /// Wrong guesses are rejected at once while their source is throttled or its queue is full.
+    /// If the right one were accepted then, an account in use could be guessed at any rate.
+    fn may_use_cached_match(&self, secret: &Secret, source: &LoginSource) -> bool {
+        let (_, address) = source;
+        if self.proofs.find_from(secret, *address).is_some() {
+            return true;
+        }
+        let slots = self.slots_by_address.lock().get(address).cloned();
+        let has_pending_checks = slots.is_some_and(|slots| slots.strong_count() > 0);
+        !has_pending_checks && !self.is_throttled(source)
     }
 
     /// Waits for a slot, verifies the password, and caches the result.
@@ -240,6 +260,7 @@ impl Passwords {
             match hash {
                 Some(hash) if matches => {
                     passwords.failures.lock().remove(&source);
+                    passwords.proofs.record_use(secret, source.1);
                     passwords.proofs.cache_match(secret, &source.0, hash);
                     true
                 }
@@ -392,6 +413,43 @@ mod tests {
             check(&passwords, given("secret"), Some(&hash), elsewhere).await,
             Ok(hash)
         );
+    }
+
+    #[tokio::test]
+    async fn the_cache_does_not_confirm_the_guess_of_a_throttled_address() {
+        let passwords = Passwords::new();
+        let hash: Arc<str> = hash("secret").expect("hashes").into();
+        let owner = Some(IpAddr::from([192, 0, 2, 1]));
+        let attacker = Some(IpAddr::from([192, 0, 2, 2]));
+        let login_from = async |from| check(&passwords, given("secret"), Some(&hash), from).await;
+        assert_eq!(login_from(owner).await, Ok(hash.clone()));
+
+        for _ in 0..10 * FREE_FAILURES {
+            passwords.count_failure(("ann".to_owned(), owner));
+            passwords.count_failure(("ann".to_owned(), attacker));
+        }
+        assert_eq!(login_from(attacker).await, Err(Failure::Unauthenticated));
+        // Guesses from its own address do not lock out a client that is in use.
+        assert_eq!(login_from(owner).await, Ok(hash.clone()));
+    }
+
+    #[tokio::test]
+    async fn the_cache_does_not_confirm_a_guess_while_others_are_queued() {
+        let passwords = Passwords::new();
+        let hash: Arc<str> = hash("secret").expect("hashes").into();
+        let attacker = Some(IpAddr::from([192, 0, 2, 2]));
+        let login_from = |from| check(&passwords, given("secret"), Some(&hash), from);
+        assert_eq!(login_from(None).await, Ok(hash.clone()));
+
+        // No check can run now.
+        let in_flight = &passwords.slots.in_flight;
+        let _slots = in_flight.acquire_many(IN_FLIGHT_MAX as u32).await;
+        let mut wrong = Box::pin(check(&passwords, given("wrong"), Some(&hash), attacker));
+        assert!((&mut wrong).now_or_never().is_none());
+        assert_eq!(login_from(attacker).now_or_never(), None);
+
+        let bystander = Some(IpAddr::from([192, 0, 2, 3]));
+        assert_eq!(login_from(bystander).now_or_never(), Some(Ok(hash.clone())));
     }
 
     #[tokio::test]

@@ -9,8 +9,12 @@
 //!   and an active client is never delayed by another check.
 //! - Wrong credentials are cached too: repeating them is not another guess, and costs no second
 //!   check.
+//! - The addresses that have used valid credentials are recorded. Any other address could use the
+//!   cache to test guesses without a check, so [`Proofs::find_from`] ignores it for them.
 
 use std::collections::HashMap;
+use std::hash::Hash;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +26,7 @@ use tokio::time::Instant;
 /// The time that an entry is kept after its last use.
 const IDLE_TTL: Duration = Duration::from_secs(60 * 60);
 
-/// The maximum number of entries in each of the two caches.
+/// The maximum number of entries in each of the caches.
 const ENTRIES_MAX: usize = 10_000;
 
 /// The keyed hash of a request's credentials.
@@ -30,10 +34,12 @@ pub(crate) type Secret = [u8; 32];
 
 pub(crate) struct Proofs {
     key: hmac::Key,
-    valid: LruCache<Proof>,
+    valid: LruCache<Secret, Proof>,
+    /// Valid credentials, and an address that has authenticated with them.
+    users: LruCache<(Secret, Option<IpAddr>), ()>,
     /// Maps to the password hash that the credentials do not match, or `None` if there was no
     /// account.
-    invalid: LruCache<Option<Arc<str>>>,
+    invalid: LruCache<Secret, Option<Arc<str>>>,
 }
 
 /// The login name of valid credentials, and the password hash that they match.
@@ -56,6 +62,7 @@ impl Proofs {
         Proofs {
             key: hmac::Key::new(hmac::HMAC_SHA256, &key),
             valid: LruCache::default(),
+            users: LruCache::default(),
             invalid: LruCache::default(),
         }
     }
@@ -69,6 +76,17 @@ impl Proofs {
     /// Returns the login name and password hash of credentials that were found valid.
     pub(crate) fn find(&self, secret: &Secret) -> Option<Proof> {
         self.valid.get(secret)
+    }
+
+    /// Like [`Proofs::find`], but only if this address has authenticated with the credentials.
+    pub(crate) fn find_from(&self, secret: &Secret, from: Option<IpAddr>) -> Option<Proof> {
+        self.users.get(&(*secret, from))?;
+        self.find(secret)
+    }
+
+    /// Records that an address has authenticated with these credentials.
+    pub(crate) fn record_use(&self, secret: Secret, from: Option<IpAddr>) {
+        self.users.insert((secret, from), ());
     }
 
     /// Returns whether the credentials match a password hash, or `None` if that is not cached.
@@ -99,39 +117,37 @@ impl Proofs {
 }
 
 /// A cache that evicts the least recently used entry when it is full. Idle entries expire.
-struct LruCache<V>(Mutex<HashMap<Secret, (V, Instant)>>);
+struct LruCache<K, V>(Mutex<HashMap<K, (V, Instant)>>);
 
-impl<V> Default for LruCache<V> {
+impl<K, V> Default for LruCache<K, V> {
     fn default() -> Self {
         LruCache(Mutex::default())
     }
 }
 
-impl<V: Clone> LruCache<V> {
+impl<K: Copy + Eq + Hash, V: Clone> LruCache<K, V> {
     /// Returns a value and extends its lifetime.
-    fn get(&self, secret: &Secret) -> Option<V> {
+    fn get(&self, key: &K) -> Option<V> {
         let now = Instant::now();
         let mut entries = self.0.lock();
-        let (value, expires) = entries
-            .get_mut(secret)
-            .filter(|(_, expires)| now < *expires)?;
+        let (value, expires) = entries.get_mut(key).filter(|(_, expires)| now < *expires)?;
         *expires = now + IDLE_TTL;
         Some(value.clone())
     }
 
-    fn insert(&self, secret: Secret, value: V) {
+    fn insert(&self, key: K, value: V) {
         let mut entries = self.0.lock();
-        if entries.len() >= ENTRIES_MAX && !entries.contains_key(&secret) {
-            // This search happens once per check of a password, which takes far longer.
+        if entries.len() >= ENTRIES_MAX && !entries.contains_key(&key) {
+            // This search happens only for the first request with new credentials or from a new address.
             let least_recently_used = entries
                 .iter()
                 .min_by_key(|(_, (_, expires))| *expires)
-                .map(|(secret, _)| *secret);
+                .map(|(key, _)| *key);
             if let Some(evicted) = least_recently_used {
                 entries.remove(&evicted);
             }
         }
-        entries.insert(secret, (value, Instant::now() + IDLE_TTL));
+        entries.insert(key, (value, Instant::now() + IDLE_TTL));
     }
 }
 
