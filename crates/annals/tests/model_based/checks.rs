@@ -2,16 +2,17 @@
 
 use std::fmt::Debug;
 
+use annals_client::scan::ScanQuery;
 use annals_client::select::StateQuery;
 use annals_client::{
-    Cursor, Direction, Filter, Group, Item, NewGroup, QueryScript, ReadOptions, Source,
+    Cursor, Direction, Filter, Group, Item, NewGroup, Place, QueryScript, ReadOptions, Source,
 };
 use annals_proto::annals::v1::PartitionState;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::model::SNAPSHOT_PREFIX;
-use crate::node::row;
+use crate::model::{Event, LINK, SNAPSHOT_PREFIX};
+use crate::node::{row, seen};
 use crate::operations::{CARTS, LISTS, NOTES};
 use crate::projections::{INVOICES, State, States};
 use crate::support::{WAIT_TIMEOUT, get};
@@ -36,6 +37,7 @@ pub(crate) enum Check {
     Indexes,
     Snapshots,
     Past,
+    Scans,
     Subscriptions,
     Groups,
     Http,
@@ -45,12 +47,13 @@ pub(crate) enum Check {
 }
 
 impl Check {
-    pub(crate) const ALL: [Check; 11] = [
+    pub(crate) const ALL: [Check; 12] = [
         Check::Streams,
         Check::Log,
         Check::Indexes,
         Check::Snapshots,
         Check::Past,
+        Check::Scans,
         Check::Subscriptions,
         Check::Groups,
         Check::Http,
@@ -71,6 +74,7 @@ impl Check {
             Check::Indexes => indexes(world).await,
             Check::Snapshots => snapshots(world).await,
             Check::Past => past(world).await,
+            Check::Scans => scans(world).await,
             Check::Subscriptions => subscriptions(world).await,
             Check::Groups => groups(world).await,
             Check::Http => http(world),
@@ -252,6 +256,61 @@ async fn past(world: &World) -> Result<()> {
         )?;
     }
     Ok(())
+}
+
+/// A scan returns what reads of the streams return, whichever list the node chooses for it.
+async fn scans(world: &World) -> Result<()> {
+    let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+    let log_len = world.model.log.len();
+    let all = ScanQuery::default;
+    compare_scan(world, all(), log_len, |_| true).await?;
+
+    let by_stream = ScanQuery {
+        streams: names(&CARTS),
+        ..all()
+    };
+    let is_cart = |event: &Event| CARTS.contains(&event.stream.as_str());
+    compare_scan(world, by_stream, log_len, is_cart).await?;
+
+    let by_category_and_type = ScanQuery {
+        categories: names(&["cart"]),
+        types: names(&["Added"]),
+        direction: Direction::Backwards,
+        ..all()
+    };
+    let is_addition = |event: &Event| is_cart(event) && event.draft.event_type == "Added";
+    compare_scan(world, by_category_and_type, log_len, is_addition).await?;
+
+    // No index lists the links.
+    let links = ScanQuery {
+        types: names(&[LINK]),
+        ..all()
+    };
+    let is_link = |event: &Event| event.draft.event_type == LINK;
+    compare_scan(world, links, log_len, is_link).await?;
+
+    let step = &world.steps[world.steps.len() / 2];
+    let past = ScanQuery {
+        as_of: Some(Place::Position(step.tail)),
+        ..all()
+    };
+    compare_scan(world, past, step.model.log.len(), |_| true).await
+}
+
+/// Compares a scan with the model's events that match, among the first `log_len` of its log.
+async fn compare_scan(
+    world: &World,
+    query: ScanQuery,
+    log_len: usize,
+    matches: impl Fn(&Event) -> bool,
+) -> Result<()> {
+    let scanning = world.node.client.events().scan(&query).await?;
+    let found: Vec<_> = scanning.collect().await?.iter().map(seen).collect();
+    let mut expected = world.model.scan(log_len, matches);
+    if query.direction == Direction::Backwards {
+        expected.reverse();
+    }
+    compare(&format!("the scan {query:?}"), &found, &expected)
 }
 
 async fn subscriptions(world: &mut World) -> Result<()> {

@@ -256,7 +256,7 @@ pub(crate) fn row(resolved: &Resolved) -> Row {
     }
 }
 
-fn seen(event: &Recorded) -> Seen {
+pub(crate) fn seen(event: &Recorded) -> Seen {
     let data = match serde_json::from_slice(&event.data) {
         Ok(json) => json,
         Err(_) if event.data.is_empty() => Value::Null,

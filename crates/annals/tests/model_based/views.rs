@@ -126,6 +126,16 @@ impl Model {
         Answer::Rows(events.map(plain).collect())
     }
 
+    /// A scan of the first `log_len` events: those that match, and that a read of their stream shows now.
+    pub(crate) fn scan(&self, log_len: usize, matches: impl Fn(&Event) -> bool) -> Vec<Seen> {
+        self.log[..log_len]
+            .iter()
+            .filter(|event| !event.stream.starts_with('$') && matches(event))
+            .filter(|event| !self.is_tombstoned(&event.stream) && self.is_visible(event))
+            .map(seen)
+            .collect()
+    }
+
     /// A read of a stream as it was when the log had `log_len` events. It shows what is visible now.
     pub(crate) fn read_stream_at(&self, stream: &str, log_len: usize, links: Links) -> Answer {
         if self.is_tombstoned(stream) {
