@@ -130,7 +130,7 @@ impl Session {
     /// Applies a command that only changes the session, and returns its tag.
     fn apply(&mut self, command: &Command) -> Result<&'static str, Error> {
         match command {
-            Command::Begin(isolation) => self.begin(*isolation).map(|()| "BEGIN"),
+            Command::Begin { isolation, tag } => self.begin(*isolation).map(|()| *tag),
             Command::Commit => Ok(self.end_block(true)),
             Command::Rollback => Ok(self.end_block(false)),
             Command::Savepoint(name) => self.savepoint(name).map(|()| "SAVEPOINT"),

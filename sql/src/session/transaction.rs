@@ -114,10 +114,18 @@ impl Session {
 
     /// Handles an error: a block accepts only a rollback from now on.
     pub(super) fn fail_transaction(&mut self) {
-        match self.status() {
-            TransactionStatus::Idle => self.roll_back(),
-            _ => self.transaction().status = TransactionStatus::Failed,
+        if self.status() == TransactionStatus::Idle {
+            return self.roll_back();
         }
+        let transaction = self.transaction();
+        transaction.status = TransactionStatus::Failed;
+
+        // As in PostgreSQL, variables return to the last savepoint now, and not at the rollback.
+        let snapshot = match transaction.savepoints.last() {
+            Some((_, snapshot)) => snapshot,
+            None => &transaction.start,
+        };
+        self.variables = snapshot.variables.clone();
     }
 
     pub(super) fn require_block(&self, statement: &str) -> Result<(), Error> {

@@ -56,13 +56,14 @@ const VARIABLES: &[(&str, &str, Rule)] = &[
     (
         "client_min_messages",
         "notice",
-        Rule::OneOf(&["debug", "log", "notice", "warning", "error"]),
+        Rule::OneOf(&["debug", "log", "info", "notice", "warning", "error"]),
     ),
     (
         "DateStyle",
         "ISO, MDY",
         Rule::SameAs(&["iso", "iso, mdy", "iso,mdy"]),
     ),
+    ("default_table_access_method", "heap", Rule::Constant),
     (DEFAULT_ISOLATION, "read committed", Rule::Isolation),
     ("default_transaction_read_only", "on", Rule::SameAs(BOOLEAN)),
     ("extra_float_digits", "1", Rule::OneOf(&["1", "2", "3"])),

@@ -76,7 +76,11 @@ pub(super) enum Command {
     },
     /// `None` removes all statements.
     Deallocate(Option<String>),
-    Begin(Option<Isolation>),
+    Begin {
+        isolation: Option<Isolation>,
+        /// The tag of the response, which repeats the statement's spelling.
+        tag: &'static str,
+    },
     Commit,
     Rollback,
     Savepoint(String),
@@ -168,9 +172,19 @@ fn command(tokens: &mut Tokens<'_>) -> Result<Command, Error> {
     let start = *tokens;
     let verb = tokens.next_keyword().unwrap_or_default();
     Ok(match verb.as_str() {
-        "begin" | "start" => {
+        "begin" => {
             let _ = tokens.accept("transaction") || tokens.accept("work");
-            Command::Begin(transaction_modes(tokens)?)
+            Command::Begin {
+                isolation: transaction_modes(tokens)?,
+                tag: "BEGIN",
+            }
+        }
+        "start" => {
+            tokens.expect("transaction")?;
+            Command::Begin {
+                isolation: transaction_modes(tokens)?,
+                tag: "START TRANSACTION",
+            }
         }
         "commit" | "end" => {
             let _ = tokens.accept("transaction") || tokens.accept("work");
