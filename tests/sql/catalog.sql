@@ -89,10 +89,34 @@ WHERE fk_ns.nspname !~ '^information_schema|catalog_history|pg_' AND ("c"."conty
 SELECT nspname, typname FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace
 WHERE t.oid IN (SELECT DISTINCT enumtypid FROM pg_enum e)
 
--- Metabase: chart
-SELECT CAST("source"."created" AS date) > '2000-01-01' AS "recent", COUNT(*) AS "count"
-FROM (SELECT "public"."events"."created" AS "created" FROM "public"."events" WHERE "public"."events"."type" = 'None') AS "source"
+-- Metabase: can the table be read
+SELECT TRUE AS "_" FROM "public"."events" WHERE 1 <> 1 LIMIT 0
+
+-- Metabase: sample of a text column
+SELECT SUBSTRING("public"."events"."stream", 1, 1234) AS "substring1" FROM "public"."events" ORDER BY 1 LIMIT 10000
+
+-- Metabase: sample of a JSON column
+SELECT "public"."events"."data" FROM "public"."events" INNER JOIN (
+  (SELECT "position" FROM "public"."events" ORDER BY "position" ASC LIMIT 2)
+  UNION (SELECT "position" FROM "public"."events" ORDER BY "position" DESC LIMIT 2)) AS "result"
+  ON "result"."position" = "public"."events"."position"
+ORDER BY "result"."position"
+
+-- Metabase: chart by day
+SELECT CAST("source"."created" AS date) AS "created", COUNT(*) AS "count"
+FROM (SELECT "public"."events"."created" AS "created" FROM "public"."events" WHERE "public"."events"."type" = 'Type1') AS "source"
 GROUP BY CAST("source"."created" AS date) ORDER BY CAST("source"."created" AS date) ASC
+
+-- Metabase: chart by week, of a JSON field
+SELECT CAST((DATE_TRUNC('week', ("public"."events"."created" + INTERVAL '1 day')) + INTERVAL '-1 day') AS date) AS "created",
+  SUM(("public"."events"."data"#>> array['total']::text[])::decimal) AS "data → total"
+FROM "public"."events"
+WHERE ("public"."events"."created" >= CAST((NOW() + INTERVAL '-30 day') AS date)) AND LOWER("public"."events"."stream") LIKE '%pay%'
+GROUP BY 1 ORDER BY 1 ASC
+
+-- Metabase: histogram
+SELECT FLOOR(("public"."events"."revision" / 2.0)) * 2.0 AS "revision", COUNT(*) AS "count" FROM "public"."events"
+GROUP BY FLOOR(("public"."events"."revision" / 2.0)) * 2.0 ORDER BY FLOOR(("public"."events"."revision" / 2.0)) * 2.0 ASC
 
 -- DBeaver: schemas
 SELECT n.nspname, d.description IS NULL OR true AS described FROM pg_catalog.pg_namespace n
@@ -174,3 +198,22 @@ WITH RECURSIVE numbers (attnum) AS (SELECT 1 UNION ALL SELECT attnum + 2 FROM nu
 SELECT attnum, attname, letter, n FROM numbers JOIN pg_attribute USING (attnum),
   LATERAL unnest(string_to_array(attname, '_')) WITH ORDINALITY AS u (letter, n)
 WHERE attrelid = 'departures'::regclass ORDER BY 1, 4
+
+-- groups by an expression
+SELECT length(relname), count(*) FROM pg_class WHERE relnamespace = 2200 GROUP BY length(relname) ORDER BY length(relname)
+
+-- names of columns
+SELECT trim(relname), substring(relname, 2, 2), substr(relname, 2), 'a'::char, 'char'::regtype::oid, relname::text::varchar,
+  CASE WHEN true THEN 1 END::text, CASE WHEN true THEN 'a' ELSE relname::text END
+FROM pg_class WHERE oid = 'events'::regclass
+
+-- objects that do not exist
+SELECT has_table_privilege(1::oid, 'select'), has_column_privilege('events', 99::int2, 'select'), pg_type_is_visible(1),
+  format_type(1, NULL), to_regclass('nothing'), to_regtype('nothing')
+
+-- definitions of indexes
+SELECT pg_get_indexdef(oid, 0, true), pg_get_indexdef(oid, 0, false) FROM pg_class WHERE relname = 'departures_pkey' ORDER BY 1
+
+-- regular expressions
+SELECT relname, relname ~ '^(?:\w+)_[a-p]{2}ey$', relname ~* 'DELAY\_' FROM pg_class
+WHERE relnamespace = 'projections'::regnamespace ORDER BY 1

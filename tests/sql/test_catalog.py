@@ -4,9 +4,17 @@ from pathlib import Path
 
 import psycopg
 import pytest
+from kurrentdbclient import NewEvent, StreamState
 
-PARAGRAPHS = Path(__file__).with_name("catalog.sql").read_text().split("\n\n")[1:]
-STATEMENTS = {paragraph.splitlines()[0].removeprefix("-- "): paragraph for paragraph in PARAGRAPHS}
+
+def read_statements(name):
+    """Returns the paragraphs of a file by their titles. The first describes the file."""
+    paragraphs = Path(__file__).with_name(name).read_text().split("\n\n")[1:]
+    return {paragraph.splitlines()[0].removeprefix("-- "): paragraph for paragraph in paragraphs}
+
+
+STATEMENTS = read_statements("catalog.sql")
+BROWSING = read_statements("browsing.sql")
 
 SCRIPT = """
     options({ columns: { status: "text", delay: "bigint" }, indexes: [["status", "delay"]] });
@@ -40,6 +48,25 @@ def ours(single, single_sql, postgres):
             postgres.execute(f"CREATE INDEX ON {table} ({columns})")
     for table in "events", "system_events", "streams", "departures":
         postgres.execute(f"COMMENT ON TABLE {table} IS 'described'")
+
+    # The charts need some events.
+    client = single.client()
+    for stream in "order-1", "order-2", "Payment-1":
+        events = [NewEvent(f"Type{number % 2}", b'{"total": %d.5}' % number) for number in range(3)]
+        client.append_to_stream(stream, events=events, current_version=StreamState.NO_STREAM)
+        for event in client.get_stream(stream):
+            postgres.execute(
+                "INSERT INTO events (position, stream, revision, type, id, created, data) VALUES (%s, %s, %s, %s, %s, %s, %s)",
+                [
+                    event.commit_position,
+                    stream,
+                    event.stream_position,
+                    event.type,
+                    event.id,
+                    event.recorded_at,
+                    event.data.decode(),
+                ],
+            )
     with single_sql.connect() as connection:
         yield connection
 
@@ -52,6 +79,27 @@ def answer(connection, statement):
 @pytest.mark.parametrize("name", STATEMENTS)
 def test_answers_are_those_of_postgresql(name, ours, postgres):
     assert answer(ours, STATEMENTS[name]) == answer(postgres, STATEMENTS[name])
+
+
+@pytest.mark.parametrize("name", BROWSING)
+def test_what_describes_the_server_has_rows_and_the_columns_of_postgresql(name, ours, postgres):
+    columns, rows = answer(ours, BROWSING[name])
+    assert rows
+    assert columns == answer(postgres, BROWSING[name])[0]
+
+
+def test_the_settings_of_metabase_and_dbeaver_are_accepted(single_sql):
+    with single_sql.connect() as connection:
+        for statement in [
+            "SET extra_float_digits = 3",
+            "SET application_name = 'DBeaver - Main <annals>'",
+            'SET search_path = public,"$user"',
+            "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
+            "SET SESSION TIMEZONE TO 'Europe/Berlin'",
+            "SET ROLE NONE",
+        ]:
+            connection.execute(statement)
+        assert connection.execute("show timezone;").fetchone() == ("Europe/Berlin",)
 
 
 def test_every_table_can_be_read_and_has_the_columns_of_postgresql(ours, postgres):
@@ -70,7 +118,21 @@ def test_every_table_can_be_read_and_has_the_columns_of_postgresql(ours, postgre
     [
         ("SELECT (SELECT relname FROM pg_class)", "21000"),
         ("SELECT relname, count(*) FROM pg_class", "42803"),
+        ("SELECT relname, length(relname) FROM pg_class GROUP BY length(relname)", "42803"),
+        ("SELECT array_agg(DISTINCT relkind ORDER BY relname) FROM pg_class", "42P10"),
         ("SELECT oid FROM pg_class, pg_type", "42702"),
+        ("SELECT relname AS a, relkind AS a FROM pg_class ORDER BY a", "42702"),
+        ("SELECT has_table_privilege('events', 'usage')", "22023"),
+        ("SELECT has_column_privilege('events', 'nothing', 'select')", "42703"),
+        ("SELECT substring(relname, '2') FROM pg_class", "0A000"),
+        ("SELECT 'É' ILIKE 'é' FROM pg_am", "0A000"),
+        (r"SELECT 'é' ~ '\w' FROM pg_am", "0A000"),
+        ("SELECT amname ~ '[a&&b]' FROM pg_am", "0A000"),
+        ('SELECT 65::"char" FROM pg_am', "0A000"),
+        ("SELECT 16777217::float4 FROM pg_am", "22003"),
+        ("SELECT array_to_string(ARRAY[true], ',') FROM pg_am", "42883"),
+        ("SELECT set_config('application_name', NULL, false)", "0A000"),
+        ("SELECT to_regtype('varchar(3)')", "0A000"),
         ("SELECT 'nothing'::regclass", "42P01"),
         ("SELECT * FROM pg_catalog.nothing", "42P01"),
         ("SELECT 2147483647 + relnatts FROM pg_class", "22003"),

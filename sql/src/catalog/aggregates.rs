@@ -11,6 +11,7 @@ use super::scope::{Computed, Row, Scalar, Scope};
 use super::types::{array_of, element_of, is_integer};
 use super::value::Value;
 use super::{Result, unsupported};
+use crate::engine::Error;
 
 /// Computes an aggregate from the arguments for each row. Except for `count`, there is at least one.
 type Fold = fn(Vec<Row>) -> Value;
@@ -40,6 +41,13 @@ impl Scope<'_> {
             [FunctionArgumentClause::OrderBy(items)] => items,
             _ => return Err(unsupported(list)),
         };
+
+        let is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
+        if is_distinct && order_by.iter().any(|item| !arguments.contains(&&item.expr)) {
+            let message =
+                "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
+            return Err(Error::new("42P10", message));
+        }
 
         // The columns in an aggregate need not be grouped, so they are not recorded as used.
         self.has_aggregates.set(false);
@@ -71,7 +79,6 @@ impl Scope<'_> {
         let (ty, fold) = self.fold(name, &mut inputs[..arguments.len()])?;
         let is_count = name == "count";
         let skips_nulls = name != "array_agg" && !is_count_of_rows;
-        let is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
         Ok(Scalar::new(ty, move |frame| {
             let mut rows = Vec::new();
             for row in frame.group {

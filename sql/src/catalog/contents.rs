@@ -265,7 +265,7 @@ fn add_index_rows(rows: &mut Builder<'_>, class: &Class, index: &Index) {
                 indclass: for_each_key(DEFAULT_OPERATOR_CLASS), indoption: for_each_key(0));
         }
         "pg_indexes" => {
-            row!(rows, schemaname: schema, tablename: table, indexname: name, indexdef: class.index_definition())
+            row!(rows, schemaname: schema, tablename: table, indexname: name, indexdef: class.index_definition(false))
         }
         _ if !index.is_primary => {}
         "pg_constraint" => {

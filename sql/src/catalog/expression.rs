@@ -2,8 +2,8 @@
 
 use postgres_types::Type;
 use sqlparser::ast::{
-    AccessExpr, BinaryOperator, CaseWhen, CastKind, Expr, Query, Subscript, TrimWhereField,
-    UnaryOperator, Value as Literal,
+    AccessExpr, BinaryOperator, CaseWhen, CastKind, DataType, Expr, Query, Subscript,
+    TrimWhereField, UnaryOperator, Value as Literal,
 };
 
 use super::names::{normalize, parts};
@@ -49,7 +49,14 @@ impl Scope<'_> {
                 data_type,
                 array: false,
                 format: None,
-            } => Ok(self.cast(self.scalar(expr)?, &type_by_name(&data_type.to_string())?)),
+            } => {
+                let ty = match data_type {
+                    // Clients compare `'f'::char` with columns of the type `"char"`. Both hold one character.
+                    DataType::Char(None) => Type::CHAR,
+                    _ => type_by_name(&data_type.to_string())?,
+                };
+                Ok(self.cast(self.scalar(expr)?, &ty))
+            }
             Expr::TypedString(typed) => Ok(self.cast(
                 self.literal(&typed.value.value)?,
                 &type_by_name(&typed.data_type.to_string())?,

@@ -45,7 +45,7 @@ struct Step {
 }
 
 /// An expression, and the fields that it refers to.
-type Tracked = (Scalar, BTreeSet<usize>);
+pub(super) type Tracked = (Scalar, BTreeSet<usize>);
 
 impl Scope<'_> {
     /// Adds the fields of the tables to this scope.

@@ -6,6 +6,7 @@ use sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgum
 use super::aggregates::is_aggregate;
 use super::names::{parse_identifiers, parts, quote_identifier};
 use super::objects::{Class, DATABASE, is_system_schema};
+use super::privileges;
 use super::scope::{Computed, Scalar, Scope};
 use super::types::{self, element_of};
 use super::value::Value;
@@ -13,10 +14,10 @@ use super::{Assignment, Catalog, Result, unsupported};
 use crate::engine::Error;
 
 /// The body of a function. No argument is NULL.
-type Body = fn(&Catalog, &[Value]) -> Result<Value>;
+pub(super) type Body = fn(&Catalog, &[Value]) -> Result<Value>;
 
 /// The types of the parameters, how many of them are required, the type of the result, and the body.
-type Signature = (Vec<Type>, usize, Type, Body);
+pub(super) type Signature = (Vec<Type>, usize, Type, Body);
 
 /// Returns true for a function that the engine does not have.
 pub(super) fn is_catalog_only(name: &str) -> bool {
@@ -124,13 +125,29 @@ impl Scope<'_> {
                     vec![modifier.clone(), Scalar::constant(Type::INT4, -1)],
                 )?;
             }
+            // The second argument would be a regular expression.
+            ("substr" | "substring", [_, start, ..]) if start.ty == Type::UNKNOWN => {
+                return Err(unsupported("substring with a pattern"));
+            }
+            // NULL would reset the variable.
+            ("set_config", [_, value, _]) => {
+                let value = self.coerce(value.clone(), &Type::TEXT)?;
+                arguments[1] = Scalar::new(Type::TEXT, move |frame| match frame.value(&value)? {
+                    Value::Null => Err(unsupported("set_config with NULL")),
+                    value => Ok(value),
+                });
+            }
+            // A cast spells a Boolean differently than this function does.
+            ("array_to_string", [array, _]) if array.ty == Type::BOOL_ARRAY => {
+                return Err(no_such_function(name));
+            }
             ("array_to_string", [array, _]) if element_of(&array.ty).is_some() => {
                 arguments[0] = self.cast(array.clone(), &Type::TEXT_ARRAY);
             }
             _ => {}
         }
 
-        let signature = privilege_function(name, arguments.len())
+        let signature = privileges::function(name, arguments.len())
             .or_else(|| catalog_function(name))
             .or_else(|| general_function(name));
         let (parameters, required, result, body) =
@@ -159,32 +176,6 @@ fn no_such_function(name: &str) -> Error {
         "42883",
         format!("function {name:.100} with these arguments does not exist in catalog queries"),
     )
-}
-
-/// The caller may read all that the catalog lists, and do nothing else.
-fn privilege_function(name: &str, argument_count: usize) -> Option<Signature> {
-    let object = match name {
-        "has_table_privilege" | "has_any_column_privilege" => vec![Type::REGCLASS],
-        "has_column_privilege" => vec![Type::REGCLASS, Type::ANY],
-        "has_schema_privilege" => vec![Type::REGNAMESPACE],
-        "has_database_privilege" => vec![Type::ANY],
-        _ => return None,
-    };
-    // The first argument may name a role. There are no roles but the caller and the owner.
-    let role = if argument_count > object.len() + 1 {
-        vec![Type::REGROLE]
-    } else {
-        Vec::new()
-    };
-    let parameters = [role, object, vec![Type::TEXT]].concat();
-    let required = parameters.len();
-    Some((parameters, required, Type::BOOL, |_, values| {
-        let wanted = values[values.len() - 1].text().to_ascii_lowercase();
-        Ok(wanted
-            .split(',')
-            .any(|privilege| matches!(privilege.trim(), "select" | "usage" | "connect"))
-            .into())
-    }))
 }
 
 /// The functions that describe objects and the session.
@@ -246,26 +237,28 @@ fn catalog_function(name: &str) -> Option<Signature> {
         }),
         "format_type" => (vec![OID, INT], 2, TEXT, |catalog, values| {
             match values[1].int() {
+                _ if values[0].int() != 0 && !is_type(&values[0]) => Ok("???".into()),
                 ..0 => Ok(catalog.object_name(values[0].int(), &Type::REGTYPE).into()),
                 _ => Err(unsupported("a type modifier")),
             }
         }),
         "to_regclass" => (vec![TEXT], 1, Type::REGCLASS, |catalog, values| {
-            Ok(catalog
-                .object_oid(values[0].text(), &Type::REGCLASS)
-                .ok()
-                .into())
+            null_if_missing(catalog.object_oid(values[0].text(), &Type::REGCLASS))
         }),
         "to_regtype" => (vec![TEXT], 1, Type::REGTYPE, |catalog, values| {
-            Ok(catalog
-                .object_oid(values[0].text(), &Type::REGTYPE)
-                .ok()
-                .into())
+            null_if_missing(catalog.object_oid(values[0].text(), &Type::REGTYPE))
         }),
         "pg_table_is_visible" => (vec![OID], 1, BOOL, |catalog, values| {
             Ok(catalog.class(values[0].int()).map(Class::is_visible).into())
         }),
-        "pg_type_is_visible" | "pg_function_is_visible" | "pg_collation_is_visible" => {
+        "pg_type_is_visible" => (vec![OID], 1, BOOL, |_, values| {
+            Ok(if is_type(&values[0]) {
+                true.into()
+            } else {
+                Value::Null
+            })
+        }),
+        "pg_function_is_visible" | "pg_collation_is_visible" => {
             (vec![OID], 1, BOOL, |_, _| Ok(true.into()))
         }
         "pg_relation_is_publishable" => (vec![Type::REGCLASS], 1, BOOL, |_, _| Ok(false.into())),
@@ -300,6 +293,7 @@ fn catalog_function(name: &str) -> Option<Signature> {
         | "pg_get_partkeydef"
         | "pg_get_statisticsobjdef_columns"
         | "pg_get_function_result"
+        | "pg_get_function_sqlbody"
         | "pg_get_function_arguments"
         | "pg_get_function_identity_arguments" => (vec![OID, BOOL], 1, TEXT, null),
         "pg_table_size"
@@ -405,6 +399,18 @@ fn general_function(name: &str) -> Option<Signature> {
     Some(signature)
 }
 
+fn is_type(oid: &Value) -> bool {
+    u32::try_from(oid.int()).is_ok_and(|oid| Type::from_oid(oid).is_some())
+}
+
+/// Returns NULL if no object has a name. A name that cannot be parsed is still an error.
+fn null_if_missing(oid: Result<i64>) -> Result<Value> {
+    match oid {
+        Err(error) if matches!(error.code, "42P01" | "42704") => Ok(Value::Null),
+        oid => oid.map(Value::Int),
+    }
+}
+
 fn set_config(catalog: &Catalog, values: &[Value]) -> Result<Value> {
     let name = values[0].text().to_owned();
     let value = values[1].text().to_owned();
@@ -428,7 +434,10 @@ fn index_definition(catalog: &Catalog, values: &[Value]) -> Result<Value> {
         return Ok(Value::Null);
     };
     Ok(match values.get(1).map_or(0, Value::int) {
-        0 => index.index_definition().into(),
+        0 => {
+            let is_pretty = values.get(2).is_some_and(Value::is_true);
+            index.index_definition(is_pretty).into()
+        }
         number => {
             let column = usize::try_from(number - 1)
                 .ok()

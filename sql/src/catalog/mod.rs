@@ -15,6 +15,7 @@ mod functions;
 mod names;
 mod objects;
 mod operators;
+mod privileges;
 mod query;
 mod scope;
 mod select;

@@ -175,15 +175,21 @@ impl Class {
         names.join(", ")
     }
 
-    /// Returns the statement that would create this index in PostgreSQL.
-    pub(super) fn index_definition(&self) -> Option<String> {
+    /// Returns the statement that would create this index in PostgreSQL. Its pretty form omits the
+    /// schema `public`.
+    pub(super) fn index_definition(&self, is_pretty: bool) -> Option<String> {
         let index = self.index.as_ref()?;
         let unique = if index.is_primary { "UNIQUE " } else { "" };
         let name = quote_identifier(&self.name);
         let table = quote_identifier(&index.table_name);
+        let qualifier =
+            if is_pretty && self.schema == "public" && !is_in_pg_catalog(&index.table_name) {
+                String::new()
+            } else {
+                format!("{}.", self.schema)
+            };
         Some(format!(
-            "CREATE {unique}INDEX {name} ON {}.{table} USING btree ({})",
-            self.schema,
+            "CREATE {unique}INDEX {name} ON {qualifier}{table} USING btree ({})",
             self.column_list()
         ))
     }

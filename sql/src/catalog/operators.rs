@@ -171,6 +171,12 @@ fn pattern_match(symbol: &str, sides: Vec<Scalar>) -> Scalar {
     // The pattern is nearly always the same for all rows.
     let latest = RefCell::new(None::<(Value, Regex)>);
     Scalar::strict(Type::BOOL, sides, move |_, sides| {
+        // In the collation `C`, only the letters of ASCII have a case or belong to a class such as `\w`.
+        let has_classes = ignores_case || (!is_like && sides[1].text().contains('\\'));
+        if has_classes && !sides.iter().all(|side| side.text().is_ascii()) {
+            return Err(unsupported("this pattern with characters outside of ASCII"));
+        }
+
         let (pattern, regex) = match latest.take() {
             Some((pattern, regex)) if pattern == sides[1] => (pattern, regex),
             _ => {
@@ -195,11 +201,33 @@ fn pattern_match(symbol: &str, sides: Vec<Scalar>) -> Scalar {
     })
 }
 
-/// Rejects the escapes that mean something else in PostgreSQL, such as `\b`.
+/// Rejects the syntax that means something else in PostgreSQL: escapes such as `\b`, options, and
+/// operations on the sets in brackets.
 fn portable_regex(pattern: &str) -> Result<String> {
-    let is_different = |escaped: &str| escaped.starts_with(['b', 'B', '<', '>']);
-    if pattern.split('\\').skip(1).any(is_different) {
-        return Err(unsupported(format!("the regular expression {pattern}")));
+    let mut is_in_brackets = false;
+    let mut characters = pattern.chars();
+    while let Some(character) = characters.next() {
+        let rest = characters.as_str();
+        let is_portable = match character {
+            '\\' => characters.next().is_some_and(|escaped| {
+                "dswDSW".contains(escaped)
+                    || (escaped.is_ascii_punctuation() && !"<>".contains(escaped))
+            }),
+            '[' => {
+                !std::mem::replace(&mut is_in_brackets, true)
+                    && !rest.trim_start_matches('^').starts_with(']')
+            }
+            ']' => {
+                is_in_brackets = false;
+                true
+            }
+            '&' | '-' | '~' if is_in_brackets => !rest.starts_with(character),
+            '(' if !is_in_brackets => !rest.starts_with('?') || rest.starts_with("?:"),
+            _ => true,
+        };
+        if !is_portable {
+            return Err(unsupported(format!("the regular expression {pattern}")));
+        }
     }
     Ok(pattern.to_owned())
 }

@@ -239,9 +239,17 @@ pub(super) fn renamed(mut relation: Relation, alias: &TableAlias) -> Result<Rela
 /// Returns the index of the result column that `ORDER BY` or `GROUP BY` refers to by number or name.
 pub(super) fn result_column(expr: &Expr, columns: &[Column]) -> Result<Option<usize>> {
     match expr {
-        Expr::Identifier(name) => Ok(columns
-            .iter()
-            .position(|column| column.name == normalize(name))),
+        Expr::Identifier(name) => {
+            let name = normalize(name);
+            let mut indexes = (0..columns.len()).filter(|index| columns[*index].name == name);
+            match (indexes.next(), indexes.next()) {
+                (index, None) => Ok(index),
+                _ => Err(Error::new(
+                    "42702",
+                    format!("column reference \"{name}\" is ambiguous"),
+                )),
+            }
+        }
         Expr::Value(literal) => match &literal.value {
             Literal::Number(number, _) => match number.parse::<usize>() {
                 Ok(number) if (1..=columns.len()).contains(&number) => Ok(Some(number - 1)),

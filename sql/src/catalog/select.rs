@@ -9,7 +9,7 @@ use sqlparser::ast::{
     SelectItemQualifiedWildcardKind, SetExpr,
 };
 
-use super::from::Joins;
+use super::from::{Joins, Tracked};
 use super::names::{normalize, parts};
 use super::query::{SortOrder, remove_duplicates, result_column};
 use super::scope::{Computed, Frame, Relation, Row, Scalar, Scope};
@@ -24,6 +24,8 @@ struct Outputs<'a> {
     scalars: Vec<Scalar>,
     /// The expression of each column, unless it comes from `*`.
     sources: Vec<Option<&'a Expr>>,
+    /// The fields that each of these expressions uses outside of aggregates.
+    uses: Vec<BTreeSet<usize>>,
 }
 
 struct Plan {
@@ -109,26 +111,31 @@ impl Scope<'_> {
 
     fn select_list<'e>(&self, items: &'e [SelectItem]) -> Result<Outputs<'e>> {
         let mut outputs = Outputs::default();
-        let mut add = |name: String, scalar: Scalar, source| {
+        let mut add = |name: String, (scalar, used): Tracked, source| {
             outputs.columns.push(Column {
                 name,
                 ty: scalar.ty.clone(),
             });
             outputs.scalars.push(scalar);
             outputs.sources.push(source);
+            outputs.uses.push(used);
         };
         for item in items {
             let table = match item {
                 SelectItem::UnnamedExpr(expr) => {
                     add(
                         column_name(expr).unwrap_or_else(|| "?column?".to_owned()),
-                        self.scalar(expr)?,
+                        self.tracking(|| self.scalar(expr))?,
                         Some(expr),
                     );
                     continue;
                 }
                 SelectItem::ExprWithAlias { expr, alias } => {
-                    add(normalize(alias), self.scalar(expr)?, Some(expr));
+                    add(
+                        normalize(alias),
+                        self.tracking(|| self.scalar(expr))?,
+                        Some(expr),
+                    );
                     continue;
                 }
                 SelectItem::Wildcard(_) if !self.fields.iter().any(|field| field.is_merged) => None,
@@ -154,7 +161,7 @@ impl Scope<'_> {
             for index in indexes {
                 add(
                     self.fields[index].column.name.clone(),
-                    self.field(index, 0),
+                    self.tracking(|| Ok(self.field(index, 0)))?,
                     None,
                 );
             }
@@ -166,6 +173,7 @@ impl Scope<'_> {
     /// aggregates.
     fn group_keys(&self, group_by: &[Expr], outputs: &Outputs<'_>) -> Result<Vec<Scalar>> {
         let mut keys = Vec::new();
+        let mut key_sources = Vec::new();
         let mut grouped = BTreeSet::new();
         for expr in group_by {
             // Unlike in ORDER BY, an input column takes precedence over a result column.
@@ -185,9 +193,20 @@ impl Scope<'_> {
                 ));
             }
             keys.push(key);
-            grouped.extend(used);
+            key_sources.push(Some(expr));
+            if is_column {
+                grouped.extend(used);
+            }
         }
-        match self.used.borrow().difference(&grouped).next() {
+
+        // A key such as `length(name)` determines its own value, but not that of `name`.
+        let mut needed = self.used.take();
+        for (source, used) in outputs.sources.iter().zip(&outputs.uses) {
+            if !key_sources.contains(source) {
+                needed.extend(used);
+            }
+        }
+        match needed.difference(&grouped).next() {
             None => Ok(keys),
             Some(index) => {
                 let name = &self.fields[*index].column.name;
@@ -228,6 +247,19 @@ fn plain_group_by(select: &Select) -> Result<&[Expr]> {
 
 /// Returns the name that PostgreSQL gives to a result column without an alias.
 fn column_name(expr: &Expr) -> Option<String> {
+    inherited_name(expr).or_else(|| match expr {
+        Expr::Nested(expr) | Expr::Collate { expr, .. } => column_name(expr),
+        Expr::Cast { data_type, .. } => {
+            let ty = types::type_by_name(&data_type.to_string()).ok()?;
+            Some(ty.name().trim_start_matches('_').to_owned())
+        }
+        Expr::Case { .. } => Some("case".to_owned()),
+        _ => None,
+    })
+}
+
+/// Returns the name of an expression, if a cast or a `CASE` around it would keep that name.
+fn inherited_name(expr: &Expr) -> Option<String> {
     match expr {
         Expr::Identifier(name) => Some(normalize(name)),
         Expr::CompoundIdentifier(names) => names.last().map(normalize),
@@ -236,29 +268,18 @@ fn column_name(expr: &Expr) -> Option<String> {
                 AccessExpr::Dot(field) => Some(field),
                 AccessExpr::Subscript(_) => None,
             });
-            column_name(field.unwrap_or(root))
+            inherited_name(field.unwrap_or(root))
         }
         Expr::Function(call) => parts(&call.name).pop(),
-        Expr::Nested(expr) | Expr::Collate { expr, .. } => column_name(expr),
-        Expr::Cast {
-            expr, data_type, ..
-        } => {
-            let type_name = || {
-                types::type_by_name(&data_type.to_string())
-                    .ok()
-                    .map(|ty| ty.name().trim_start_matches('_').to_owned())
-            };
-            column_name(expr)
-                .filter(|name| name != "case")
-                .or_else(type_name)
+        Expr::Substring {
+            shorthand: true, ..
+        } => Some("substr".to_owned()),
+        Expr::Substring { .. } => Some("substring".to_owned()),
+        Expr::Trim { .. } => Some("btrim".to_owned()),
+        Expr::Nested(expr) | Expr::Collate { expr, .. } | Expr::Cast { expr, .. } => {
+            inherited_name(expr)
         }
-        Expr::Case { else_result, .. } => {
-            let name = else_result
-                .as_deref()
-                .filter(|result| !matches!(result, Expr::Cast { .. }))
-                .and_then(column_name);
-            Some(name.unwrap_or_else(|| "case".to_owned()))
-        }
+        Expr::Case { else_result, .. } => inherited_name(else_result.as_deref()?),
         Expr::Exists { negated: false, .. } => Some("exists".to_owned()),
         Expr::Array(_) => Some("array".to_owned()),
         Expr::Subquery(query) => match &*query.body {

@@ -64,6 +64,7 @@ const SQL_NAMES: &[(&str, Type)] = &[
     ("decimal", Type::NUMERIC),
     ("\"char\"", Type::CHAR),
     ("character", Type::BPCHAR),
+    ("char", Type::BPCHAR),
     ("character varying", Type::VARCHAR),
     ("time without time zone", Type::TIME),
     ("timestamp without time zone", Type::TIMESTAMP),
@@ -108,7 +109,12 @@ pub(crate) fn type_by_name(text: &str) -> Result<Type> {
         )));
     }
     let lower = text.to_ascii_lowercase();
-    let name = lower.strip_prefix("pg_catalog.").unwrap_or(&lower);
+    let name = match lower.strip_prefix("pg_catalog.") {
+        // Only the keyword `char` means `character`.
+        Some("char") => "\"char\"",
+        Some(name) => name,
+        None => &lower,
+    };
     let sql_type = SQL_NAMES
         .iter()
         .find(|(candidate, _)| *candidate == name)

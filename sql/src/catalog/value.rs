@@ -157,7 +157,9 @@ impl Catalog {
             _ if value.is_null() || from == to => Ok(value),
             (Value::Text(text), ..) if is_string(from) => self.parse(text, to),
             (Value::Bool(value), ..) if is_string(to) => self.parse(&value.to_string(), to),
-            _ if is_string(to) => self.parse(&self.text_of(&value, from).unwrap_or_default(), to),
+            _ if is_string(to) && *to != Type::CHAR => {
+                self.parse(&self.text_of(&value, from).unwrap_or_default(), to)
+            }
             (Value::Bool(value), ..) if *to == Type::INT4 => Ok(Value::Int((*value).into())),
             (Value::Int(number), ..) if is_number(to) => checked(Some(*number), to),
             (Value::Array { items, first_index }, Some(from), Some(to)) => {
@@ -186,6 +188,7 @@ impl Catalog {
             )
         };
         match (ty, element_of(ty)) {
+            (&Type::CHAR, _) if !text.is_ascii() => Err(unsupported("a \"char\" outside of ASCII")),
             (&Type::CHAR, _) => Ok(text.chars().take(1).collect::<String>().into()),
             _ if is_string(ty) => Ok(text.into()),
             (&Type::BOOL, _) => match text.trim().to_ascii_lowercase().as_str() {
@@ -215,6 +218,8 @@ pub(super) fn checked(number: Option<i64>, ty: &Type) -> Result<Value> {
     let fits = |number: &i64| match *ty {
         Type::INT2 => i16::try_from(*number).is_ok(),
         Type::INT4 => i32::try_from(*number).is_ok(),
+        // A larger one would have to be rounded.
+        Type::FLOAT4 => number.unsigned_abs() <= 1 << f32::MANTISSA_DIGITS,
         _ if is_oid(ty) => u32::try_from(*number).is_ok(),
         _ => true,
     };
