@@ -23,6 +23,24 @@ def pytest_collection_modifyitems(config, items):
         items[:] = [item for item in items if not item.get_closest_marker("long")]
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport():
+    return fail_if_skipped((yield))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report():
+    return fail_if_skipped((yield))
+
+
+def fail_if_skipped(report):
+    """In CI, a test that cannot run is a failure."""
+    if report.skipped and os.environ.get("TEST_NO_SKIP"):
+        report.outcome = "failed"
+        report.longrepr = f"skipped although TEST_NO_SKIP is set: {report.longrepr}"
+    return report
+
+
 @pytest.fixture(scope="session")
 def cluster():
     """Three nodes with TLS and accounts, shared by all tests. Restart a node that you kill."""

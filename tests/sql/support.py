@@ -24,13 +24,23 @@ FULL = bool(os.environ.get("FULL"))
 TIMEOUT = 120
 
 
-def wait_until(condition, what):
+def wait_until(condition, what, timeout=TIMEOUT):
     """Polls until the condition returns a true value, and returns that value."""
-    deadline = time.monotonic() + TIMEOUT
+    deadline = time.monotonic() + timeout
     while not (value := condition()):
         assert time.monotonic() < deadline, f"timed out waiting until {what}"
         time.sleep(0.05)
     return value
+
+
+def wait_until_computing(pid):
+    """Waits until a session has used more processor time than anything but a long statement needs."""
+
+    def ticks():
+        return int(Path(f"/proc/{pid}/stat").read_text().rsplit(") ", 1)[1].split()[11])
+
+    enough = ticks() + os.sysconf("SC_CLK_TCK") // 4
+    wait_until(lambda: ticks() > enough, "the statement runs")
 
 
 class Deployment:
@@ -138,6 +148,10 @@ class SqlServer:
     def kill(self):
         self.process.kill()
         self.process.wait()
+
+    def session_pids(self):
+        """Returns the process ids of all sessions that have started so far."""
+        return [int(pid) for pid in re.findall(r"session started pid=(\d+)", self.log.read_text())]
 
     def uri(self, user="admin", password=ADMIN_PASSWORD):
         """Returns a connection string for libpq."""

@@ -1,7 +1,6 @@
 """`annals sql` and `POST /api/sql`: the rows of psql, the caller's permissions, limits and cancellation."""
 
 import base64
-import contextlib
 import json
 import signal
 import ssl
@@ -12,7 +11,7 @@ import urllib.request
 import launcher
 import pytest
 from launcher import ADMIN_PASSWORD, HOST
-from support import SERVER, TIMEOUT, Deployment, wait_until
+from support import SERVER, TIMEOUT, Deployment, wait_until, wait_until_computing
 
 ANN = ("ann", "a-long-password")
 ADMIN = ("admin", ADMIN_PASSWORD)
@@ -48,7 +47,7 @@ def annals_sql(site, *arguments, login=ADMIN, stdin=""):
     )
 
 
-def post(site, statement, query="", login=ADMIN, content_type="application/json", timeout=TIMEOUT):
+def post(site, statement, query="", login=ADMIN, content_type="application/json"):
     """Returns the status and the body of the response."""
     headers = {"content-type": content_type}
     if login:
@@ -57,7 +56,7 @@ def post(site, statement, query="", login=ADMIN, content_type="application/json"
     request = urllib.request.Request(f"https://{site.nodes[0].address}/api/sql?{query}", body, headers)
     context = ssl.create_default_context(cafile=site.ca_file)
     try:
-        with urllib.request.urlopen(request, context=context, timeout=timeout) as response:
+        with urllib.request.urlopen(request, context=context, timeout=TIMEOUT) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
@@ -67,10 +66,6 @@ def result(site, statement, **options):
     status, body = post(site, statement, **options)
     assert status == 200, body
     return json.loads(body)
-
-
-def wait_for_sessions(site, count):
-    wait_until(lambda: site.sql.metric("annals_sql_sessions") == count, f"there are {count} sessions")
 
 
 @pytest.mark.parametrize(
@@ -149,19 +144,22 @@ def test_the_api_says_when_it_cuts_a_result(site):
     assert (len(answer["rows"]), answer["truncated"]) == (2, True)
 
 
-def test_a_statement_ends_when_nobody_waits_for_it(site):
-    wait_for_sessions(site, 0)
-    with subprocess.Popen(command(site, ENDLESS), stderr=subprocess.PIPE, env=launcher.clean_environment()) as running:
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            running.wait(2)
-        wait_for_sessions(site, 1)
+@pytest.mark.parametrize("client", ["annals", "--http1.1", "--http2"])
+def test_a_statement_ends_when_nobody_waits_for_it(site, client):
+    arguments = command(site, ENDLESS)
+    if client != "annals":
+        arguments = ["curl", client, "--noproxy", "*", "--cacert", site.ca_file, "--user", ":".join(ADMIN)]
+        arguments += ["--json", json.dumps({"statement": ENDLESS}), f"https://{site.nodes[0].address}/api/sql"]
+
+    earlier = len(site.sql.session_pids())
+    with subprocess.Popen(arguments, stderr=subprocess.PIPE, env=launcher.clean_environment()) as running:
+        (pid,) = wait_until(lambda: site.sql.session_pids()[earlier:], "the session has started")
+        wait_until_computing(pid)
         running.send_signal(signal.SIGINT)
         assert running.wait(TIMEOUT) != 0
-    wait_for_sessions(site, 0)
 
-    with pytest.raises(TimeoutError):
-        post(site, ENDLESS, timeout=2)
-    wait_for_sessions(site, 0)
+    # TCP alone reports the closed connection after more than a minute, which must not be the cause.
+    wait_until(lambda: site.sql.metric("annals_sql_sessions") == 0, "the session has ended", timeout=50)
 
 
 def test_the_certificate_and_the_cluster_of_annals_sql_are_verified(site, single, single_sql):

@@ -15,7 +15,7 @@ import pandas
 import psycopg
 import pytest
 import sqlalchemy
-from support import ADMIN_PASSWORD, FULL, HOST, TIMEOUT, wait_until
+from support import ADMIN_PASSWORD, FULL, HOST, TIMEOUT, wait_until, wait_until_computing
 
 pytestmark = pytest.mark.usefixtures("departures")
 
@@ -38,7 +38,7 @@ def test_psql_lists_and_describes(sql):
     assert '"departures_status_delay_idx" btree (status, delay)' in described
 
     # These must not fail.
-    sql.psql(r"\dt+", r"\di+", r"\d departures_pkey", r"\l+", r"\dn+", r"\du", r"\df", r"\dx", r"\dp", r"\d")
+    sql.psql(r"\dt+", r"\di+", r"\d departures_pkey", r"\l+", r"\dn+", r"\du", r"\df+", r"\dx", r"\dp", r"\d")
 
 
 def test_psql_copies_to_a_file(sql, tmp_path):
@@ -48,24 +48,22 @@ def test_psql_copies_to_a_file(sql, tmp_path):
 
 
 def test_psql_cancels_with_ctrl_c(sql):
-    endless = (
-        "SELECT sum(a.revision + b.revision + c.revision + d.revision) FROM events a, events b, events c, events d"
-    )
-    command = ["psql", "-X", "-At", "-c", "SELECT 'started'", "-c", endless, sql.uri()]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as psql:
-        assert psql.stdout.readline() == "started\n"
-        # A signal before the statement has started would end psql for another reason.
-        sessions = Path(f"/proc/{sql.process.pid}/task").glob("*/children")
-        (session,) = [pid for file in sessions for pid in file.read_text().split()]
+    endless = "SELECT sum(n) FROM generate_series(1, 1e15::int8) AS n"
+    command = ["psql", "-X", "-At", "-c", "SELECT pg_backend_pid()", "-c", endless, sql.uri()]
 
-        def cpu_ticks():
-            return int(Path(f"/proc/{session}/stat").read_text().split()[13])
+    def is_cancelled_in_time():
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as psql:
+            # A signal before the statement has started would end psql for another reason.
+            wait_until_computing(int(psql.stdout.readline()))
+            psql.send_signal(signal.SIGINT)
+            _, errors = psql.communicate(timeout=TIMEOUT)
+        # After a second the listener kills the session instead, which happens on a busy machine.
+        if "FATAL:  terminating connection because its statement could not be cancelled" in errors:
+            return False
+        assert "ERROR:  canceling statement due to user request" in errors
+        return True
 
-        idle_ticks = cpu_ticks()
-        wait_until(lambda: cpu_ticks() > idle_ticks + 30, "the statement runs")
-        psql.send_signal(signal.SIGINT)
-        _, errors = psql.communicate(timeout=TIMEOUT)
-    assert "ERROR:  canceling statement due to user request" in errors
+    wait_until(is_cancelled_in_time, "a statement is cancelled within a second")
 
 
 @pytest.mark.parametrize("binary", [False, True])

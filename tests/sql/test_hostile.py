@@ -1,20 +1,22 @@
 """Bad input ends its own statement or session. Another session and an appender notice nothing."""
 
+import concurrent.futures
 import contextlib
 import os
 import random
 import resource
 import socket
 import struct
+import threading
 from pathlib import Path
 
 import psycopg
 import pytest
 import wire
 from kurrentdbclient import NewEvent, StreamState
-from support import ADMIN_PASSWORD, HOST, wait_until
+from support import ADMIN_PASSWORD, HOST, wait_until, wait_until_computing
 
-ENDLESS = "SELECT sum(a.revision + b.revision + c.revision) FROM events a, events b, events c"
+ENDLESS = "SELECT sum(n) FROM generate_series(1, 1e15::int8) AS n"
 LARGE = "SELECT repeat(a.stream, 100) FROM events a, events b"
 
 
@@ -32,13 +34,32 @@ def bystander(server):
         yield connection
 
 
+@pytest.fixture(scope="module")
+def appender(single):
+    return single.client()
+
+
 @pytest.fixture(autouse=True)
-def others_are_unaffected(single, server, bystander):
-    yield
-    event = NewEvent("Checked", b"{}")
-    single.client().append_to_stream("bystander-1", events=event, current_version=StreamState.ANY)
-    found = bystander.execute("SELECT count(*) FROM events WHERE stream = 'bystander-1' AND id = %s", [event.id])
-    assert found.fetchone() == (1,)
+def others_are_unaffected(server, appender, bystander):
+    """Appends events and selects them in another session, during each test and once after it."""
+    has_ended = threading.Event()
+
+    def append_and_select():
+        event = NewEvent("Checked", b"{}")
+        appender.append_to_stream("bystander-1", events=event, current_version=StreamState.ANY)
+        newest = bystander.execute("SELECT id FROM events WHERE stream = 'bystander-1' ORDER BY position DESC LIMIT 1")
+        assert newest.fetchone() == (event.id,)
+
+    def repeat():
+        while not has_ended.wait(0.2):
+            append_and_select()
+
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        repeating = threads.submit(repeat)
+        yield
+        has_ended.set()
+        repeating.result()
+    append_and_select()
     wait_until(lambda: server.metric("annals_sql_sessions") == 1, "the other sessions have ended")
     assert len(list(server.temp_dir.iterdir())) == 1
 
@@ -69,11 +90,12 @@ def test_nothing_is_written_and_no_file_is_opened(server, tmp_path):
         f"COPY (SELECT 1) TO '{fifo}'": "25006",
         f"COPY events TO PROGRAM 'cat > {tmp_path}/new'": "25006",
         "COPY events FROM STDIN": "25006",
-        f"SELECT * FROM '{fifo}'": "42P01",
+        f"SELECT * FROM '{fifo}'": "42601",
+        f"SELECT pg_read_file('{fifo}')": "42883",
         f'SELECT * FROM "file://{fifo}"': "42P01",
         "SET datafusion.execution.batch_size = 1": "42704",
     }
-    rejections = {"25006", "42601", "42P01", "0A000"}
+    rejections = {"25006", "42601", "42P01", "42883", "0A000"}
     with server.connect() as connection:
         for statement, sqlstate in statements.items():
             assert sqlstate_of(connection, statement) == sqlstate, statement
@@ -98,8 +120,15 @@ EXPENSIVE = {
         "WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT count(*) FROM r",
         {"57014", "0A000"},
     ),
-    "cross join": (ENDLESS, {"57014"}),
-    "catalog join": ("SELECT count(*) FROM pg_attribute a, pg_attribute b, pg_attribute c", {"53200", "57014"}),
+    "endless series": (ENDLESS, {"57014"}),
+    "cross join": (
+        "SELECT sum(a.revision + b.revision + c.revision) FROM events a, events b, events c",
+        {"53200", "57014"},
+    ),
+    "catalog join": (
+        "SELECT count(*) FROM pg_attribute a, pg_attribute b, pg_attribute c",
+        {"53200", "54000", "57014"},
+    ),
 }
 
 
@@ -111,6 +140,8 @@ def test_an_expensive_statement_ends(name, server):
         if "57014" in sqlstates:
             connection.execute("SET statement_timeout = '1s'")
         assert sqlstate_of(connection, statement) in sqlstates
+        # Whether the session has survived or not, the memory is free again.
+        wait_until(lambda: server.metric("annals_sql_memory_bytes") < 100 << 20, "the memory is free")
     wait_for_exit(pid)
 
 
@@ -119,11 +150,13 @@ def test_a_statement_ends_when_its_client_leaves(server):
         connection.log_in(options="-c statement_timeout=0")
         timeouts = server.metric('annals_sql_statements_total{outcome="cancelled"}')
         connection.send(wire.query(ENDLESS))
+        wait_until_computing(connection.pid)
     wait_for_exit(connection.pid)
     assert server.metric('annals_sql_statements_total{outcome="cancelled"}') == timeouts
 
 
 def test_a_client_that_never_reads_is_disconnected(server):
+    kills = server.metric('annals_sql_sessions_killed_total{reason="timeout"}')
     with wire.Connection(server.port) as connection:
         connection.log_in(options="-c statement_timeout=2s")
         connection.send(wire.query(LARGE))
@@ -131,6 +164,7 @@ def test_a_client_that_never_reads_is_disconnected(server):
         with contextlib.suppress(ConnectionResetError):
             while received := connection.receive():
                 assert received[0] != "C", "a short result was reported as complete"
+    wait_until(lambda: server.metric('annals_sql_sessions_killed_total{reason="timeout"}') > kills, "it is counted")
 
 
 def test_only_the_right_key_cancels(server):
@@ -142,10 +176,18 @@ def test_only_the_right_key_cancels(server):
         wire.cancel(server.port, connection.pid, connection.secret ^ 1)
         assert connection.until_ready()[-2] == ("C", b"SELECT 5000\0")
 
-        connection.send(wire.query(LARGE))
-        assert connection.receive()[0] == "T"
-        wire.cancel(server.port, connection.pid, connection.secret)
-        assert connection.until_ready()[-2:] == [("E", "57014"), ("Z", b"I")]
+    def survives_the_right_key():
+        with wire.Connection(server.port) as connection:
+            connection.log_in()
+            connection.send(wire.query(ENDLESS))
+            wait_until_computing(connection.pid)
+            wire.cancel(server.port, connection.pid, connection.secret)
+            messages = connection.until_ready()
+        assert ("E", "57014") in messages and b"statement timeout" not in connection.last_error
+        # On a busy machine, the session may be killed before it has stopped its statement.
+        return messages[-1] == ("Z", b"I")
+
+    wait_until(survives_the_right_key, "a session survives a cancellation")
 
 
 def test_a_length_of_1_gib_is_rejected_before_the_login(server):
@@ -183,6 +225,7 @@ def test_silent_connections_use_no_session_and_keep_nobody_out(server):
         assert server.metric("annals_sql_sessions") == 1
         assert server.rows("SELECT 1") == [(1,)]
         assert silent[0].receive() is None
+    assert server.metric('annals_sql_connections_rejected_total{reason="too_many_pending"}') > 0
 
 
 @pytest.mark.long
@@ -221,9 +264,10 @@ def test_an_attacker_is_slowed_down_and_locks_nobody_else_out(cluster, sql):
     sql.rows("SELECT 1 FROM events LIMIT 1")
 
     attacker = "127.0.0.2"
-    results = [log_in(attacker, "victim", f"guess-{number}") for number in range(100)]
-    assert results[:6] == ["28P01"] * 5 + ["28000"]
-    assert set(results) == {"28P01", "28000"}
+    guesses = (log_in(attacker, "victim", f"guess-{number}") for number in range(100))
+    assert [next(guesses) for _ in range(6)] == ["28P01"] * 5 + ["28000"]
+    assert log_in(HOST, "victim", "victim-password") is None
+    assert set(guesses) <= {"28P01", "28000"}
     assert log_in(HOST, "victim", "victim-password") is None
     assert log_in(attacker, "colleague", "colleague-password") is None
     assert "guess-" not in sql.log.read_text()

@@ -13,7 +13,7 @@ import psycopg
 import pytest
 import wire
 from kurrentdbclient import NewEvent, StreamState
-from support import HOST, SERVER, SQL_SERVER, TIMEOUT, Deployment, wait_until
+from support import HOST, SERVER, SQL_SERVER, TIMEOUT, Deployment, wait_until, wait_until_computing
 
 GUIDE = Path(__file__).parents[2] / "docs/guides/run-sql.md"
 
@@ -108,16 +108,16 @@ def test_a_session_can_lower_its_timeouts_but_not_raise_them(single_sql):
             assert connection.until_ready() == [("E", sqlstate)]
 
 
-def test_a_session_that_does_not_respond_is_killed(single_sql):
+def test_a_session_that_does_not_respond_to_a_cancellation_is_killed(single_sql):
     with wire.Connection(single_sql.port) as connection:
-        connection.log_in(options="-c statement_timeout=2s")
-        # The first result makes the session flush its output, and shows that it is at work.
-        connection.send(wire.query("SELECT repeat('x', 70000); SELECT sum(n) FROM generate_series(1, 1e15::int8) AS n"))
-        assert [connection.receive()[0] for _ in range(2)] == ["T", "D"]
+        connection.log_in()
+        connection.send(wire.query("SELECT sum(n) FROM generate_series(1, 1e15::int8) AS n"))
+        wait_until_computing(connection.pid)
         os.kill(connection.pid, signal.SIGSTOP)
+        wire.cancel(single_sql.port, connection.pid, connection.secret)
         assert connection.until_ready()[-1] == ("E", "57014")
     assert has_exited(connection.pid)
-    assert single_sql.metric('annals_sql_sessions_killed_total{reason="timeout"}') == 1
+    assert single_sql.metric('annals_sql_sessions_killed_total{reason="cancel"}') == 1
 
 
 def test_an_operator_ends_a_session_with_sigint(single_sql):
@@ -188,6 +188,21 @@ def test_metrics_are_counted_and_documented(single):
             assert f"`{name}`" in GUIDE.read_text()
 
 
+def test_logins_fail_while_no_node_is_available():
+    with Deployment(nodes=1, tls=False) as deployment, deployment.start_sql() as server:
+        assert server.get("/readyz") == "ok\n"
+        deployment.launched.kill()
+        with wire.Connection(server.port) as connection:
+            assert connection.log_in() == "57P03"
+        with pytest.raises(urllib.error.HTTPError, match="503"):
+            server.get("/readyz")
+        assert server.get("/livez") == "ok\n"
+
+        deployment.launched.start()
+        assert server.get("/readyz") == "ok\n"
+        assert server.rows("SELECT count(*) FROM events") == [(0,)]
+
+
 def connected_ports(pid):
     """Returns the remote ports of the TCP connections of a process."""
     targets = {os.readlink(entry) for entry in Path(f"/proc/{pid}/fd").iterdir()}
@@ -231,11 +246,3 @@ def test_a_scan_that_loses_its_node_continues_or_fails():
             cluster.launched.kill()
             with pytest.raises(psycopg.errors.ConnectionFailure):
                 cursor.fetchall()
-
-        with wire.Connection(server.port) as connection:
-            assert connection.log_in() == "57P03"
-        with pytest.raises(urllib.error.HTTPError, match="503"):
-            server.get("/readyz")
-        assert server.get("/livez") == "ok\n"
-        cluster.launched.start()
-        assert server.get("/readyz") == "ok\n"

@@ -65,7 +65,7 @@ class Connection:
             self.socket.connect(address)
         self.file = self.socket.makefile("rb")
         self.send = self.socket.sendall
-        self.pid = self.secret = None
+        self.pid = self.secret = self.last_error = None
 
     def __enter__(self):
         return self
@@ -94,6 +94,8 @@ class Connection:
             return None
         tag = chr(header[0])
         body = self.file.read(struct.unpack("!i", header[1:])[0] - 4)
+        if tag == "E":
+            self.last_error = body
         if tag in "EN":
             return tag, next(field[1:].decode() for field in body.split(b"\0") if field.startswith(b"C"))
         if tag == "T":
