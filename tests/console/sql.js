@@ -68,11 +68,11 @@ test("a result is a table, a chart and a CSV file", async () => {
   );
   const longest = Math.max(...FLIGHTS.slice(0, 4).map(({ delay }) => delay));
   assert.deepEqual([hours.length, hours[0][0], hours[0][2]], [15, "2025-12-15 06:00:00+00", `${longest}`]);
-  await page.getByLabel("Line chart").check();
+  await page.getByRole("radio", { name: "Line chart" }).check();
   assert.equal(await page.locator(".plot circle:visible").count(), 2 * 15);
   await inspect("query", page);
 
-  await page.getByLabel("Bar chart").check();
+  await page.getByRole("radio", { name: "Bar chart" }).check();
   const statuses = await run("SELECT status, count(*) AS flights FROM flights GROUP BY status ORDER BY status");
   assert.equal(await page.locator(".bars rect:visible").count(), 4);
   await inspect("query-bars", page);
