@@ -107,6 +107,8 @@ module.exports = (visitor) => {
     await page.getByLabel("Until").fill("2025-12");
     await submit("Search");
     assert.deepEqual(await column(2), ["flightleg-123"]);
+    const december = "Events from 2025-12-01 00:00:00.000 up to 2025-12-31 23:59:59.999.";
+    assert.equal(await page.locator("#range").innerText(), december);
     assert.equal((await page.goto("/events?since=yesterday")).status(), 400);
 
     const admin = await visitor("admin", "changeit");

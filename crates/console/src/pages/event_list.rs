@@ -1,6 +1,8 @@
 //! What the lists of events have in common: the time range, the order, the export and the progress of
 //! a search.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use annals_client::Place;
 use maud::{Markup, html};
 
@@ -47,7 +49,8 @@ impl<'a> EventRange<'a> {
             @if self.since.is_some() || self.until.is_some() {
                 p #range.quiet {
                     "Events"
-                    @if let Some(since) = self.since { " after " (show(since)) }
+                    @if let Some(start) = self.since.and_then(start_of_period) { " from " (time(start)) }
+                    @else if let Some(since) = self.since { " after " (show(since)) }
                     @if let Some(until) = self.until { " up to " (show(until)) }
                     "."
                 }
@@ -98,6 +101,17 @@ impl<'a> EventRange<'a> {
             None => located.position.unwrap_or(0) + 1,
         })
     }
+}
+
+/// Returns the start of a day or month, if the exclusive bound `since` is the last tick before it.
+fn start_of_period(since: Place) -> Option<SystemTime> {
+    const TICK: Duration = Duration::from_nanos(100);
+    let Place::Time(last_excluded) = since else {
+        return None;
+    };
+    let start = last_excluded.checked_add(TICK)?;
+    let is_whole_second = start.duration_since(UNIX_EPOCH).ok()?.subsec_nanos() == 0;
+    if is_whole_second { Some(start) } else { None }
 }
 
 /// Returns a page of events as one step of a search.

@@ -33,6 +33,12 @@ pub(super) async fn page(context: &RequestContext) -> WebPage {
     let result = html! {
         @if context.params.get("q").is_some() {
             p.empty { "This statement comes from a link. Read it, then run it with your own permissions." }
+        } @else {
+            p.empty {
+                "Statements are read-only, in the dialect of PostgreSQL. "
+                code { "data->>'total'" } " reads a field of an event, and "
+                code { "FROM flights AS OF '2026-01-31T10:15:00Z'" } " reads a table as it was."
+            }
         }
     };
     editor(context, result).await
@@ -109,7 +115,7 @@ async fn editor(context: &RequestContext, result: Markup) -> WebPage {
         .columns {
             form #query method="post" action="/sql" {
                 input type="hidden" name="token" value=(context.csrf_token);
-                (text_area("Statement", "q", statement, 10))
+                (text_area("Statement", "q", statement, 7))
                 .filters {
                     (time_field(context, "As of", "at"))
                     button.primary { "Run" }

@@ -47,12 +47,12 @@ impl<'a> Chart<'a> {
         assert!(series.len() <= SERIES_MAX);
         assert!(series.iter().all(|one| one.values.len() == labels.len()));
 
-        // Days that come from `date_trunc` all end with the same time.
-        let days = labels
-            .iter()
-            .map(|label| label.strip_suffix(" 00:00:00+00"));
-        if let Some(days) = days.collect() {
-            labels = days;
+        // Days, hours and minutes that come from `date_trunc` all end in the same way.
+        for suffix in [" 00:00:00+00", ":00+00"] {
+            let shortened = labels.iter().map(|label| label.strip_suffix(suffix));
+            if let Some(shortened) = shortened.collect() {
+                labels = shortened;
+            }
         }
 
         let values = series.iter().flat_map(|one| &one.values);
@@ -280,12 +280,14 @@ fn number(text: &str) -> Option<f64> {
     }
 }
 
-/// Parses a `timestamptz`, a `timestamp` or a `date` in PostgreSQL's text format.
+/// Parses a `timestamptz`, a `timestamp` or a `date` in PostgreSQL's text format, or a shortened label.
 fn unix_seconds(text: &str) -> Option<f64> {
     let time = if let Ok(zoned) = DateTime::parse_from_str(text, "%F %T%.f%#z") {
         zoned.naive_utc()
     } else if let Ok(local) = NaiveDateTime::parse_from_str(text, "%F %T%.f") {
         local
+    } else if let Ok(minute) = NaiveDateTime::parse_from_str(text, "%F %R") {
+        minute
     } else {
         let day = NaiveDate::parse_from_str(text, "%F").ok()?;
         day.and_time(NaiveTime::MIN)
@@ -345,6 +347,17 @@ mod tests {
             [(0, 0.0), (1, 50.0), (2, 100.0)]
         );
         assert_eq!(horizontal_positions(&["a"]), [(0, 0.0)]);
+    }
+
+    #[test]
+    fn hours_have_short_labels_and_stay_to_scale() {
+        let hours = chart(&[
+            ("2026-01-01 00:00:00+00", None),
+            ("2026-01-01 01:00:00+00", None),
+            ("2026-01-01 04:00:00+00", None),
+        ]);
+        assert_eq!(hours.labels[1], "2026-01-01 01:00");
+        assert_eq!(horizontal_positions(&hours.labels)[1], (1, 25.0));
     }
 
     #[test]

@@ -126,7 +126,7 @@ pub(crate) fn time_field(context: &RequestContext, label: &str, name: &str) -> M
         label {
             (label)
             input name=(name) value=(context.params.text(name)) autocomplete="off" spellcheck="false"
-                placeholder="2026-01-31, or 2h"
+                placeholder="e.g. 2026-01-31, 2h"
                 title="A day or month in UTC (2026-01-31, 2026-01), a time with its zone \
                        (2026-01-31 13:00+01:00), an age (15m, 2h, 3d) or a log position";
         }
