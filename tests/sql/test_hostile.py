@@ -140,9 +140,17 @@ def test_an_expensive_statement_ends(name, server):
         if "57014" in sqlstates:
             connection.execute("SET statement_timeout = '1s'")
         assert sqlstate_of(connection, statement) in sqlstates
-        # Whether the session has survived or not, the memory is free again.
-        wait_until(lambda: server.metric("annals_sql_memory_bytes") < 100 << 20, "the memory is free")
     wait_for_exit(pid)
+
+
+def test_the_memory_of_a_failed_statement_is_reused_and_then_released(server):
+    statement, _ = EXPENSIVE["cross join"]
+    with server.connect() as connection:
+        # Together, these would exceed the session's memory and end it.
+        for _ in range(6):
+            assert sqlstate_of(connection, statement) == "53200"
+        assert connection.execute("SELECT 1").fetchone() == (1,)
+    wait_until(lambda: server.metric("annals_sql_memory_bytes") < 50 << 20, "the memory is released")
 
 
 def test_a_statement_ends_when_its_client_leaves(server):
