@@ -58,7 +58,7 @@ async function fillHostile() {
   await annals(["user", "create", "<img src=x>", "--full-name", HOSTILE, "--password-stdin"], "a-long-password");
   const script = `fromStream(${JSON.stringify(stream)}).partitionBy((e) => e.eventType).when({ $any(s, e) { throw e.eventType } })`;
   await annals(["projection", "create", "hostile", "--file", "-"], script);
-  const source = `fromStream(${JSON.stringify(stream)}).foreachStream()`;
+  const source = `fromStream(${JSON.stringify(stream)}).partitionBy((e) => e.streamId)`;
   const handlers = ".when({ $any: (s, e) => ({ type: e.eventType, [e.eventType]: e.data }) })";
   await annals(["projection", "create", "hostile-fields", "--file", "-"], source + handlers);
   const columns = `options({ columns: { type: "text" } });`;
