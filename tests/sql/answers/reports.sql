@@ -23,3 +23,8 @@ SELECT regexp_split_to_array(s, p), part FROM unnest(ARRAY['', 'a, b,é', ',a,',
 SELECT width_bucket(delay, 0, 50, 7), width_bucket(load, 0, 0.875, 7), width_bucket(delay / 3.0, 0, 10, 3), count(*) FROM flights GROUP BY 1, 2, 3;
 SELECT sin(n), cos(n), tan(n), asin(n), acos(n), atan(n), atan2(n, -2), radians(n * 77), degrees(n) FROM unnest(ARRAY[0, 0.3, -1, 'NaN']::float8[]) n;
 SELECT n / 20, corr(n % 7, n), covar_samp(n % 7, n), covar_pop(n, 1), regr_slope(nullif(n % 3, 1), n / 3.0), regr_intercept(n % 7, nullif(n % 5, 0)) FROM generate_series(1, 60) n GROUP BY 1;
+SELECT justify_hours(i), justify_interval(i), date_trunc(unit, i) FROM unnest(ARRAY['0', '800:05:06.7891', '-50:30:30.5', '1 mon -1 hour', '-1 mon 45 days -30 hours', '2 days -49 hours', '-2 days 1 hour', '14 mons -400 days 1 sec']::interval[]) i, unnest(ARRAY['milliseconds', 'second', 'minute', 'hour', 'day']) unit;
+SELECT make_timestamp(2024, 2, 29, 23, 59, 59.9999996), make_timestamptz(2024, 3, 10, 2, 30, 0.5);
+SELECT jsonb_pretty(data::jsonb), jsonb_pretty('[[], {}, [[1]], {"a": {}}]') FROM events;
+SELECT a[first:last], a[:last], v.a[first:], a[:], (a)[1:2] FROM (VALUES (ARRAY[1, NULL, 3]), ('{}'), (NULL)) v(a), unnest(ARRAY[-1, 1, 2, 9, NULL]) first, unnest(ARRAY[-1, 0, 2, 9]) last;
+SELECT stream, (array_agg(type ORDER BY position DESC))[1:3] FROM events GROUP BY stream;

@@ -425,23 +425,18 @@ impl Binder<'_> {
         Ok(case)
     }
 
-    /// Binds `array[index]`. The parser reads `t.a[1]` as `t` with two accesses.
+    /// Binds `array[index]` and `array[first:last]`. The parser reads `t.a[1]` as `t` with two accesses.
     fn subscript(&mut self, root: &ast::Expr, accesses: &[ast::AccessExpr]) -> Result<Expr> {
         use ast::AccessExpr::{Dot, Subscript};
         use ast::Expr::Identifier;
-
-        let (array, index) = match (root, accesses) {
-            (_, [Subscript(ast::Subscript::Index { index })]) => (self.expr(root)?, index),
-            (
-                Identifier(table),
-                [
-                    Dot(Identifier(column)),
-                    Subscript(ast::Subscript::Index { index }),
-                ],
-            ) => (self.column(&[table.clone(), column.clone()])?, index),
+        let (array, subscript) = match (root, accesses) {
+            (_, [Subscript(subscript)]) => (self.expr(root)?, subscript),
+            (Identifier(table), [Dot(Identifier(column)), Subscript(subscript)]) => {
+                (self.column(&[table.clone(), column.clone()])?, subscript)
+            }
             _ => {
                 return Err(Error::unsupported(
-                    "a slice, a field of a row, or a second subscript",
+                    "a field of a row, or a second subscript",
                 ));
             }
         };
@@ -451,11 +446,35 @@ impl Binder<'_> {
                     .with_hint("For JSON, use ->."),
             );
         };
+
+        match subscript {
+            ast::Subscript::Index { index } => {
+                let index = self.index(Some(index), 0)?;
+                Ok(Expr::new(Op::Subscript, vec![array, index], *element))
+            }
+            ast::Subscript::Slice {
+                lower_bound,
+                upper_bound,
+                stride: None,
+            } => {
+                let first = self.index(lower_bound.as_ref(), 1)?;
+                let last = self.index(upper_bound.as_ref(), i32::MAX.into())?;
+                Ok(Expr::new(
+                    Op::Slice,
+                    vec![array, first, last],
+                    Type::Array(element),
+                ))
+            }
+            ast::Subscript::Slice { .. } => Err(unsupported(subscript)),
+        }
+    }
+
+    /// Binds an index of an array, which a slice may omit.
+    fn index(&mut self, index: Option<&ast::Expr>, default: i64) -> Result<Expr> {
+        let Some(index) = index else {
+            return Ok(Expr::int(default));
+        };
         let index = self.expr(index)?;
-        Ok(Expr::new(
-            Op::Subscript,
-            vec![array, self.coerce(index, Type::Int8, "a subscript")?],
-            *element,
-        ))
+        self.coerce(index, Type::Int8, "a subscript")
     }
 }

@@ -181,6 +181,9 @@ pub(crate) fn data_type(written: &DataType) -> Result<(Type, Modifier, String)> 
     };
     match Type::from_name(&name) {
         Some(ty) => Ok((ty, modifier, name)),
+        None if name == "real" || name == "float4" => {
+            Err(Error::unsupported("the type real").with_hint("Use double precision or numeric."))
+        }
         None => Err(Error::unsupported(format!("the type {name}"))),
     }
 }

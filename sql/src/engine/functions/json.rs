@@ -150,6 +150,11 @@ pub(super) fn register(r: &mut Registry) {
     });
     r.scalar("||", &[Jsonb, Jsonb], Jsonb, concatenate);
     r.scalar("-", &[Jsonb, Text], Jsonb, without_key);
+    r.scalar("jsonb_pretty", &[Jsonb], Text, |a| {
+        let mut out = String::new();
+        write_indented(a[0].str(), 0, &mut out)?;
+        Ok(Value::text(out))
+    });
 
     // The binder passes the name and the value of each column.
     r.scalar("row_to_json", &[Text, Any], Json, row_to_json)
@@ -167,6 +172,28 @@ fn row_to_json(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     }
     out.push('}');
     Ok(Value::Json(out.into()))
+}
+
+/// Appends a `jsonb` value with a line for each element and member.
+fn write_indented(jsonb: &str, depth: usize, out: &mut String) -> Result<()> {
+    const INDENT: &str = "    ";
+    if Kind::of(jsonb).is_scalar() {
+        out.push_str(jsonb);
+        return Value::check_size(out.len());
+    }
+    let members = json::members(jsonb).map(|(key, value)| (format!("{key}: "), value));
+    let elements = json::elements(jsonb).map(|element| (String::new(), element));
+    out.push_str(&jsonb[..1]);
+    for (index, (label, child)) in members.chain(elements).enumerate() {
+        out.push_str(if index > 0 { ",\n" } else { "\n" });
+        out.push_str(&INDENT.repeat(depth + 1));
+        out.push_str(&label);
+        write_indented(child, depth + 1, out)?;
+    }
+    out.push('\n');
+    out.push_str(&INDENT.repeat(depth));
+    out.push_str(&jsonb[jsonb.len() - 1..]);
+    Value::check_size(out.len())
 }
 
 /// Merges two objects, or else joins two arrays. Any other value counts as an array of itself.

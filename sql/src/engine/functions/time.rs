@@ -129,7 +129,24 @@ fn register_functions(r: &mut Registry) {
         truncate(a, Zone::parse_operand(a[2].str())?)
     });
     r.reject("age", &[Int4], "Transactions have no ids.");
-    r.reject("date_trunc", &[Text, INTERVAL], "Use extract().");
+    r.scalar("date_trunc", &[Text, INTERVAL], INTERVAL, truncate_interval);
+    r.scalar("justify_hours", &[INTERVAL], INTERVAL, |a| {
+        a[0].interval().justify_hours().map(Value::Interval)
+    });
+    r.scalar("justify_interval", &[INTERVAL], INTERVAL, |a| {
+        a[0].interval().justify().map(Value::Interval)
+    });
+    for (name, ty) in [
+        ("make_timestamp", Timestamp),
+        ("make_timestamptz", Timestamptz),
+    ] {
+        r.scalar(
+            name,
+            &[Int4, Int4, Int4, Int4, Int4, Float8],
+            ty,
+            make_timestamp,
+        );
+    }
     for ty in [Date, Time, Timestamp, Timestamptz, INTERVAL] {
         r.scalar("extract", &[Text, ty], Type::Numeric, |a| {
             extract(a).map(Value::Numeric)
@@ -268,6 +285,38 @@ fn truncate(arguments: &Arguments<'_>, zone: Zone) -> Result<Value<'static>> {
         datetime::checked(zone.to_utc(start))?,
         arguments.ty,
     ))
+}
+
+fn truncate_interval(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let Interval {
+        months,
+        days,
+        micros,
+    } = arguments[1].interval();
+    let length = match unit_of(&arguments[0]).as_str() {
+        "millisecond" => 1000,
+        "second" => SECOND,
+        "minute" => MINUTE,
+        "hour" => HOUR,
+        "day" => return Interval::new(months, days, 0).map(Value::Interval),
+        other => return Err(unknown_unit(other)),
+    };
+    Interval::new(months, days, micros - micros % length).map(Value::Interval)
+}
+
+fn make_timestamp(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let [year, month, day, hour, minute] = [0, 1, 2, 3, 4].map(|index| arguments[index].int());
+    let seconds = arguments[5].float();
+    let midnight = datetime::from_fields(year, month, day).ok_or_else(datetime::out_of_range)?;
+    if !(0..24).contains(&hour) || !(0..60).contains(&minute) || !(0.0..60.0).contains(&seconds) {
+        return Err(datetime::out_of_range());
+    }
+    let local = midnight + hour * HOUR + minute * MINUTE + (seconds * 1e6).round_ties_even() as i64;
+    cast::apply(
+        Value::Timestamp(local),
+        arguments.ty,
+        arguments.context.zone(),
+    )
 }
 
 fn bin(arguments: &Arguments<'_>) -> Result<Value<'static>> {

@@ -144,6 +144,18 @@ impl Expr {
                     .unwrap_or(Value::Null),
                 _ => Value::Null,
             },
+            Op::Slice => match (argument(0)?, argument(1)?, argument(2)?) {
+                (Value::Array(elements), Value::Int(first), Value::Int(last)) => {
+                    let until_last = elements.iter().take(last.max(0) as usize);
+                    Value::Array(
+                        until_last
+                            .skip(first.max(1) as usize - 1)
+                            .cloned()
+                            .collect(),
+                    )
+                }
+                _ => Value::Null,
+            },
             Op::Key => match argument(0)? {
                 Value::Null => Value::Null,
                 value => Value::Bytes(value.key().into()),

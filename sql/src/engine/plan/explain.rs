@@ -133,6 +133,7 @@ impl Explainer<'_> {
             Op::Extreme(wanted) => call(if wanted.is_gt() { "greatest" } else { "least" }),
             Op::Array => call("array"),
             Op::Subscript => format!("{}[{}]", argument(0), argument(1)),
+            Op::Slice => format!("{}[{}:{}]", argument(0), argument(1), argument(2)),
             Op::Key => argument(0),
             Op::Aggregate(aggregate) => {
                 let mut text = format!("{}({})", aggregate.name, self.list(&expr.args[1..], ", "));

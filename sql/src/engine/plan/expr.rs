@@ -47,6 +47,8 @@ pub(crate) enum Op {
     Extreme(Ordering),
     Array,
     Subscript,
+    /// The elements of an array from one index to another.
+    Slice,
     /// The result of [`Value::key`], or NULL for NULL.
     Key,
 

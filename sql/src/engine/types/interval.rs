@@ -67,6 +67,20 @@ impl Interval {
         )
     }
 
+    /// Converts each 24 hours to a day, and gives days and hours the same sign.
+    pub(crate) fn justify_hours(self) -> Result<Self> {
+        let length = Interval { months: 0, ..self }.span();
+        let day = i128::from(DAY);
+        Interval::new(self.months, (length / day) as i64, (length % day) as i64)
+    }
+
+    /// Also converts each 30 days to a month, and gives all fields the same sign.
+    pub(crate) fn justify(self) -> Result<Self> {
+        let days = (self.span() / i128::from(DAY)) as i64;
+        let micros = (self.span() % i128::from(DAY)) as i64;
+        Interval::new(days / DAYS_PER_MONTH, days % DAYS_PER_MONTH, micros)
+    }
+
     /// Multiplies or divides each field. Fractions of months and days move to the smaller fields.
     pub(crate) fn scale(self, apply: impl Fn(f64) -> f64) -> Result<Self> {
         let to_micro = |number: f64| (number * 1e6).round_ties_even() / 1e6;
