@@ -95,6 +95,24 @@ def test_parameters_get_their_types_from_their_places(db):
     assert sqlstate(db, "SELECT $1") in ("42P02", "08P01")
 
 
+LIMITS = {
+    "brackets": (64, "54001", lambda count: f"SELECT {'(' * count}1{')' * count}"),
+    "nested expressions": (399, "54001", lambda count: "SELECT " + " + ".join(["1"] * count)),
+    "tables": (249, "54001", lambda count: "SELECT 1 FROM " + ", ".join(f"pi() t{n}" for n in range(count))),
+    "grouping sets": (255, "54001", lambda count: f"SELECT 1 FROM pi() n GROUP BY ROLLUP ({', '.join('n' * count)})"),
+    "string": (64 << 20, "54000", lambda count: f"SELECT octet_length(repeat('x', {count}))"),
+    "jsonb": (200, "54001", lambda count: f"SELECT '{'[' * count}1{']' * count}'::jsonb IS NULL"),
+}
+
+
+@pytest.mark.parametrize("name", LIMITS)
+def test_a_statement_at_a_documented_limit_runs_and_one_beyond_it_is_rejected(db, name):
+    # The query itself counts as a level and as a subquery, and ROLLUP adds the empty set.
+    largest, expected, statement = LIMITS[name]
+    assert rows(db, statement(largest))
+    assert sqlstate(db, statement(largest + 1)) == expected
+
+
 def test_functions_describe_the_session(db):
     statement = "SELECT current_user, session_user, current_database(), pg_backend_pid(), version()"
     [(*session, version)] = rows(db, statement)
