@@ -378,8 +378,11 @@ impl Engine {
         let runtime = tokio::runtime::Handle::current();
         let outcome = tokio::task::spawn_blocking(move || {
             runtime.block_on(async {
+                // Each of DataFusion's operators takes a unit of Tokio's budget before it polls its
+                // input. A plan that is deeper than the budget would yield forever.
+                let running = tokio::task::unconstrained(statement.run(&sender));
                 tokio::select! {
-                    outcome = statement.run(&sender) => outcome,
+                    outcome = running => outcome,
                     () = sender.closed() => Ok(()),
                 }
             })

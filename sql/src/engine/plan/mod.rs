@@ -208,19 +208,17 @@ impl Plan {
 
     /// Returns the columns of the rows that the plan returns.
     pub(crate) fn outputs(&self) -> ColumnSet {
-        let mut outputs: ColumnSet = self.node.defined().into_iter().collect();
-        if !matches!(
-            self.node,
-            Node::Aggregate { .. } | Node::Union { .. } | Node::Recursive { .. }
-        ) {
-            let visible = if matches!(self.node, Node::GroupJoin { .. }) {
-                &self.inputs[..1]
-            } else {
-                &self.inputs[..]
-            };
-            outputs.extend(visible.iter().flat_map(Plan::outputs));
+        let mut outputs = Vec::new();
+        let mut pending = vec![self];
+        while let Some(plan) = pending.pop() {
+            outputs.extend(plan.node.defined());
+            match plan.node {
+                Node::Aggregate { .. } | Node::Union { .. } | Node::Recursive { .. } => {}
+                Node::GroupJoin { .. } => pending.push(&plan.inputs[0]),
+                _ => pending.extend(&plan.inputs),
+            }
         }
-        outputs
+        outputs.into_iter().collect()
     }
 
     /// Returns the columns that the plan uses but does not define: those of an outer query.
