@@ -7,7 +7,7 @@ use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::coerce::comparison_type;
 use super::expr::{Special, forbid};
-use super::{Binder, builtin_name, literal, unsupported};
+use super::{Binder, builtin_name, literal, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::aggregate::{Aggregate, Fold};
 use crate::engine::functions::{self, Body, Function};
@@ -165,6 +165,10 @@ impl Binder<'_> {
             return Err(unsupported(call));
         };
         let mut name = builtin_name(path)?;
+        // Only with quotes or a schema is `extract` the name of a function.
+        if path.to_string().eq_ignore_ascii_case("extract") {
+            return Err(syntax_error(call));
+        }
         let has_suffix = filter.is_some() || over.is_some() || !within_group.is_empty();
         let list = match args {
             FunctionArguments::List(list) => list,
