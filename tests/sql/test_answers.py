@@ -7,6 +7,7 @@ of all values are compared; the order of rows only if the statement has ORDER BY
 import os
 import random
 import re
+import statistics
 from datetime import timedelta
 from pathlib import Path
 
@@ -18,7 +19,7 @@ from support import FULL
 ANSWERS = Path(__file__).parent / "answers"
 REJECTED = ANSWERS.parent / "rejected.sql"
 ZONES = ["UTC", "America/New_York", "Europe/Berlin", "Asia/Kolkata"]
-RANDOM_STATEMENTS = 2000 if FULL else 400
+RANDOM_STATEMENTS = 2000 if FULL else 300
 SEED = int(os.environ.get("SEED", "1"))
 
 
@@ -208,6 +209,13 @@ class Generator:
             ]
         return chance.choice(tests)
 
+    def boundaries(self, columns):
+        """Yields each comparison of each column with its median, so that a range that is off by one changes a count."""
+        for column in columns:
+            median = quote(statistics.median_low(self.values[column]))
+            for comparison in ["=", "<", "<=", ">", ">="]:
+                yield f"SELECT count(*) FROM {self.table} WHERE {column} {comparison} {median}"
+
     def predicate(self, depth):
         shapes = ["{}"] * 2 + ["{} AND {}"] * 4 + ["({} OR {})", "NOT ({})"]
         if depth == 0:
@@ -237,11 +245,13 @@ def test_random_predicates_select_the_same_rows_with_and_without_pushdown(annals
     flights = Generator(chance, postgres, "flights", "partition", flight_columns)
     streams = Generator(chance, postgres, "streams", "stream", ["stream", "category", "events", "last_position"])
 
+    cases = [*events.boundaries(["position", "revision", "created"]), *flights.boundaries(["gate", "delay", "due"])]
+    cases += [chance.choice([events] * 12 + [flights] * 7 + [streams]).statement() for _ in range(RANDOM_STATEMENTS)]
+
     with_rows = 0
-    for number in range(RANDOM_STATEMENTS):
-        zone = ZONES[number * len(ZONES) // RANDOM_STATEMENTS]
+    for number, statement in enumerate(cases):
+        zone = ZONES[number * len(ZONES) // len(cases)]
         set_zone(zone, annals, postgres)
-        statement = chance.choice([events] * 12 + [flights] * 7 + [streams]).statement()
         expected, reason = oracle.ask(postgres, statement, is_ordered(statement))
         assert reason is None, statement
         with_rows += expected.rows not in ([], [[b"0"]])
@@ -250,4 +260,4 @@ def test_random_predicates_select_the_same_rows_with_and_without_pushdown(annals
             actual, message = oracle.ask(annals, statement, is_ordered(statement))
             if actual != expected:
                 pytest.fail(f"[pushdown {pushdown}, {zone}] {difference(statement, expected, actual, message)}")
-    assert with_rows > RANDOM_STATEMENTS / 2
+    assert with_rows > len(cases) / 2
