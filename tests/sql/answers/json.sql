@@ -29,3 +29,4 @@ SELECT json_agg(data->'total' ORDER BY position), jsonb_agg(revision ORDER BY po
 SELECT data::jsonb->'delay', count(*) FROM events GROUP BY 1 ORDER BY 1;
 SELECT j #> '{a,b}', j #>> '{a,c}', j->'a'->'b', j::jsonb #> '{a,b}' FROM (VALUES ('{"a": {"b": 1}, "a": {"c": 2}}'::json)) v(j);
 SELECT j #> '{}', j #>> '{}', j::jsonb #> '{}', j::jsonb #>> '{}' FROM unnest(ARRAY[' 1 ', ' "a" ', ' null ', ' true ', ' [1] ', ' {} ']::json[]) j;
+SELECT data -> 'customer' ->> 'name', data -> 'items' -> -1 ->> 'sku' || '!' FROM events WHERE stream = 'order-3';
