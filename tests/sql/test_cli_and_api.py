@@ -100,6 +100,13 @@ def test_json_keeps_types_and_distinguishes_null_from_empty(site):
     assert annals_sql(site, "SELECT 1 AS a, 2 AS a", "-o", "json").returncode == 2
 
 
+def test_a_plan_keeps_its_indentation(site):
+    explain = "EXPLAIN SELECT count(*) FROM events WHERE stream = 'note-1'"
+    lines = [line for (line,) in site.sql.rows(explain)]
+    assert lines[1].startswith(" ")
+    assert annals_sql(site, explain).stdout.splitlines() == ["QUERY PLAN", *lines]
+
+
 def test_a_point_in_time_applies_to_the_statement(site):
     ((position,),) = site.sql.rows("SELECT max(position) FROM events WHERE stream = 'note-1'")
     count = "SELECT count(*) AS n FROM events"

@@ -261,7 +261,17 @@ impl Printer {
     fn finish(&mut self) -> io::Result<()> {
         match self.columns.take() {
             Some(columns) if self.output == Output::Table => {
-                output::data_table(&names(&columns), std::mem::take(&mut self.table))
+                let rows = std::mem::take(&mut self.table);
+                let header = names(&columns);
+                if header != ["QUERY PLAN"] {
+                    return output::data_table(&header, rows);
+                }
+                // A plan is indented, and a table would quote such lines.
+                output::line(header[0])?;
+                for line in rows.iter().flatten() {
+                    output::line(line.as_str())?;
+                }
+                Ok(())
             }
             Some(_) | None => Ok(()),
         }
