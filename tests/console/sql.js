@@ -115,7 +115,8 @@ test("an error has its SQLSTATE, and a statement can be stopped", async () => {
   await page.getByRole("button", { name: "Run" }).click();
   await page.getByRole("button", { name: "Stop" }).click();
   assert.equal(await page.locator("#result").innerText(), "The statement was stopped.");
-  assert.deepEqual(await run("SELECT NULL, ''"), [["NULL", ""]]);
+  assert.deepEqual(await run("SELECT NULL, '', '  a  b'"), [["NULL", "", "  a  b"]]);
+  assert.equal(await page.locator("#result td").last().innerText(), "  a  b");
 });
 
 test("a result that is cut says so, and is not exported", async () => {
