@@ -102,6 +102,13 @@ module.exports = (shop) => {
       headers: { "annals-consistency": "local" },
     });
     assert.deepEqual([failed.json.state, failed.json.asOf], [null, position - 2]);
+
+    for (const select of ["count=true", "format=csv", "order=partition"]) {
+      const selected = await call(`/api/projections/tally/states?${select}`, {
+        headers: { "annals-consistency": "local" },
+      });
+      assert.equal(selected.headers["annals-failed-partitions"], "1", select);
+    }
   });
 
   test("API: permissions are those of gRPC, and a cookie gives none", async () => {

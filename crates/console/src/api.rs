@@ -9,6 +9,7 @@ mod subscribe;
 
 use std::sync::Arc;
 
+use annals_client::select::Summary;
 use annals_client::{Client, Direction, Place};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Redirect, Response};
@@ -251,6 +252,17 @@ pub(crate) fn mark_incomplete(mut response: Response, first_missing: u64) -> Res
         response
             .headers_mut()
             .insert("annals-incomplete", first_missing.into());
+    }
+    response
+}
+
+/// Adds the headers that report why selected states are incomplete or out of date.
+pub(crate) fn mark_selected(response: Response, summary: &Summary) -> Response {
+    let mut response = mark_incomplete(response, summary.first_missing.unwrap_or(0));
+    if summary.failed_partitions > 0 {
+        response
+            .headers_mut()
+            .insert("annals-failed-partitions", summary.failed_partitions.into());
     }
     response
 }

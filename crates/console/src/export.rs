@@ -19,7 +19,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::api::mark_incomplete;
+use crate::api::{mark_incomplete, mark_selected};
 use crate::budget::{FairPermit, render_blocking};
 use crate::context::Console;
 use crate::problem::Result;
@@ -180,10 +180,7 @@ pub(crate) async fn states(
     let chunks = stream::try_unfold(export, StateExport::next_chunk).boxed();
     let header = csv::state_header(&summary.columns, query.with_state);
     let response = respond(console, slot, summary.as_of, &header, chunks);
-    Ok(mark_incomplete(
-        response,
-        summary.first_missing.unwrap_or(0),
-    ))
+    Ok(mark_selected(response, &summary))
 }
 
 struct StateExport {

@@ -15,7 +15,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::json::{ApiState, ApiStates};
-use super::{BodyFormat, export_limit, limit, mark_incomplete, respond};
+use super::{BodyFormat, export_limit, limit, mark_incomplete, mark_selected, respond};
 use crate::context::Console;
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
@@ -142,10 +142,7 @@ async fn find(
         as_of: summary.as_of,
     });
     let response = respond(console, client, summary.as_of, &body)?;
-    Ok(mark_incomplete(
-        response,
-        summary.first_missing.unwrap_or(0),
-    ))
+    Ok(mark_selected(response, summary))
 }
 
 fn found<'a>(columns: &'a [Column], row: &'a Row) -> ApiFoundState<'a> {
@@ -187,8 +184,5 @@ async fn count(
         as_of,
     });
     let response = respond(console, client, as_of, &body)?;
-    Ok(mark_incomplete(
-        response,
-        page.summary.first_missing.unwrap_or(0),
-    ))
+    Ok(mark_selected(response, &page.summary))
 }
