@@ -123,10 +123,6 @@ pub(super) async fn query(
             },
             () = replies.closed() => return,
             () = context.stopping.cancelled() => Failure::ShuttingDown,
-            // A stalled caller must not keep its query slot.
-            () = tokio::time::sleep(2 * TIME_MAX) => {
-                Failure::ProjectionLimit("The client did not read the response in time.".to_owned())
-            }
         };
         let _ = replies.send(Err(reject_v1(&context, &failure))).await;
     });
@@ -172,6 +168,7 @@ async fn send(
     }
 
     // Send the states. Each column can be as large as its state.
+    let deadline = tokio::time::Instant::now() + TIME_MAX;
     let column_count = declared.len();
     loop {
         let mut views = Vec::new();
@@ -186,7 +183,14 @@ async fn send(
         }
         let reader = reader.clone();
         let partitions = blocking(move || states(views, &reader, column_count, as_of)).await?;
-        if replies.send(reply(&query, partitions)).await.is_err() || bytes < QUERY_REPLY_BYTES {
+
+        // A stalled caller must not keep its query slot.
+        let sending = replies.send(reply(&query, partitions));
+        let Ok(sent) = tokio::time::timeout_at(deadline, sending).await else {
+            let message = "The client did not read the response in time.";
+            return Err(Failure::ProjectionLimit(message.to_owned()));
+        };
+        if sent.is_err() || bytes < QUERY_REPLY_BYTES {
             return Ok(());
         }
     }
