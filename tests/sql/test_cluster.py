@@ -122,6 +122,9 @@ def test_an_account_finds_nothing_of_a_stream_that_it_may_not_read(cluster, sql)
         assert [outcome(analyst, statement) for statement in statements] == before
         assert before[0] == ([("file-open", 0, {"n": "1"})], [])
         assert "the secret" in outcome(administrator, statements[5])[1]
+        [warning] = before[7][1]
+        assert "events that you may read" in warning
+        assert outcome(administrator, statements[7])[1] == []
 
         explain = "EXPLAIN ANALYZE SELECT * FROM events WHERE category = 'file'"
         assert "(4 entries)" in str(outcome(administrator, explain))

@@ -26,7 +26,10 @@ use annals_log::{Caller, Failure, blocking};
 use annals_reading::{is_projection_reader, may_read_projection, owns_projection};
 use annals_store::{Direction, PageLimit, Store};
 
+use crate::changes::run_as;
+use crate::definition::Definition;
 use crate::handle::Projections;
+use crate::owner::owner;
 use crate::waiting::named;
 
 /// The name of reads in errors and in the audit trail.
@@ -46,6 +49,31 @@ pub enum Visibility {
     Status,
     /// Also its states, results, failure reasons and scripts.
     Contents,
+}
+
+/// Returns true if a caller can read the same events as the owner of a projection, whatever the ACLs are.
+///
+/// The result does not depend on any stream, so it reveals nothing about those that the caller may not read.
+///
+/// # Errors
+/// The caller's account is no longer valid, or the store cannot be read.
+pub fn reads_like_owner(
+    projections: &Projections,
+    caller: &Caller,
+    definition: &Definition,
+) -> Result<bool, Failure> {
+    if run_as(caller) == definition.run_as {
+        return Ok(true);
+    }
+    let owner = match owner(projections, definition.run_as.as_deref()) {
+        Ok(owner) => owner,
+        Err(Failure::UserNotFound(_)) => return Ok(false),
+        Err(failure) => return Err(failure),
+    };
+    let reader = projections.log.principal(caller)?;
+    let reads_everything =
+        |principal: Option<Arc<Principal>>| principal.is_none_or(|principal| principal.is_admin());
+    Ok(reads_everything(owner) && reads_everything(reader))
 }
 
 /// The kind of a change, by who may make it.

@@ -9,8 +9,8 @@ use annals_proto::annals::v1::{
     QueryReply, QueryRequest, RebuildRequest, RetryRequest, TablesRequest, WaitRequest,
     failed_reply, versions_reply,
 };
-use tonic::Streaming;
 use tonic::transport::Channel;
+use tonic::{Response, Streaming};
 
 use super::Projections;
 use crate::client::{Deadline, MESSAGE_BYTES_MAX};
@@ -28,15 +28,32 @@ pub enum QueryScript<'a> {
 
 /// The responses to a query: first its progress, then its states. Dropping this cancels the query.
 #[derive(Debug)]
-pub struct QueryResponses(Streaming<QueryReply>);
+pub struct QueryResponses {
+    replies: Streaming<QueryReply>,
+    has_other_permissions: bool,
+}
 
 impl QueryResponses {
+    fn new(response: Response<Streaming<QueryReply>>) -> Self {
+        let has_other_permissions = response.metadata().contains_key("annals-other-permissions");
+        QueryResponses {
+            replies: response.into_inner(),
+            has_other_permissions,
+        }
+    }
+
+    /// Returns true if the script of a projection is folded with other permissions than those of its
+    /// owner. The states can then differ from those that the projection had.
+    pub fn has_other_permissions(&self) -> bool {
+        self.has_other_permissions
+    }
+
     /// Returns the next response, or `None` after the last.
     ///
     /// # Errors
     /// An event cannot be folded, a limit is reached, or the connection is lost.
     pub async fn next(&mut self) -> Result<Option<QueryReply>, Error> {
-        Ok(self.0.message().await?)
+        Ok(self.replies.message().await?)
     }
 }
 
@@ -192,11 +209,11 @@ impl Projections {
 
     async fn start_query(&self, message: QueryRequest) -> Result<QueryResponses, Error> {
         let request = || self.client.request(message.clone(), Deadline::None);
-        let reply = self
-            .client
-            .call(|channel| async move { service(channel).query(request()).await })
-            .await?;
-        Ok(QueryResponses(reply))
+        let call = |channel| async move {
+            let response = service(channel).query(request()).await?;
+            Ok(Response::new(QueryResponses::new(response)))
+        };
+        self.client.call(call).await
     }
 
     /// Starts to rebuild all states in the background, with a new script or the current one. The

@@ -35,6 +35,8 @@ struct StateReading {
     found: Option<PartitionState>,
     /// The position of the first event that the state lacks because it has been removed, or 0.
     first_missing: u64,
+    /// True if the state was computed with other permissions than those of the projection's owner.
+    has_other_permissions: bool,
 }
 
 /// `/projections/<name>/state`.
@@ -198,6 +200,7 @@ async fn read_stored(
     Ok(StateReading {
         found: states.find(|state| state.partition == partition),
         first_missing: page.first_missing,
+        has_other_permissions: false,
     })
 }
 
@@ -211,7 +214,10 @@ async fn compute(
     let mut responses = projections
         .query(QueryScript::Of(name), Some(partition), Some(at))
         .await?;
-    let mut reading = StateReading::default();
+    let mut reading = StateReading {
+        has_other_permissions: responses.has_other_permissions(),
+        ..StateReading::default()
+    };
     while let Some(response) = responses.next().await? {
         reading.first_missing = response.first_missing;
         for state in response.partitions {
@@ -226,6 +232,11 @@ async fn compute(
 fn show(reading: &StateReading, at: Option<Place>) -> Markup {
     html! {
         @if reading.first_missing > 0 { (parts::incomplete(reading.first_missing)) }
+        @if reading.has_other_permissions {
+            p.notice.warning {
+                "This state was computed from the events that you may read. The projection's owner may read others."
+            }
+        }
         @if let Some(found) = &reading.found {
             (content::show(&found.state, ContentView::Auto))
             @if let Some(result) = &found.result {

@@ -318,6 +318,12 @@ impl StateScan {
             Some(Place::Position(position)),
         );
         let replies = replies.await.map_err(past_error)?;
+        if replies.has_other_permissions() {
+            snapshot.warnings.add(format!(
+                "the past states of projection \"{}\" were computed from the events that you may read; its owner may read others",
+                self.table.name
+            ));
+        }
         let pages = stream::try_unfold(
             (self, snapshot, replies, indexes, 0),
             |(scan, snapshot, mut replies, indexes, first_missing)| async move {

@@ -132,6 +132,11 @@ pub(super) async fn query(
     if first_missing > 0 {
         warn_incomplete(first_missing);
     }
+    if responses.has_other_permissions() {
+        eprintln!(
+            "warning: these states were computed from the events that you may read; the projection's owner may read others"
+        );
+    }
     Ok(())
 }
 

@@ -99,7 +99,9 @@ impl Projections for Service {
         &self,
         request: Request<QueryRequest>,
     ) -> Result<Response<QueryReplies>, Status> {
-        self.answer(query(&self.0, request).await)
+        query(&self.0, request)
+            .await
+            .map_err(|failure| reject_v1(&self.0, &failure))
     }
 
     async fn rebuild(

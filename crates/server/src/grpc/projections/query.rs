@@ -15,7 +15,8 @@ use annals_projections::{Definition, permissions};
 use annals_proto::annals::v1::{PartitionState, QueryReply, QueryRequest, query_request};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Status};
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Response, Status};
 
 use super::columns;
 use super::own::state;
@@ -26,6 +27,8 @@ use crate::grpc::streams::span;
 
 /// The name of queries in errors and in the audit trail.
 const OPERATION: &str = "projections:query";
+/// The response header of a query by name whose caller may read other events than the owner.
+const OTHER_PERMISSIONS: &str = "annals-other-permissions";
 /// The size in bytes at which a query reply is ended. Clients accept it even if its last state has
 /// the maximum size.
 const QUERY_REPLY_BYTES: usize = 256 * 1024;
@@ -38,7 +41,7 @@ pub(super) type QueryReplies = ReceiverStream<Result<QueryReply, Status>>;
 pub(super) async fn query(
     context: &Shared,
     request: Request<QueryRequest>,
-) -> Result<QueryReplies, Failure> {
+) -> Result<Response<QueryReplies>, Failure> {
     // Only deployers may supply code. The script of a projection is for all readers of its states.
     let caller = match request.get_ref().of {
         Some(query_request::Of::Name(_)) => context.known(&request, OPERATION).await?,
@@ -57,6 +60,7 @@ pub(super) async fn query(
         Some(query_request::Of::Name(name)) => name.clone(),
         Some(query_request::Of::Script(_)) | None => String::new(),
     };
+    let mut has_other_permissions = false;
     let query = match of {
         Some(query_request::Of::Script(script)) => script,
         Some(query_request::Of::Name(name)) => {
@@ -66,6 +70,8 @@ pub(super) async fn query(
             wanted.linearizable().on_any_node().reach(context).await?;
             let (_, definition) =
                 permissions::read_contents(projections, &caller, &name, current).await?;
+            has_other_permissions =
+                !permissions::reads_like_owner(projections, &caller, &definition)?;
             definition.query
         }
         None => {
@@ -126,7 +132,12 @@ pub(super) async fn query(
         };
         let _ = replies.send(Err(reject_v1(&context, &failure))).await;
     });
-    Ok(ReceiverStream::new(receiver))
+    let mut response = Response::new(ReceiverStream::new(receiver));
+    if has_other_permissions {
+        let headers = response.metadata_mut();
+        headers.insert(OTHER_PERMISSIONS, MetadataValue::from_static("true"));
+    }
+    Ok(response)
 }
 
 /// Folds a query and sends its progress, then its states.
