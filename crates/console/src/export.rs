@@ -5,13 +5,14 @@
 //! - An export reflects one log position, which is in the header `annals-position`.
 //! - An export that fails after its first byte cannot be taken for a complete one: the response is
 //!   aborted, and its last line has a quote that is never closed.
+//! - An export of a stream has no gap. It fails if a truncation overtakes it.
 //! - An export holds one chunk at a time, which is charged to the budget.
 
 use std::io;
 use std::sync::Arc;
 
 use annals_client::select::{Selecting, StateQuery};
-use annals_client::{Client, Place, Recorded, csv};
+use annals_client::{Client, Direction, Place, Recorded, csv};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
@@ -22,7 +23,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::api::{mark_incomplete, mark_selected};
 use crate::budget::{FairPermit, render_blocking};
 use crate::context::Console;
-use crate::problem::Result;
+use crate::problem::{HttpProblem, Result};
 use crate::scan::ScanSelection;
 use crate::selection::{EventPage, EventSelection};
 
@@ -50,6 +51,13 @@ impl EventSource {
         match self {
             EventSource::Read(selection) => selection.page(client, limit).await,
             EventSource::Scan(selection) => selection.page(client, limit).await,
+        }
+    }
+
+    fn is_forwards(&self) -> bool {
+        match self {
+            EventSource::Read(selection) => !selection.backwards,
+            EventSource::Scan(selection) => selection.query.direction == Direction::Forwards,
         }
     }
 
@@ -94,7 +102,16 @@ pub(crate) async fn first_events(
         let Some(export) = export else {
             return Ok(None);
         };
+        let is_forwards = export.source.is_forwards();
         let chunk = export.next_chunk().await?;
+        // A stream loses its oldest events first. Backwards, the export just ends where the stream
+        // begins now. Forwards, it would have a gap.
+        if is_forwards && chunk.first_missing > 0 {
+            return Err(HttpProblem::not_found(format!(
+                "the event at position {} was truncated or has expired during the export",
+                chunk.first_missing
+            )));
+        }
         Ok(Some((chunk.text, chunk.rest)))
     });
     let chunks = stream::iter([Ok(first.text)]).chain(rest).boxed();

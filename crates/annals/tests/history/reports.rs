@@ -3,9 +3,10 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
+use annals_client::Expected;
 use serde_json::{Value, json};
 
-use crate::node::Node;
+use crate::node::{Node, event};
 use crate::support::{get, run, run_with_input};
 
 /// The stream, type and time of each event. Its data are `{"n": index}`.
@@ -44,11 +45,9 @@ async fn node_with_flights(states: &[Value]) -> Node {
     node.create_projection("flights", FLIGHTS).await;
     let mut position = 0;
     for (n, state) in states.iter().enumerate() {
-        let events = vec![crate::node::event("Set", state)];
+        let events = vec![event("Set", state)];
         let stream = format!("flight-{n}");
-        let appended = node
-            .client
-            .append(&stream, annals_client::Expected::Any, events);
+        let appended = node.client.append(&stream, Expected::Any, events);
         position = appended.await.expect("appended").position.unwrap_or(0);
     }
     node.state("flights", position);
@@ -275,4 +274,33 @@ fn a_dry_run_rejects_the_columns_that_a_server_would_reject() {
     run_with_input(&test, FLIGHTS).exits(0);
     let ran = run_with_input(&test, &FLIGHTS.replace("'bigint'", "'number'")).exits(1);
     assert!(ran.err.contains("columns: "), "{ran:#?}");
+}
+
+#[tokio::test]
+async fn an_export_fails_if_a_truncation_overtakes_it() {
+    // More than the buffers of the node and of the connection can hold.
+    const EVENTS: usize = 64;
+    let node = Node::start();
+    let data = json!("x".repeat(900_000));
+    for _ in 0..EVENTS {
+        let events = vec![event("Large", &data)];
+        let appending = node.client.append("large-1", Expected::Any, events);
+        appending.await.expect("appended");
+    }
+
+    let mut stream = TcpStream::connect(("127.0.0.1", node.running.port)).expect("connected");
+    let request = "GET /api/streams/large-1?format=csv HTTP/1.0\r\nhost: localhost\r\n\r\n";
+    stream.write_all(request.as_bytes()).expect("sent");
+    stream.read_exact(&mut [0]).expect("the export starts");
+    let metadata = json!({ "$tb": EVENTS - 1 });
+    let events = vec![event("$metadata", &metadata)];
+    let truncating = node.client.append("$$large-1", Expected::Any, events);
+    truncating.await.expect("truncated");
+
+    // The response is aborted, which the client may see as a reset.
+    let mut rest = Vec::new();
+    let outcome = stream.read_to_end(&mut rest);
+    let rest = String::from_utf8_lossy(&rest);
+    let last_line = rest.lines().last().unwrap_or_default();
+    assert!(outcome.is_err() || last_line.starts_with("\"error: the export is incomplete"));
 }
