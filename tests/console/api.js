@@ -111,6 +111,10 @@ module.exports = (shop) => {
     }
   });
 
+  test("API: an empty name does not select all events", async () => {
+    assert.equal((await call("/api/events?stream=")).status, 400);
+  });
+
   test("API: permissions are those of gRPC, and a cookie gives none", async () => {
     const auth = "ann:a-long-password";
     const bearer = { authorization: `Bearer ${btoa(auth)}` };

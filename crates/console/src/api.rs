@@ -103,6 +103,12 @@ pub(crate) async fn handle(
             read_events(console, &client, selection.into(), &params).await
         }
         ["events"] => {
+            // A form sends its empty fields. From a script, an empty name is more likely a mistake.
+            for name in ["stream", "category", "type", "correlation"] {
+                if params.iter().any(|parameter| parameter == (name, "")) {
+                    return Err(HttpProblem::invalid(format!("`{name}` must not be empty")));
+                }
+            }
             let source = EventSource::Scan(ScanSelection::parse(&params)?);
             read_events(console, &client, source, &params).await
         }
