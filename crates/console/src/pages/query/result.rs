@@ -58,7 +58,11 @@ pub(super) fn show(context: &RequestContext, answer: &SqlAnswer) -> Markup {
                 small role="status" {
                     @if answer.truncated { "more than " }
                     (counted(answer.rows.len(), "row"))
-                    @if let Some(at) = params.get("at") { ", as of " (clip(at, 40)) }
+                    @if let Some(at) = params.get("at") {
+                        ", as of "
+                        @if at.trim().parse::<u64>().is_ok() { "log position " }
+                        (clip(at, 40))
+                    }
                 }
             }
             .buttons {
