@@ -277,3 +277,12 @@ def test_groups_and_sorts_spill_to_files(single):
         assert server.rows(statement) == [(60000, 7200060000, 3600030000, 59999)]
     with single.start_sql("--statement-memory-max", "16MiB", "--spill-max", "1KiB") as server, server.connect() as db:
         assert sqlstate(db, statement) == "53100"
+
+
+def test_a_text_with_a_nul_is_not_sent(client, db):
+    position = append(client, "nul-1", {}, event_type="a\0b")
+    statement = f"SELECT %s FROM events WHERE position = {position}"
+    for binary in [False, True]:
+        with pytest.raises(psycopg.errors.UntranslatableCharacter):
+            db.execute(statement % "type", binary=binary)
+    assert rows(db, statement % "to_json(type)") == [("a\0b",)]

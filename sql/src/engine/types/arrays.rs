@@ -18,7 +18,7 @@ use arrow::datatypes::{
 };
 
 use super::{Interval, Numeric, Type, Value, Zone};
-use crate::engine::error::{Error, Result};
+use crate::engine::error::{Error, Result, code};
 
 /// The limit for the values of one column of one batch.
 const COLUMN_BYTES_MAX: usize = 256 << 20;
@@ -118,8 +118,20 @@ pub(crate) fn write_text(
     out: &mut String,
 ) -> Result<bool> {
     let value = read(array, row, Type::Unknown);
+    let start = out.len();
     value.write_text(zone, out)?;
+    check_sendable(&out[start..])?;
     Ok(!value.is_null())
+}
+
+/// Rejects a text with U+0000. PostgreSQL cannot have one, so its clients cut the value there.
+pub(crate) fn check_sendable(text: &str) -> Result<()> {
+    if !text.contains('\0') {
+        return Ok(());
+    }
+    let message = "a value contains the character U+0000, which the protocol cannot carry";
+    Err(Error::new(code::UNTRANSLATABLE_CHARACTER, message)
+        .with_hint("Select to_json(column) instead, which escapes it."))
 }
 
 /// Builds an array. It stops at the first error, and if the values get too large.
