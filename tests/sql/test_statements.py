@@ -172,6 +172,9 @@ def test_invalid_points_in_time_are_rejected(client, db):
             assert sqlstate(db, f"SELECT count(*) FROM {table} AS OF %s", [point]) == "22023", point
         assert rows(db, f"SELECT count(*) FROM {table} AS OF '1960-01-01T00:00:00Z'") == [(0,)]
     assert sqlstate(db, "SET annals.as_of = '2024-03-12 10:00'") == "22023"
+    assert sqlstate(db, "SELECT * FROM events AS OF '1'") == "22023"
+    with pytest.raises(psycopg.errors.SyntaxError, match="must directly follow"):
+        rows(db, "SELECT * FROM events e AS OF 1")
     assert sqlstate(db, "SELECT * FROM streams AS OF 1") == "0A000"
 
 

@@ -28,6 +28,7 @@ pub(crate) fn parse_one(sql: &str) -> Result<Statement> {
         .map_err(ParserError::from)?;
     let tokens = rewrite(tokens);
     check_size(&tokens)?;
+    check_as_of(&tokens)?;
 
     let mut parser = Parser::new(&dialect)
         .with_recursion_limit(RECURSION_MAX)
@@ -56,6 +57,32 @@ impl From<ParserError> for Error {
             }
         }
     }
+}
+
+/// Rejects `AS OF` after an alias, for which the parser would name words that the user did not write.
+fn check_as_of(tokens: &[TokenWithSpan]) -> Result<()> {
+    let keyword_of = |token: &TokenWithSpan| match &token.token {
+        Token::Word(word) => Some(word.keyword),
+        _ => None,
+    };
+    for words in tokens.windows(4) {
+        let keywords: Vec<_> = words.iter().map(keyword_of).collect();
+        let [
+            Some(before_name),
+            Some(_),
+            Some(Keyword::FOR),
+            Some(Keyword::SYSTEM_TIME),
+        ] = keywords[..]
+        else {
+            continue;
+        };
+        if !matches!(before_name, Keyword::FROM | Keyword::JOIN | Keyword::TABLE) {
+            let message = "syntax error: AS OF must directly follow the name of a table";
+            return Err(Error::new(code::SYNTAX_ERROR, message)
+                .with_hint("Put the alias last: FROM events AS OF 100 e."));
+        }
+    }
+    Ok(())
 }
 
 fn check_size(tokens: &[TokenWithSpan]) -> Result<()> {

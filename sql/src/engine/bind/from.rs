@@ -322,6 +322,7 @@ impl Binder<'_> {
         let table = self.definition(&path)?;
         let as_of = match as_of {
             Some(as_of) => {
+                reject_quoted_number(as_of)?;
                 let as_of = self.constant(as_of, "AS OF")?;
                 Some(self.typed(as_of)?)
             }
@@ -441,5 +442,20 @@ fn lateral(left: Plan, right: Plan, kind: JoinKind, conditions: Vec<Expr>) -> Re
             Error::unsupported("this join with a function that uses the other side")
                 .with_hint("Use CROSS JOIN, or LEFT JOIN with ON true."),
         ),
+    }
+}
+
+/// Rejects `AS OF '2013'`, which could mean a year or a log position.
+fn reject_quoted_number(as_of: &ast::Expr) -> Result<()> {
+    let ast::Expr::Value(literal) = as_of else {
+        return Ok(());
+    };
+    match &literal.value {
+        ast::Value::SingleQuotedString(text) if text.trim().parse::<u64>().is_ok() => {
+            Err(Error::new(code::INVALID_PARAMETER, format!("ambiguous point in time: \"{text}\"")).with_hint(
+                "Write a log position without quotes, or a timestamp such as '2026-01-31T10:15:00Z'.",
+            ))
+        }
+        _ => Ok(()),
     }
 }
