@@ -13,6 +13,7 @@ from flights import ARRIVED, DEPARTED, DIVERTED, Source
 
 # The events of the flights that were scheduled for January, with which the table begins.
 JANUARY_EVENTS = 53_487
+EVENTS_HELP = "default: January; 700000 is the year. With other values, the last day is incomplete"
 
 
 def timed_events(source):
@@ -45,7 +46,7 @@ def timed_events(source):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--events", type=int, default=JANUARY_EVENTS, help="default: January; 700000 is the year")
+    parser.add_argument("--events", type=int, default=JANUARY_EVENTS, help=EVENTS_HELP)
     source = Source(parser.parse_args().events)
     # The sort is stable, so a diversion stays after its departure.
     for _, line in sorted(timed_events(source), key=lambda pair: pair[0]):
