@@ -502,3 +502,23 @@ fn a_port_in_use_is_named() {
         ran.err
     );
 }
+
+#[test]
+fn discovery_does_not_wait_for_a_host_that_never_responds() {
+    let node = Running::dev(1, &[]);
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let hosts = format!(
+        "{},127.0.0.1:{}",
+        silent.local_addr().expect("an address"),
+        node.port
+    );
+    let url = format!("kurrentdb://{hosts}?tls=false&gossipTimeout=3600000");
+    let client = annals_client::Client::from_connection_string(&url).expect("valid");
+
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let connecting = async { tokio::time::timeout(support::WAIT_TIMEOUT, client.channel()).await };
+    let connected = runtime
+        .block_on(connecting)
+        .expect("it does not wait an hour");
+    connected.expect("the second host responds");
+}

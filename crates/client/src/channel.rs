@@ -11,6 +11,7 @@ use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::gossip::gossip_client::GossipClient;
 use annals_proto::event_store::client::gossip::member_info::VNodeState;
 use annals_proto::event_store::client::gossip::{ClusterInfo, MemberInfo};
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::Mutex;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
@@ -23,6 +24,10 @@ use crate::{Error, Host, NodePreference, Settings};
 /// HTTP/2 flow control windows, large enough for full throughput on a high-latency link.
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
+
+/// How long discovery waits for one host before it also asks the next. A machine that is down does
+/// not refuse connections, and would otherwise cost every new client the whole gossip timeout.
+const NEXT_HOST_DELAY: Duration = Duration::from_millis(500);
 
 pub(crate) struct Connector {
     settings: Settings,
@@ -128,9 +133,20 @@ impl Connector {
             let mut responded = 0;
             let mut is_leaderless = false;
             let mut last = Error::NoNode("no host is configured".to_owned());
-            for host in &self.settings.hosts {
-                // Get this host's view of the cluster.
-                let members = match self.gossip(host).await {
+            let mut hosts = self.settings.hosts.iter();
+            let mut queries = FuturesUnordered::new();
+            loop {
+                // Get a host's view of the cluster. If it is slow, also ask the next one.
+                if let Some(host) = hosts.next() {
+                    queries.push(async move { (host, self.gossip(host).await) });
+                }
+                let (host, gossip) =
+                    match tokio::time::timeout(NEXT_HOST_DELAY, queries.next()).await {
+                        Ok(Some(response)) => response,
+                        Ok(None) => break,
+                        Err(_elapsed) => continue,
+                    };
+                let members = match gossip {
                     Ok(info) => info.members,
                     Err(error) => {
                         last = Error::NoNode(format!("{host}: {error}"));
