@@ -69,8 +69,8 @@ const cells = (page, selector) =>
     .evaluateAll((rows) => rows.map((row) => [...row.cells].map((cell) => cell.textContent)));
 
 /** Clicks "Export CSV". Returns the name of the file, and its lines. */
-async function exportCsv(page) {
-  const [download] = await Promise.all([page.waitForEvent("download"), page.getByText("Export CSV").click()]);
+async function exportCsv(page, button = "Export CSV") {
+  const [download] = await Promise.all([page.waitForEvent("download"), page.getByText(button).click()]);
   const lines = fs
     .readFileSync(await download.path(), "utf8")
     .trimEnd()

@@ -129,6 +129,14 @@ test("a result that is cut says so, and is not exported", async () => {
   assert.match(await page.getByRole("alert").innerText(), /too large/);
 });
 
+test("a result with a warning is exported only after the warning has been shown", async () => {
+  await page.goto("/sql");
+  await page.getByLabel("Statement").fill("SELECT count(*) FROM flights AS OF now()");
+  await page.getByText("Export CSV").click();
+  assert.match(await page.locator("#result .warning").innerText(), /events that you may read/);
+  assert.deepEqual((await exportCsv(page, "Export despite the warnings")).lines, ["count", "61"]);
+});
+
 test("markup in values, names and statements is text in every view", async () => {
   await append("hostile-1", { type: HOSTILE, data: { text: "<script>alert(1)</script>" } });
   const name = `"${HOSTILE.slice(0, 40).replaceAll('"', '""')}"`;

@@ -4,7 +4,8 @@
 //!
 //! - A link only fills the form. A statement runs when the form is posted, which requires the CSRF
 //!   token, so another site cannot make a browser run one.
-//! - A download is complete. A result that was cut is not offered as a file.
+//! - A download is complete. A result that was cut is not offered as a file, and one with
+//!   warnings only after they have been shown.
 
 mod result;
 mod tables;
@@ -28,6 +29,9 @@ use crate::view::parts::{copyable, text_area, time_field};
 const EXAMPLE: &str =
     "SELECT type, count(*) AS events\nFROM events\nGROUP BY type\nORDER BY events DESC";
 
+/// The value of the parameter `format` that exports a result although it has warnings.
+const CSV_DESPITE_WARNINGS: &str = "csv-despite-warnings";
+
 /// Shows the editor, without running its statement.
 pub(super) async fn page(context: &RequestContext) -> WebPage {
     let result = html! {
@@ -46,14 +50,13 @@ pub(super) async fn page(context: &RequestContext) -> WebPage {
 
 /// Runs the statement of a posted form. Responds with the page and the result, or with a CSV file.
 pub(crate) async fn run(context: &RequestContext) -> Response {
-    let outcome = if context.params.text("format") == "csv" {
-        match download(context).await {
+    let outcome = match execute(context).await {
+        Ok(answer) if wants_download(context, &answer) => match download(context, &answer) {
             Ok(response) => return response,
             Err(problem) => Err(problem),
-        }
-    } else {
-        let answer = execute(context).await;
-        answer.map(|answer| result::show(context, &answer))
+        },
+        Ok(answer) => Ok(result::show(context, &answer)),
+        Err(problem) => Err(problem),
     };
     let (result, status) = match outcome {
         Ok(result) => (result, StatusCode::OK),
@@ -86,8 +89,15 @@ async fn ask(context: &RequestContext, statement: &str, as_of: Option<Place>) ->
     sql::run(console, &context.client, login, request).await
 }
 
-async fn download(context: &RequestContext) -> Result<Response> {
-    let answer = execute(context).await?;
+/// A file has no place for warnings. The page shows them instead, with a button to export anyway.
+fn wants_download(context: &RequestContext, answer: &SqlAnswer) -> bool {
+    match context.params.text("format") {
+        "csv" => answer.warnings.is_empty(),
+        format => format == CSV_DESPITE_WARNINGS,
+    }
+}
+
+fn download(context: &RequestContext, answer: &SqlAnswer) -> Result<Response> {
     if answer.truncated {
         return Err(HttpProblem::too_large(format!(
             "the result is too large for the console: it was cut after {}. Add a LIMIT, or export it with \

@@ -5,6 +5,7 @@
 
 use maud::{Markup, html};
 
+use super::CSV_DESPITE_WARNINGS;
 use crate::context::RequestContext;
 use crate::parameters::url;
 use crate::problem::HttpProblem;
@@ -77,6 +78,9 @@ pub(super) fn show(context: &RequestContext, answer: &SqlAnswer) -> Markup {
             }
         }
         @for warning in answer.warnings.iter().take(10) { p.notice.warning { (clip(warning, 1_000)) } }
+        @if !answer.warnings.is_empty() && !answer.truncated {
+            p { button form="query" name="format" value=(CSV_DESPITE_WARNINGS) { "Export despite the warnings" } }
+        }
         @if answer.truncated {
             p.notice.warning {
                 "The result was cut after " (counted(answer.rows.len(), "row")) ", and this page shows "
