@@ -1,6 +1,8 @@
 """Consistency across nodes, permissions, and the loss of a node."""
 
 import json
+import os
+import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -168,3 +170,17 @@ def test_states_that_lose_their_node_fail_instead_of_ending_early():
 
 def has_states(server, count):
     return server.rows("SELECT count(*) FROM large", options="-c annals.consistency=local") == [(count,)]
+
+
+def test_logins_work_while_any_follower_is_frozen():
+    with Deployment(nodes=3, tls=True) as deployment:
+        leader = deployment.launched.leader()
+        followers = [node for node in deployment.nodes if node is not leader]
+        for frozen, healthy in [followers, followers[::-1]]:
+            # A follower reports the other one as alive, and the first host never responds.
+            os.kill(frozen.pid, signal.SIGSTOP)
+            try:
+                with deployment.start_sql(nodes=[frozen, healthy, leader]) as server:
+                    assert server.rows("SELECT count(*) FROM events") == [(0,)]
+            finally:
+                os.kill(frozen.pid, signal.SIGCONT)

@@ -156,7 +156,7 @@ impl Connector {
                 responded += 1;
 
                 // Choose a member, and connect to it.
-                let Some(chosen) = choose(&members, self.settings.node_preference) else {
+                let Some(chosen) = choose(&members, self.settings.node_preference, host) else {
                     is_leaderless |= members.iter().any(waits_for_leader);
                     last = Error::NoNode(format!("{host} reports no available node"));
                     continue;
@@ -319,8 +319,11 @@ fn causes(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Chooses the best live member. Ties go to the first one, unless the preference is random.
-fn choose(members: &[MemberInfo], preference: NodePreference) -> Option<Host> {
+/// Chooses the best live member, unless the preference is random.
+///
+/// Ties go to the `responder`, which sent the list, and otherwise to the first one. A follower
+/// cannot tell whether the other followers are alive.
+fn choose(members: &[MemberInfo], preference: NodePreference, responder: &Host) -> Option<Host> {
     let serving =
         |member: &&MemberInfo| member.is_alive && rank(member.state(), preference).is_some();
     let serving: Vec<_> = members.iter().filter(serving).collect();
@@ -330,11 +333,16 @@ fn choose(members: &[MemberInfo], preference: NodePreference) -> Option<Host> {
         let index = usize::try_from(random % serving.len().max(1) as u64).unwrap_or(0);
         serving.get(index).copied()
     } else {
-        serving
-            .into_iter()
-            .min_by_key(|member| rank(member.state(), preference))
+        serving.into_iter().min_by_key(|member| {
+            let is_responder = host_of(member).as_ref() == Some(responder);
+            (rank(member.state(), preference), !is_responder)
+        })
     };
-    let end_point = chosen?.http_end_point.as_ref()?;
+    host_of(chosen?)
+}
+
+fn host_of(member: &MemberInfo) -> Option<Host> {
+    let end_point = member.http_end_point.as_ref()?;
     Some(Host {
         name: end_point.address.clone(),
         port: u16::try_from(end_point.port).ok()?,
@@ -377,6 +385,11 @@ mod tests {
     use super::*;
     use annals_proto::event_store::client::gossip::EndPoint;
 
+    fn host(port: u16) -> Host {
+        let name = "h".to_owned();
+        Host { name, port }
+    }
+
     fn member(port: u32, state: VNodeState, is_alive: bool) -> MemberInfo {
         MemberInfo {
             state: state.into(),
@@ -398,13 +411,29 @@ mod tests {
             member(4, VNodeState::ReadOnlyReplica, true),
             member(5, VNodeState::CatchingUp, true),
         ];
-        let port = |preference| choose(&members, preference).map(|host| host.port);
+        let port = |preference| choose(&members, preference, &host(2)).map(|host| host.port);
         assert_eq!(port(NodePreference::Leader), Some(2));
         assert_eq!(port(NodePreference::Follower), Some(3));
         assert_eq!(port(NodePreference::ReadOnlyReplica), Some(4));
-        let without_replica = choose(&members[..3], NodePreference::ReadOnlyReplica);
+        let without_replica = choose(&members[..3], NodePreference::ReadOnlyReplica, &host(2));
         assert_eq!(without_replica.map(|host| host.port), Some(3));
-        assert_eq!(choose(&members[4..], NodePreference::Leader), None);
+        assert_eq!(
+            choose(&members[4..], NodePreference::Leader, &host(2)),
+            None
+        );
+    }
+
+    #[test]
+    fn among_equals_the_member_that_has_responded_is_chosen() {
+        let members = [
+            member(1, VNodeState::Follower, true),
+            member(2, VNodeState::Leader, true),
+            member(3, VNodeState::Follower, true),
+        ];
+        let chosen = |preference| choose(&members, preference, &host(3));
+        assert_eq!(chosen(NodePreference::Follower), Some(host(3)));
+        assert_eq!(chosen(NodePreference::ReadOnlyReplica), Some(host(3)));
+        assert_eq!(chosen(NodePreference::Leader), Some(host(2)));
     }
 
     #[test]
