@@ -7,6 +7,8 @@
 //! The listener never parses SQL, and a session has neither the TLS key nor another session's
 //! password in its memory. Exit codes are those of `annals`.
 
+#![forbid(unsafe_code)]
+
 mod catalog;
 mod control;
 mod engine;

@@ -10,7 +10,7 @@
 mod result;
 mod tables;
 
-use annals_client::Place;
+use annals_client::{ErrorCode, Place};
 use axum::response::{IntoResponse as _, Response};
 use http::{StatusCode, header};
 use maud::{Markup, html};
@@ -144,6 +144,7 @@ async fn editor(context: &RequestContext, result: Markup) -> WebPage {
 }
 
 fn how_to_get_sql() -> Markup {
+    let code = ErrorCode::SqlUnavailable.as_str();
     html! {
         .card.narrow {
             p {
@@ -155,7 +156,7 @@ fn how_to_get_sql() -> Markup {
             p {
                 "In a cluster, run " code { "annals-sql" } " and set the option " code { "sql_address" }
                 " of each node to its " code { "host:port" } ". See "
-                a href=(links::path("explain", "ANN-2020")) { "ANN-2020" } "."
+                a href=(links::path("explain", code)) { (code) } "."
             }
             p {
                 "Without SQL, you can still " a href="/events" { "search events" } " and filter the states of "
