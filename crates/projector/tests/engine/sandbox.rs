@@ -28,9 +28,7 @@ type Attack = fn() -> io::Result<()>;
 
 /// `exec` is the last, because it does not return if it succeeds.
 const ATTACKS: [(&str, Attack); 13] = [
-    ("open", || {
-        File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")).map(drop)
-    }),
+    ("open", || File::open("/bin/sh").map(drop)),
     ("write", || {
         File::options().write(true).open("/dev/null").map(drop)
     }),
