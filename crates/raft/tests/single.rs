@@ -233,9 +233,10 @@ fn flushes(data: &Path) -> Vec<u64> {
         .expect("a state");
     let log = std::fs::read_to_string(state.join("LOG")).expect("RocksDB's log");
     let mut bytes = BTreeMap::<u64, u64>::new();
+    // RocksDB buffers its log, so the last line may be incomplete.
     for line in log
-        .lines()
-        .filter(|line| line.contains("\"flush_started\""))
+        .split_inclusive('\n')
+        .filter(|line| line.ends_with('\n') && line.contains("\"flush_started\""))
     {
         let number = |name: &str| -> u64 {
             let (_, rest) = line.split_once(&format!("\"{name}\": ")).expect("a field");
