@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 use rocksdb::statistics::{StatsLevel, Ticker};
 use rocksdb::{
-    BlockBasedOptions, BoundColumnFamily, Cache, ColumnFamilyDescriptor, CompactOptions,
-    DBCompactionStyle, DBCompressionType, DBPinnableSlice, DBRawIteratorWithThreadMode,
-    DBWithThreadMode, FlushOptions, MultiThreaded, ReadOptions, ReadTier, SnapshotWithThreadMode,
-    WriteBatch, WriteOptions, checkpoint::Checkpoint,
+    BlockBasedIndexType, BlockBasedOptions, BoundColumnFamily, Cache, ColumnFamilyDescriptor,
+    CompactOptions, DBCompactionStyle, DBCompressionType, DBPinnableSlice,
+    DBRawIteratorWithThreadMode, DBWithThreadMode, FlushOptions, MultiThreaded, ReadOptions,
+    ReadTier, SnapshotWithThreadMode, WriteBatch, WriteOptions, checkpoint::Checkpoint,
 };
 
 use crate::error::{Error, OpenError};
@@ -514,6 +514,13 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
     blocks.set_block_size(16 * 1024);
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // The index and the filter of a file grow with its keys. If one exceeded a shard of the cache,
+    // 1 MiB by default, every lookup would read it again. Partitions have a bounded size. Files of
+    // records have few blocks and no filter.
+    if column != Column::Records {
+        blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        blocks.set_partition_filters(true);
+    }
     match column {
         // Lookups often miss: for each new stream and each new partition.
         Column::Heads | Column::Views => {
@@ -550,4 +557,35 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
         Column::Meta | Column::Heads | Column::Chain | Column::Times | Column::Views => {}
     }
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lookup_does_not_load_the_whole_filter_of_a_large_file() {
+        // At 10 bits per key, the filter is larger than the cache.
+        const KEYS: u32 = 200_000;
+        let directory = tempfile::tempdir().expect("a directory");
+        let cache = Cache::new_lru_cache(128 * 1024);
+        let database = Database::open(directory.path(), &cache).expect("opens");
+        let mut batch = WriteBatch::default();
+        for number in 0..KEYS {
+            batch.put_cf(&database.column(Column::Heads), number.to_be_bytes(), b"");
+        }
+        database.write(batch).expect("written");
+        database.flush().expect("flushed");
+        // The filters of level 0 are pinned.
+        database.compact(Column::Heads, &[0], &[0xff]);
+        assert_eq!(database.level0_files(Column::Heads), 0);
+
+        let look_up = || {
+            let found = database.get(Column::Heads, &7_u32.to_be_bytes());
+            assert!(found.expect("readable").is_some());
+            database.ticker(Ticker::BlockCacheFilterMiss)
+        };
+        let misses_after_first = look_up();
+        assert_eq!(look_up(), misses_after_first);
+    }
 }
