@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import uuid
 
 import psycopg
@@ -14,6 +15,8 @@ from support import FULL, Deployment  # noqa: E402
 
 
 def pytest_configure(config):
+    # A shell ignores SIGINT in its background jobs. The clients that tests interrupt would inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", "long: runs only with --full")
 
 

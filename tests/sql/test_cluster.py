@@ -90,11 +90,17 @@ def test_the_past_is_the_same_on_all_nodes(cluster, sessions):
 def outcome(session, statement):
     """Returns everything that the session learns from a statement."""
     notices = []
-    session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+
+    def collect(notice):
+        notices.append(notice.message_primary)
+
+    session.add_notice_handler(collect)
     try:
         return session.execute(statement).fetchall(), notices
     except psycopg.Error as error:
         return error.sqlstate, str(error), notices
+    finally:
+        session.remove_notice_handler(collect)
 
 
 def test_an_account_finds_nothing_of_a_stream_that_it_may_not_read(cluster, sql):
