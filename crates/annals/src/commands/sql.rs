@@ -36,7 +36,7 @@ A table is printed when it is complete. JSON and CSV are printed as the rows arr
 the exit code: after an error the output is incomplete.
 
 Examples:
-  annals sql \"SELECT created, type, data FROM events WHERE stream = 'order-1' ORDER BY position\"
+  annals sql \"SELECT created, type, data FROM events WHERE stream = 'order-1'\"
   annals sql --at 2026-01-31 'SELECT count(*) FROM events' -o json
   annals sql --file report.sql -o csv")]
 pub(crate) struct Arguments {
