@@ -74,6 +74,7 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
     };
     let on_behalf = Command::For {
         principal,
+        seed: None,
         command: Box::new(delete.clone()),
     };
     let denied = Denied::Permission {

@@ -120,9 +120,9 @@ pub enum Proof {
     /// The token that a node keeps in its data directory. Only that node can check it, so it never
     /// authorizes a command in the log.
     LocalToken,
-    /// A node of the cluster vouches for the principal, which has no account. Nodes may propose any
-    /// command, so the admission gate proposes its commands without a principal. This proof
-    /// therefore never appears in the log.
+    /// A node of the cluster vouches for the principal. Nodes may propose any command, so `apply`
+    /// checks no permission. In the log, this proof only names the author of the events, and appears
+    /// from [`crate::origin::MIN_CLUSTER_VERSION`] on.
     Node,
 }
 
@@ -133,6 +133,16 @@ impl Principal {
             name: String::new(),
             groups: Vec::new(),
             proof: Proof::Anonymous,
+        }
+    }
+
+    /// A principal for which a node vouches, after it has checked the permissions itself. The name is
+    /// empty if there is no authenticated caller.
+    pub fn vouched(name: &str) -> Self {
+        Principal {
+            name: name.to_owned(),
+            groups: Vec::new(),
+            proof: Proof::Node,
         }
     }
 
@@ -333,6 +343,11 @@ pub(crate) fn denies<H: Heads>(
     command: &Command,
 ) -> Result<Option<Denied>, H::Error> {
     let as_of = heads.tail();
+    if principal.proof == Proof::Node
+        && heads.registers().cluster_version() >= crate::origin::MIN_CLUSTER_VERSION
+    {
+        return Ok(None);
+    }
     if !is_current(heads, principal)? {
         return Ok(Some(Denied::Account { as_of }));
     }

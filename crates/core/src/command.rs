@@ -10,6 +10,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::event::{self, Event, EventId, EventType};
 use crate::housekeeping::Housekeeping;
 use crate::import::{self, Import, Imported};
+use crate::origin::SaltSeed;
 use crate::projection::Step;
 use crate::wire::{DecodeError, Input};
 use crate::{Expected, Principal, Proof, Revision, StreamName, Timestamp};
@@ -33,11 +34,15 @@ pub enum Command {
         /// The state it must be in.
         expected: Expected,
     },
-    /// Apply a command if the principal has the permissions for it. A command without this wrapper
-    /// comes from the cluster itself, or from a cluster without authentication.
+    /// Apply a command if the principal has the permissions for it, and record the principal as the
+    /// author of its events. A command without this wrapper comes from the cluster itself, or from a
+    /// cluster without authentication.
     For {
         /// The caller.
         principal: Principal,
+        /// The seed of the salts, if the events are salted. Boxed, so that it barely increases the
+        /// size of every command.
+        seed: Option<Box<SaltSeed>>,
         /// The command, never another `For`.
         command: Box<Command>,
     },
@@ -144,9 +149,14 @@ const APPEND: u8 = 1;
 const DELETE: u8 = 2;
 const TOMBSTONE: u8 = 3;
 const FOR: u8 = 5;
+const FOR_SALTED: u8 = 6;
 const IMPORT: u8 = 48;
 const IMPORT_KEEPING_TIMES: u8 = 49;
 const PROJECT: u8 = 81;
+
+/// The encodings of the proofs that are not the revision of an account. No revision is that high.
+const ANONYMOUS: u64 = u64::MAX;
+const VOUCHED_BY_NODE: u64 = u64::MAX - 1;
 
 impl Command {
     /// True if an encoded command is a [`Housekeeping`] command. These are accepted even when the
@@ -157,11 +167,16 @@ impl Command {
             DELETE,
             TOMBSTONE,
             FOR,
+            FOR_SALTED,
             IMPORT,
             IMPORT_KEEPING_TIMES,
             PROJECT,
         ];
-        encoded.first().is_some_and(|tag| !clients.contains(tag))
+        let command = match encoded.split_first() {
+            Some((&FOR, wrapped)) => skip_principal(wrapped).unwrap_or_default(),
+            Some(_) | None => encoded,
+        };
+        command.first().is_some_and(|tag| !clients.contains(tag))
     }
 
     /// True if the command writes only metadata, tombstones, audit events or the cluster's own
@@ -235,8 +250,18 @@ impl Command {
                 put_expected(out, *expected);
                 put_bytes(out, stream.as_bytes());
             }
-            Command::For { principal, command } => {
-                out.put_u8(FOR);
+            Command::For {
+                principal,
+                seed,
+                command,
+            } => {
+                match seed {
+                    None => out.put_u8(FOR),
+                    Some(seed) => {
+                        out.put_u8(FOR_SALTED);
+                        out.put_slice(&seed.0);
+                    }
+                }
                 put_principal(out, principal);
                 command.put(out);
             }
@@ -291,8 +316,13 @@ impl Command {
             Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => {
                 14 + stream.as_str().len()
             }
-            Command::For { principal, command } => {
-                1 + principal_len(principal) + command.encoded_len()
+            Command::For {
+                principal,
+                seed,
+                command,
+            } => {
+                let seed_len = seed.as_ref().map_or(0, |seed| seed.0.len());
+                1 + seed_len + principal_len(principal) + command.encoded_len()
             }
             Command::Import(Import { events, .. }) => {
                 5 + events
@@ -312,15 +342,23 @@ impl Command {
     pub fn decode(bytes: Bytes) -> Result<Command, DecodeError> {
         let mut input = Input::new(bytes);
         let command = match input.u8()? {
-            FOR => {
+            wrapper @ (FOR | FOR_SALTED) => {
+                let mut seed = None;
+                if wrapper == FOR_SALTED {
+                    seed = Some(Box::new(SaltSeed(input.uuid()?.into_bytes())));
+                }
                 let principal = read_principal(&mut input)?;
                 let command = match input.u8()? {
-                    FOR => {
+                    FOR | FOR_SALTED => {
                         return Err(DecodeError::Invalid("nested command for a principal"));
                     }
                     tag => Box::new(Self::read(tag, &mut input)?),
                 };
-                Command::For { principal, command }
+                Command::For {
+                    principal,
+                    seed,
+                    command,
+                }
             }
             tag => Self::read(tag, &mut input)?,
         };
@@ -392,8 +430,11 @@ fn principal_len(principal: &Principal) -> usize {
 }
 
 fn put_principal(out: &mut BytesMut, principal: &Principal) {
-    // No revision exceeds TOMBSTONE, so `u64::MAX` can encode `None`.
-    out.put_u64_le(principal.account_revision().map_or(u64::MAX, Revision::get));
+    out.put_u64_le(match principal.proof {
+        Proof::Account(revision) => revision.get(),
+        Proof::Node => VOUCHED_BY_NODE,
+        Proof::Anonymous | Proof::LocalToken => ANONYMOUS,
+    });
     put_bytes(out, principal.name.as_bytes());
     put_len(out, principal.groups.len());
     for group in &principal.groups {
@@ -401,8 +442,25 @@ fn put_principal(out: &mut BytesMut, principal: &Principal) {
     }
 }
 
+/// Returns the bytes after an encoded principal; `None` if it is truncated.
+fn skip_principal(encoded: &[u8]) -> Option<&[u8]> {
+    fn skip_string(encoded: &[u8]) -> Option<&[u8]> {
+        let (length, rest) = encoded.split_first_chunk()?;
+        rest.get(u32::from_le_bytes(*length) as usize..)
+    }
+    let after_proof = encoded.get(size_of::<u64>()..)?;
+    let (groups, mut rest) = skip_string(after_proof)?.split_first_chunk()?;
+    for _ in 0..u32::from_le_bytes(*groups) {
+        rest = skip_string(rest)?;
+    }
+    Some(rest)
+}
+
 fn read_principal(input: &mut Input) -> Result<Principal, DecodeError> {
-    let proof = Revision::new(input.u64()?).map_or(Proof::Anonymous, Proof::Account);
+    let proof = match input.u64()? {
+        VOUCHED_BY_NODE => Proof::Node,
+        number => Revision::new(number).map_or(Proof::Anonymous, Proof::Account),
+    };
     let name = input.text()?.to_string();
     let count = input.count(4)?;
     let mut groups = Vec::with_capacity(count);

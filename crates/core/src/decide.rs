@@ -160,7 +160,9 @@ pub fn decide<H: Heads>(heads: &H, command: &Command) -> Result<Decision, H::Err
         Command::Append(append) => decide_append(heads, append),
         Command::Delete { stream, expected } => decide_delete(heads, stream, *expected),
         Command::Tombstone { stream, expected } => decide_tombstone(heads, stream, *expected),
-        Command::For { principal, command } => match access::denies(heads, principal, command)? {
+        Command::For {
+            principal, command, ..
+        } => match access::denies(heads, principal, command)? {
             Some(denied) => Ok(Decision::of(Outcome::Denied(denied))),
             None => decide(heads, command),
         },

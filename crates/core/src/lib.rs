@@ -30,6 +30,7 @@ pub mod lease;
 pub mod limits;
 pub mod metadata;
 pub mod moment;
+pub mod origin;
 pub mod outcome;
 pub mod position;
 pub mod projection;

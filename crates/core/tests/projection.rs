@@ -595,6 +595,7 @@ impl Both {
         let outcome = match random.is_anns {
             true => self.log.run(&Command::For {
                 principal: ann(),
+                seed: None,
                 command: Box::new(command),
             }),
             false => self.log.run(&command),
@@ -882,6 +883,7 @@ fn a_result_may_go_to_another_stream_only_if_its_owner_may_write_that() {
         });
         Command::For {
             principal: ann(),
+            seed: None,
             command: Box::new(Command::Project(Box::new(step))),
         }
     };

@@ -14,6 +14,7 @@ use std::cell::RefCell;
 
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, decide};
+use annals_core::origin::Origin;
 use annals_core::projection::Registry;
 use annals_core::scavenge::Facts;
 use annals_core::{
@@ -203,6 +204,7 @@ impl Writer {
             } else {
                 Author::Caller
             };
+            let origin = Origin::of(command, version, || effects.projections());
             let mut is_clock_held = has_marks
                 && clock::may_stay_held(command, &decision.events)
                 && effects.is_clock_held()?;
@@ -233,7 +235,7 @@ impl Writer {
                 } else {
                     &mut self.arena
                 };
-                let record = Record::encode_marked(&placed, created, marks, memory);
+                let record = Record::encode_with_origin(&placed, created, marks, &origin, memory);
                 effects.fold_inline(&record)?;
                 effects.add(record, placed.stream)?;
             }

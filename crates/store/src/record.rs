@@ -37,11 +37,17 @@
 //!
 //! A stub is a function of the record, so that it is the same on every node.
 //!
+//! Versions 3 and 4 are a record and a stub that are followed by optional fields, such as the author
+//! (`record/fields`). The header's checksum covers them.
+//!
 //! All numbers are little-endian. There are two checksums. The event's checksum covers what the
 //! client sent (id, labels, type, metadata, data), and is computed by the node that accepted it.
 //! The header's checksum covers what apply added.
 
+mod fields;
+
 use annals_core::decide::Placed;
+use annals_core::origin::Origin;
 use annals_core::scavenge::{Facts, keeps_data};
 use annals_core::{
     Content, EventId, Metadata, Position, Properties, Revision, StreamName, Timestamp, event,
@@ -50,8 +56,12 @@ use annals_core::{
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
+use self::fields::{Field, Fields};
+
 const VERSION: u8 = 1;
 const STUB_VERSION: u8 = 2;
+const VERSION_WITH_FIELDS: u8 = 3;
+const STUB_VERSION_WITH_FIELDS: u8 = 4;
 const CRC_AT: usize = 2;
 const POSITION_AT: usize = 6;
 const REVISION_AT: usize = 14;
@@ -153,7 +163,7 @@ pub enum Corruption {
     },
     /// Written by a version that this one does not know.
     #[error(
-        "its format version {found} is not supported: this release reads versions {VERSION} and {STUB_VERSION}"
+        "its format version {found} is not supported: this release reads versions {VERSION} to {STUB_VERSION_WITH_FIELDS}"
     )]
     Version {
         /// The version in the bytes.
@@ -177,7 +187,7 @@ pub enum Corruption {
 }
 
 impl Record {
-    /// Bytes that the record of this event will take.
+    /// Bytes that the record of this event will take, without its optional fields.
     pub(crate) fn encoded_len(placed: &Placed) -> usize {
         STREAM_AT + placed.stream.as_str().len() + placed.event.size()
     }
@@ -195,37 +205,47 @@ impl Record {
         marks: Marks,
         out: &mut BytesMut,
     ) -> Record {
-        let event = &placed.event;
-        let stream = placed.stream.as_str().as_bytes();
-        let event_type = event.event_type().as_str().as_bytes();
-        let length = |length: usize| {
-            u16::try_from(length).expect("names and types are limited to far below 64 KiB")
-        };
-        let size =
-            |size: usize| u32::try_from(size).expect("events are limited to far below 4 GiB");
-        let mut header = [0; STREAM_AT];
-        header[0] = VERSION;
-        header[1] = event::flags(event.content(), event.properties()) | marks.bits();
-        header[POSITION_AT..REVISION_AT].copy_from_slice(&placed.position.get().to_le_bytes());
-        header[REVISION_AT..CREATED_AT].copy_from_slice(&placed.revision.get().to_le_bytes());
-        header[CREATED_AT..ID_AT].copy_from_slice(&created.ticks().to_le_bytes());
-        header[ID_AT..CHECKSUM_AT].copy_from_slice(event.id().uuid().as_bytes());
-        header[CHECKSUM_AT..STREAM_LEN_AT].copy_from_slice(&event.checksum().to_le_bytes());
-        header[STREAM_LEN_AT..TYPE_LEN_AT].copy_from_slice(&length(stream.len()).to_le_bytes());
-        header[TYPE_LEN_AT..METADATA_LEN_AT]
-            .copy_from_slice(&length(event_type.len()).to_le_bytes());
-        header[METADATA_LEN_AT..DATA_LEN_AT]
-            .copy_from_slice(&size(event.metadata().len()).to_le_bytes());
-        header[DATA_LEN_AT..].copy_from_slice(&size(event.data().len()).to_le_bytes());
-        let crc = crc32c::crc32c_append(header_crc(&header), stream);
+        let mut header = header_of(placed, created, marks);
+        let crc = crc32c::crc32c_append(header_crc(&header), placed.stream.as_bytes());
         header[CRC_AT..POSITION_AT].copy_from_slice(&crc.to_le_bytes());
-        debug_assert!(out.is_empty(), "records are split off as they are made");
         out.reserve(Self::encoded_len(placed));
-        out.put_slice(&header);
-        out.put_slice(stream);
-        out.put_slice(event_type);
-        out.put_slice(event.metadata());
-        out.put_slice(event.data());
+        put_body(&header, placed, out);
+        Record(out.split().freeze())
+    }
+
+    /// As [`Record::encode_marked`], with the author and the salt of the event.
+    #[inline]
+    pub fn encode_with_origin(
+        placed: &Placed,
+        created: Timestamp,
+        marks: Marks,
+        origin: &Origin<'_>,
+        out: &mut BytesMut,
+    ) -> Record {
+        if origin.created_by.is_none() && origin.seed.is_none() {
+            return Record::encode_marked(placed, created, marks, out);
+        }
+        let created_by = origin.created_by.as_deref().map(str::as_bytes);
+        let salt = origin.seed.map(|seed| seed.salt_at(placed.position));
+        let mut fields = Fields::default();
+        fields.set(Field::CreatedBy, created_by);
+        fields.set(Field::Salt, salt.as_ref().map(|salt| &salt[..]));
+
+        let mut header = header_of(placed, created, marks);
+        header[0] = VERSION_WITH_FIELDS;
+        let checksum = salted(placed.event.checksum(), &fields);
+        header[CHECKSUM_AT..STREAM_LEN_AT].copy_from_slice(&checksum.to_le_bytes());
+
+        // Reserve the trailer too, so that a large record is not copied to make room for it.
+        let trailer_bytes_max = 32 + created_by.map_or(0, <[u8]>::len);
+        out.reserve(Self::encoded_len(placed) + trailer_bytes_max);
+        put_body(&header, placed, out);
+        let body_len = out.len();
+        fields.put(out);
+
+        let type_at = STREAM_AT + placed.stream.as_str().len();
+        let crc = crc32c::crc32c_append(header_crc(&out[..type_at]), &out[body_len..]);
+        out[CRC_AT..POSITION_AT].copy_from_slice(&crc.to_le_bytes());
         Record(out.split().freeze())
     }
 
@@ -257,6 +277,16 @@ impl Record {
             );
             out.put_u64_le(through.get());
         }
+        let mut fields = self.fields();
+        for field in Field::ALL {
+            if !field.outlives_content() {
+                fields.set(field, None);
+            }
+        }
+        if !fields.is_empty() {
+            out[0] = STUB_VERSION_WITH_FIELDS;
+            fields.put(&mut out);
+        }
         let crc = header_crc(&out);
         out[CRC_AT..POSITION_AT].copy_from_slice(&crc.to_le_bytes());
         Record(out.freeze())
@@ -264,7 +294,37 @@ impl Record {
 
     /// True if this is the stub of an event that was reclaimed. Readers skip it.
     pub fn is_reclaimed(&self) -> bool {
-        self.0[0] == STUB_VERSION
+        is_stub(&self.0)
+    }
+
+    /// The name of the authenticated author ([`Origin::created_by`]). `None` if there was none, for
+    /// events from before cluster version 3, and for a stub.
+    pub fn created_by(&self) -> Option<&str> {
+        let name = self.created_by_slice()?;
+        Some(std::str::from_utf8(name).expect("checked when the record was made"))
+    }
+
+    /// As [`Record::created_by`]: UTF-8, not checked again.
+    #[inline]
+    pub fn created_by_slice(&self) -> Option<&[u8]> {
+        if !has_fields(&self.0) {
+            return None;
+        }
+        self.fields().get(Field::CreatedBy)
+    }
+
+    fn fields(&self) -> Fields<'_> {
+        fields_of(&self.0).expect("checked when the record was made")
+    }
+
+    /// The end of everything but the optional fields.
+    #[inline]
+    fn body_len(&self) -> usize {
+        if has_fields(&self.0) {
+            self.0.len() - fields::trailer_len(&self.0)
+        } else {
+            self.0.len()
+        }
     }
 
     /// Facts about the command that made the event. A stub keeps them.
@@ -304,7 +364,7 @@ impl Record {
         if !self.is_reclaimed() {
             return snapshot::through(self.metadata_slice());
         }
-        let kept: [u8; THROUGH_LEN] = self.0[self.kept_at()..].try_into().ok()?;
+        let kept: [u8; THROUGH_LEN] = self.0[self.kept_at()..self.body_len()].try_into().ok()?;
         Revision::new(u64::from_le_bytes(kept))
     }
 
@@ -456,10 +516,10 @@ impl Record {
 
     /// The client's data; empty when it is reclaimed, unless the stub keeps it.
     pub fn data(&self) -> Bytes {
-        self.0.slice(self.data_at()..)
+        self.0.slice(self.data_at()..self.body_len())
     }
 
-    /// The event's checksum, as [`annals_core::Event::checksum`].
+    /// The event's checksum: [`annals_core::Event::checksum`], continued over the salt if there is one.
     pub fn checksum(&self) -> u32 {
         u32_at(&self.0, CHECKSUM_AT)
     }
@@ -476,7 +536,7 @@ impl Record {
 
     /// The client's data, not shared.
     pub fn data_slice(&self) -> &[u8] {
-        &self.0[self.data_at()..]
+        &self.0[self.data_at()..self.body_len()]
     }
 
     fn labels(&self) -> (Content, Properties) {
@@ -507,7 +567,7 @@ impl Record {
         }
         // The stub of a snapshot stores `$through` in place of data.
         if is_snapshot_stream(self.stream_slice()) {
-            return self.0.len();
+            return self.body_len();
         }
         self.kept_at()
     }
@@ -542,9 +602,46 @@ impl<'a> Header<'a> {
             id: id_at(bytes).ok_or(Corruption::Invalid("its id is nil"))?,
             stream,
             content_bytes: content_bytes(bytes),
-            is_reclaimed: bytes[0] == STUB_VERSION,
+            is_reclaimed: is_stub(bytes),
         })
     }
+}
+
+/// Returns the header of a record without optional fields. Its own checksum is not set.
+#[inline]
+fn header_of(placed: &Placed, created: Timestamp, marks: Marks) -> [u8; STREAM_AT] {
+    let event = &placed.event;
+    let stream = placed.stream.as_str().as_bytes();
+    let event_type = event.event_type().as_str().as_bytes();
+    let length = |length: usize| {
+        u16::try_from(length).expect("names and types are limited to far below 64 KiB")
+    };
+    let size = |size: usize| u32::try_from(size).expect("events are limited to far below 4 GiB");
+    let mut header = [0; STREAM_AT];
+    header[0] = VERSION;
+    header[1] = event::flags(event.content(), event.properties()) | marks.bits();
+    header[POSITION_AT..REVISION_AT].copy_from_slice(&placed.position.get().to_le_bytes());
+    header[REVISION_AT..CREATED_AT].copy_from_slice(&placed.revision.get().to_le_bytes());
+    header[CREATED_AT..ID_AT].copy_from_slice(&created.ticks().to_le_bytes());
+    header[ID_AT..CHECKSUM_AT].copy_from_slice(event.id().uuid().as_bytes());
+    header[CHECKSUM_AT..STREAM_LEN_AT].copy_from_slice(&event.checksum().to_le_bytes());
+    header[STREAM_LEN_AT..TYPE_LEN_AT].copy_from_slice(&length(stream.len()).to_le_bytes());
+    header[TYPE_LEN_AT..METADATA_LEN_AT].copy_from_slice(&length(event_type.len()).to_le_bytes());
+    header[METADATA_LEN_AT..DATA_LEN_AT]
+        .copy_from_slice(&size(event.metadata().len()).to_le_bytes());
+    header[DATA_LEN_AT..].copy_from_slice(&size(event.data().len()).to_le_bytes());
+    header
+}
+
+/// Writes a record up to the end of its data.
+#[inline]
+fn put_body(header: &[u8; STREAM_AT], placed: &Placed, out: &mut BytesMut) {
+    debug_assert!(out.is_empty(), "records are split off as they are made");
+    out.put_slice(header);
+    out.put_slice(placed.stream.as_bytes());
+    out.put_slice(placed.event.event_type().as_bytes());
+    out.put_slice(placed.event.metadata());
+    out.put_slice(placed.event.data());
 }
 
 /// Verifies everything but the content. Returns the stream's name.
@@ -556,21 +653,29 @@ fn verify_header(bytes: &[u8]) -> Result<&[u8], Corruption> {
         });
     }
     match bytes[0] {
-        VERSION => {}
-        STUB_VERSION => return verify_stub(bytes),
+        VERSION | VERSION_WITH_FIELDS => {}
+        STUB_VERSION | STUB_VERSION_WITH_FIELDS => return verify_stub(bytes),
         found => return Err(Corruption::Version { found }),
     }
     let type_at = STREAM_AT + usize::from(u16_at(bytes, STREAM_LEN_AT));
     let data_at =
         type_at + usize::from(u16_at(bytes, TYPE_LEN_AT)) + u32_at(bytes, METADATA_LEN_AT) as usize;
-    let expected = data_at + u32_at(bytes, DATA_LEN_AT) as usize;
+    let body_len = data_at + u32_at(bytes, DATA_LEN_AT) as usize;
+    let mut expected = body_len;
+    if has_fields(bytes) {
+        expected += fields::trailer_len(bytes);
+    }
     if bytes.len() != expected {
         return Err(Corruption::Length {
             expected,
             found: bytes.len(),
         });
     }
-    if header_crc(&bytes[..type_at]) != u32_at(bytes, CRC_AT) {
+    let mut crc = header_crc(&bytes[..type_at]);
+    if has_fields(bytes) {
+        crc = crc32c::crc32c_append(crc, &bytes[body_len..]);
+    }
+    if crc != u32_at(bytes, CRC_AT) {
         return Err(Corruption::Header);
     }
     Ok(&bytes[STREAM_AT..type_at])
@@ -588,7 +693,11 @@ fn verify_stub(bytes: &[u8]) -> Result<&[u8], Corruption> {
         return Err(short(correlation_at));
     }
     let kept_at = correlation_at + usize::from(u16_at(bytes, correlation_at - 2));
-    let kept = bytes.len().checked_sub(kept_at).ok_or(short(kept_at))?;
+    let mut overhead = kept_at;
+    if has_fields(bytes) {
+        overhead += fields::trailer_len(bytes);
+    }
+    let kept = bytes.len().checked_sub(overhead).ok_or(short(overhead))?;
     let is_snapshot = is_snapshot_stream(&bytes[STREAM_AT..type_at]);
     let keepable = if is_snapshot {
         THROUGH_LEN
@@ -596,7 +705,7 @@ fn verify_stub(bytes: &[u8]) -> Result<&[u8], Corruption> {
         u32_at(bytes, DATA_LEN_AT) as usize
     };
     if kept > 0 && kept != keepable {
-        return Err(short(kept_at + keepable));
+        return Err(short(overhead + keepable));
     }
     if header_crc(bytes) != u32_at(bytes, CRC_AT) {
         return Err(Corruption::Header);
@@ -622,21 +731,54 @@ fn verify(bytes: &[u8]) -> Result<(), Corruption> {
         return Err(Corruption::Invalid("its revision is out of range"));
     }
     let id = id_at(bytes).ok_or(Corruption::Invalid("its id is nil"))?;
-    if bytes[0] == STUB_VERSION {
-        return Ok(());
+    if is_stub(bytes) {
+        return fields_of(bytes).map(|_| ());
     }
     let rest = &bytes[STREAM_AT + stream.len()..];
     let (event_type, rest) = rest.split_at(usize::from(u16_at(bytes, TYPE_LEN_AT)));
-    let (metadata, data) = rest.split_at(u32_at(bytes, METADATA_LEN_AT) as usize);
+    let (metadata, rest) = rest.split_at(u32_at(bytes, METADATA_LEN_AT) as usize);
+    let data = &rest[..u32_at(bytes, DATA_LEN_AT) as usize];
     let event_type = std::str::from_utf8(event_type).map_err(|_| Corruption::Content)?;
     let (content, properties) =
         labels(bytes[1]).ok_or(Corruption::Invalid("it has unknown flags"))?;
-    if event::checksum(id, event_type, content, properties, metadata, data)
-        != u32_at(bytes, CHECKSUM_AT)
-    {
+    let mut checksum = event::checksum(id, event_type, content, properties, metadata, data);
+    if has_fields(bytes) {
+        let fields = fields_of(bytes)?;
+        if std::str::from_utf8(fields.get(Field::CreatedBy).unwrap_or_default()).is_err() {
+            return Err(Corruption::Invalid("its author is not UTF-8"));
+        }
+        checksum = salted(checksum, &fields);
+    }
+    if checksum != u32_at(bytes, CHECKSUM_AT) {
         return Err(Corruption::Content);
     }
     Ok(())
+}
+
+#[inline]
+fn is_stub(bytes: &[u8]) -> bool {
+    matches!(bytes[0], STUB_VERSION | STUB_VERSION_WITH_FIELDS)
+}
+
+#[inline]
+fn has_fields(bytes: &[u8]) -> bool {
+    bytes[0] >= VERSION_WITH_FIELDS
+}
+
+/// Returns the optional fields of a record or stub whose length was verified.
+fn fields_of(bytes: &[u8]) -> Result<Fields<'_>, Corruption> {
+    if !has_fields(bytes) {
+        return Ok(Fields::default());
+    }
+    Fields::parse(&bytes[bytes.len() - fields::trailer_len(bytes)..])
+}
+
+/// Continues the checksum of an event over its salt, if it has one.
+fn salted(checksum: u32, fields: &Fields<'_>) -> u32 {
+    match fields.get(Field::Salt) {
+        Some(salt) => crc32c::crc32c_append(checksum, salt),
+        None => checksum,
+    }
 }
 
 /// The same bytes with correct checksums, so that the fuzz targets get past them.

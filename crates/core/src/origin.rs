@@ -1,0 +1,91 @@
+//! The origin of events: their authenticated author, and the salt of their checksums.
+//!
+//! The admission gate wraps a command with both ([`Command::For`]), and `apply` stores them in each
+//! record that the command writes. No client can choose either, and a stub keeps neither.
+//!
+//! Records have an origin from [`MIN_CLUSTER_VERSION`] on.
+
+use sha2::{Digest, Sha256};
+
+use crate::cluster_version::ClusterVersion;
+use crate::projection::Registry;
+use crate::{Command, Position};
+
+/// The cluster version from which records have an author and may have a salt.
+pub const MIN_CLUSTER_VERSION: ClusterVersion = ClusterVersion::THIRD;
+
+/// Precedes the name of a projection in the author of the events that it writes. No login name
+/// starts with `$`.
+pub const PROJECTION_AUTHOR: &str = "$projection:";
+
+/// Random bytes that the checksum of one event covers.
+///
+/// A stub keeps the checksum. Without a salt, that would confirm a guess at content with few possible
+/// values, such as a date of birth.
+pub type Salt = [u8; 16];
+
+/// The random value from which the salts of all events of one command are derived. It is stored only
+/// in the Raft log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SaltSeed(pub [u8; 16]);
+
+impl SaltSeed {
+    /// Returns the salt of the event at a position. It reveals nothing about the salts of the
+    /// command's other events.
+    pub fn salt_at(&self, position: Position) -> Salt {
+        let digest = Sha256::new()
+            .chain_update(self.0)
+            .chain_update(position.get().to_le_bytes())
+            .finalize();
+        let (salt, _) = digest.split_first_chunk().expect("a digest has 32 bytes");
+        *salt
+    }
+}
+
+/// The origin of all events of one command.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Origin<'a> {
+    /// The name of the caller, or [`PROJECTION_AUTHOR`] and the name of a projection. `None` for the
+    /// server's own events, and for callers of a cluster without authentication.
+    pub created_by: Option<std::borrow::Cow<'a, str>>,
+    /// The seed of the salts, if the events are salted.
+    pub seed: Option<&'a SaltSeed>,
+}
+
+impl<'a> Origin<'a> {
+    /// Returns the origin of the events that a command writes at a cluster version. `projections` is
+    /// called only for the step of a projection.
+    #[inline]
+    pub fn of(
+        command: &'a Command,
+        version: ClusterVersion,
+        projections: impl FnOnce() -> Registry,
+    ) -> Origin<'a> {
+        let mut origin = Origin::default();
+        if version < MIN_CLUSTER_VERSION {
+            return origin;
+        }
+
+        let mut unwrapped = command;
+        if let Command::For {
+            principal,
+            seed,
+            command,
+        } = command
+        {
+            if !principal.name.is_empty() {
+                origin.created_by = Some(principal.name.as_str().into());
+            }
+            origin.seed = seed.as_deref();
+            unwrapped = command;
+        }
+
+        // The owner lends its permissions to a projection, but does not choose what it writes.
+        if let Command::Project(step) = unwrapped {
+            origin.created_by = projections()
+                .get(step.projection)
+                .map(|projection| format!("{PROJECTION_AUTHOR}{}", projection.name).into());
+        }
+        origin
+    }
+}
