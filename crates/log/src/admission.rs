@@ -10,6 +10,7 @@
 //!   which the gate wraps the command with its principal ([`Command::For`]).
 //! - If the principal's account has changed, `apply` rejects the command, and the gate admits it again
 //!   with the new account. So a node that lags cannot use a permission that was revoked.
+//! - The author of the events is derived from the caller ([`origin`]).
 //! - The audit trail is derived from the admitted command ([`auditing`]).
 //!
 //! Membership, the maintenance lease and the cluster version belong to `annals_raft`, which proposes their
@@ -20,6 +21,7 @@ mod author;
 mod content;
 mod declared;
 mod links;
+mod origin;
 mod permissions;
 mod wait;
 
@@ -117,14 +119,12 @@ impl Log {
 
             // Without a principal `apply` cannot deny the command, so no copy is kept for a retry.
             let Some(principal) = admitted.principal else {
+                let command = origin::vouched(self, author, command);
                 let result = self.replicate(command, route, wait).await;
                 audit.finish(&result);
                 return result;
             };
-            let wrapped = Command::For {
-                principal,
-                command: Box::new(command.clone()),
-            };
+            let wrapped = origin::checked(self, principal, command.clone());
             let result = self.replicate(wrapped, route, wait).await;
             audit.finish(&result);
 
@@ -175,7 +175,7 @@ impl Log {
         }
 
         // A node has every permission and no account that could change, so `apply` has nothing to
-        // check. Its commands are proposed unwrapped, which every release applies identically.
+        // check.
         let principal = principal.filter(|principal| principal.proof != Proof::Node);
         Ok(Admitted {
             principal: principal.map(std::sync::Arc::unwrap_or_clone),

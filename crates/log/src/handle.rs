@@ -22,6 +22,8 @@ use crate::tracer::ProposalTracer;
 pub struct Settings {
     /// True if callers must authenticate.
     pub requires_authentication: bool,
+    /// True if the checksum of each event that this node accepts covers a random salt.
+    pub salts_events: bool,
     /// The longest time that a write may take once all of it has been received.
     pub write_timeout: Duration,
     /// The longest time that a request waits for this node or for a projection to catch up.
@@ -37,7 +39,7 @@ pub struct Log {
     pub(crate) principals: Arc<dyn Principals>,
     pub(crate) audit: Audit,
     pub(crate) tracer: Option<Box<dyn ProposalTracer>>,
-    settings: Settings,
+    pub(crate) settings: Settings,
     stopping: CancellationToken,
 }
 

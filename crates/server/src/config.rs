@@ -461,6 +461,11 @@ options! {
     /// log and for rewriting files on each node. With 0, only the background budget limits it.
     scavenge_bytes_per_second: u64 = 0,
 
+    /// Add 16 random bytes to each event that this node accepts. An erased event leaves its checksum
+    /// behind, and without a salt that can confirm a guess at short content, such as a date of birth.
+    /// Set it on all nodes. It takes effect from cluster version 3 on.
+    salt_events: bool = false,
+
     /// An optional rate limit, in bytes per second, for sending records to a node that is new or too
     /// far behind to catch up from the Raft log. Set it if the network link is shared with other
     /// systems. With 0, only the background budget limits it.

@@ -497,6 +497,7 @@ fn log_of(
 ) -> Arc<Log> {
     let settings = annals_log::Settings {
         requires_authentication: config.asks_who(),
+        salts_events: config.salt_events,
         write_timeout: config.write_timeout(),
         request_timeout: config.request_timeout(),
     };
