@@ -79,6 +79,12 @@ pub enum StreamKind {
     Backup,
     /// The cluster's records of its own history: cluster versions, recoveries and scavenges.
     Cluster,
+    /// The list of redacted events.
+    Redactions,
+    /// The requests and the progress of erasures.
+    Erasure,
+    /// Legal holds.
+    Holds,
     /// Definitions, checkpoints and parked events of consumer groups.
     Group,
     /// Definitions, results and failures of projections.
@@ -152,7 +158,7 @@ mod rows {
     const NOT_AUDITED: bool = false;
     const WORKERS: Writers = Writers::Group(CONNECTOR_WORKERS);
 
-    pub(crate) const TABLE: [SystemStream; 28] = [
+    pub(crate) const TABLE: [SystemStream; 33] = [
         row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
@@ -172,6 +178,11 @@ mod rows {
         row(Exact(RULES),                 StreamKind::Cluster,              Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Exact(SCAVENGES),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
         row(Prefix(SCAVENGE),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(REDACTIONS),            StreamKind::Redactions,           Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Exact(ERASURES),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
+        row(Prefix(ERASURE),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
+        row(Exact(SCRUBS),                StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
+        row(Exact(HOLDS),                 StreamKind::Holds,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
         row(Exact(GROUP_DEFINITIONS),     StreamKind::Group,                Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
         row(Prefix(GROUP),                StreamKind::Group,                Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED),
         row(Exact(PROJECTION_REGISTRY),   StreamKind::Projection,           Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
@@ -253,14 +264,22 @@ pub fn holds_credentials(name: impl AsRef<[u8]>) -> bool {
 }
 
 /// True if no projection reads the stream, whoever owns the projection. That holds for credentials,
-/// permissions, the audit trail, the state of connectors, and the metadata of every system stream.
+/// permissions, the audit trail, erasures, legal holds, the state of connectors, and the metadata of
+/// every system stream.
 pub fn is_hidden_from_projections(name: &str) -> bool {
     if let Some(described) = name.strip_prefix(METADATA) {
         return SystemStream::of(described).is_some();
     }
     SystemStream::of(name).is_some_and(|row| {
         row.sensitivity != Sensitivity::Ordinary
-            || matches!(row.kind, StreamKind::Audit | StreamKind::Connector)
+            || matches!(
+                row.kind,
+                StreamKind::Audit
+                    | StreamKind::Redactions
+                    | StreamKind::Erasure
+                    | StreamKind::Holds
+                    | StreamKind::Connector
+            )
     })
 }
 

@@ -45,6 +45,17 @@ pub const SCAVENGE: &str = "$scavenges-";
 /// KurrentDB's record of elections. Annals does not write it, and filtered reads omit it.
 pub const EPOCHS: &str = "$epoch-information";
 
+/// The events that were redacted, without their content.
+pub const REDACTIONS: &str = "$redactions";
+/// A link to the request of every erasure.
+pub const ERASURES: &str = "$erasures";
+/// The prefix of the stream of one erasure: its request, and then its progress.
+pub const ERASURE: &str = "$erasure-";
+/// The requests to remove erased content from the files of all nodes, and the report of each node.
+pub const SCRUBS: &str = "$scrubs";
+/// The legal holds. The latest event lists all that are in force.
+pub const HOLDS: &str = "$holds";
+
 /// The definitions of all consumer groups.
 pub const GROUP_DEFINITIONS: &str = "$persistentSubscriptionConfig";
 /// The prefix of the checkpoints and the parked (dead-lettered) events of a consumer group.
