@@ -73,6 +73,9 @@ impl Heads for OneStream {
     fn event(&self, _: Position) -> Result<Facts, Infallible> {
         unreachable!("nobody scavenges here")
     }
+    fn id_and_type(&self, _: Position) -> Result<(EventId, String), Infallible> {
+        unreachable!("nothing is redacted")
+    }
 }
 
 /// Number of events in the stream of [`OneStream`] before the append.

@@ -19,7 +19,7 @@
 //! |---|---|---|
 //! | 1 | 0.1 | |
 //! | 2 | 0.2 | [snapshots](crate::snapshot), [projections](crate::projection), deletions in `$ce-…` and `$et-$deleted`, records mark the end of each atomic write, [a held clock](crate::clock), imports that must keep their times, [stricter ACLs](crate::access::STRICT_ACL_VERSION) |
-//! | 3 | 0.3 | [columns and indexes](crate::projection::schema) of projections |
+//! | 3 | 0.3 | [columns and indexes](crate::projection::schema) of projections, [the author of each event](crate::origin), [erasures and legal holds](crate::erasure) |
 
 use std::fmt;
 
@@ -48,7 +48,7 @@ impl ClusterVersion {
     /// The version that adds snapshots and projections.
     pub const SECOND: ClusterVersion = ClusterVersion(2);
 
-    /// The version that adds columns and indexes to projections.
+    /// The version that adds columns and indexes to projections, authors, erasures and legal holds.
     pub const THIRD: ClusterVersion = ClusterVersion(3);
 
     /// The latest version that this release supports.

@@ -5,6 +5,7 @@
 //! used on disk, between nodes and from a follower to the leader, so an event's bytes are copied
 //! but never encoded twice.
 
+use annals_system_streams::StreamKind;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::event::{self, Event, EventId, EventType};
@@ -179,9 +180,9 @@ impl Command {
         command.first().is_some_and(|tag| !clients.contains(tag))
     }
 
-    /// True if the command writes only metadata, tombstones, audit events or the cluster's own
-    /// events. Such commands are needed to free disk space, because metadata sets the retention of
-    /// a stream.
+    /// True if the command writes only metadata, tombstones, audit events, the progress of an erasure
+    /// or the cluster's own events. Such commands are needed to free disk space, because metadata sets
+    /// the retention of a stream.
     pub fn can_free_space(&self) -> bool {
         match self {
             Command::Append(append) => append.events.iter().all(|(target, _)| {
@@ -190,7 +191,9 @@ impl Command {
                     .get(*target as usize)
                     .map(|target| &target.stream);
                 stream.is_some_and(|stream| {
-                    stream.is_metastream() || stream.as_str() == annals_system_streams::names::AUDIT
+                    let kind = annals_system_streams::kind_of(stream.as_str());
+                    stream.is_metastream()
+                        || matches!(kind, Some(StreamKind::Audit | StreamKind::Erasure))
                 })
             }),
             Command::Import(_) | Command::Project(_) => false,

@@ -14,11 +14,13 @@
 //! tested against a small, independent model (`tests/model.rs`).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::access;
+use crate::erasure::{self, Holds};
 use crate::event::{Content, Event, EventId, EventType, Properties};
 use crate::head::{Head, State};
 use crate::metadata::{self, Metadata};
@@ -63,6 +65,13 @@ pub trait Heads {
     fn projections(&self) -> projection::Registry;
     /// The event at a position, which is above the start and not above the tail.
     fn event(&self, at: Position) -> Result<Facts, Self::Error>;
+    /// The id and the type of the event at such a position. Its stub has both.
+    fn id_and_type(&self, at: Position) -> Result<(EventId, String), Self::Error>;
+    /// The legal holds that are in force. An implementation may cache them by the revision of `$holds`.
+    fn holds(&self) -> Result<Arc<Holds>, Self::Error> {
+        let data = self.newest_data(&erasure::holds_stream())?;
+        Ok(Arc::new(Holds::parse(&data)))
+    }
 }
 
 /// The result of deciding a command.
@@ -156,6 +165,11 @@ impl Placed {
 /// # Errors
 /// Returns the error of any failed read from `heads`.
 pub fn decide<H: Heads>(heads: &H, command: &Command) -> Result<Decision, H::Error> {
+    let decision = decide_command(heads, command)?;
+    erasure::enforce(heads, decision)
+}
+
+fn decide_command<H: Heads>(heads: &H, command: &Command) -> Result<Decision, H::Error> {
     match command {
         Command::Append(append) => decide_append(heads, append),
         Command::Delete { stream, expected } => decide_delete(heads, stream, *expected),
@@ -164,7 +178,7 @@ pub fn decide<H: Heads>(heads: &H, command: &Command) -> Result<Decision, H::Err
             principal, command, ..
         } => match access::denies(heads, principal, command)? {
             Some(denied) => Ok(Decision::of(Outcome::Denied(denied))),
-            None => decide(heads, command),
+            None => decide_command(heads, command),
         },
         Command::Import(import) => import::decide_import(heads, import),
         Command::Project(step) => projection::decide_step(heads, step),
@@ -499,17 +513,8 @@ fn decide_delete<H: Heads>(
         return Ok(rejected(heads, stream, expected, state));
     }
 
-    // The events stay in the log until a scavenge, and new metadata can show them again. So the ACL
-    // stays too.
-    let keeps_acl = head.metadata.acl.is_some()
-        && heads.registers().cluster_version() >= access::STRICT_ACL_VERSION;
-    let json = if keeps_acl {
-        metadata::soft_delete_keeping_acl(&heads.newest_data(&stream.metastream())?)
-    } else {
-        Bytes::from_static(Metadata::SOFT_DELETE)
-    };
     let mut place = Placing::new(heads);
-    place.metadata(stream, json)?;
+    place.soft_delete(stream, &head)?;
     Ok(place.decided(head.last))
 }
 
@@ -671,7 +676,22 @@ impl<'a, H: Heads> Placing<'a, H> {
         self.metadata(stream, metadata::with_truncate_before(&json, before))
     }
 
-    fn tombstone(&mut self, stream: &StreamName) {
+    /// Hides all events of a stream. `head` is its head.
+    pub(crate) fn soft_delete(&mut self, stream: &StreamName, head: &Head) -> Result<(), H::Error> {
+        // The events stay in the log until a scavenge, and new metadata can show them again. So the ACL
+        // stays too.
+        let keeps_acl = head.metadata.acl.is_some()
+            && self.known.registers().cluster_version() >= access::STRICT_ACL_VERSION;
+        let json = if keeps_acl {
+            metadata::soft_delete_keeping_acl(&self.known.newest_data(&stream.metastream())?)
+        } else {
+            Bytes::from_static(Metadata::SOFT_DELETE)
+        };
+        self.metadata(stream, json)
+    }
+
+    /// Closes a stream permanently.
+    pub(crate) fn tombstone(&mut self, stream: &StreamName) {
         let event = own_event(
             stream,
             self.tail.next(),

@@ -1,7 +1,7 @@
 //! The head of a stream: its state, known without reading its events.
 
 use crate::snapshot::Furthest;
-use crate::{Metadata, Revision};
+use crate::{Metadata, Position, Revision};
 
 /// The head of a stream. The head of a stream that was never touched is
 /// [`Head::default`].
@@ -16,6 +16,9 @@ pub struct Head {
     pub metadata: Metadata,
     /// The snapshot that loads use. `None` unless this is a snapshot stream with a usable snapshot.
     pub furthest: Option<Furthest>,
+    /// The position of the latest event in `$redactions` that names an event of this stream. Whatever
+    /// was derived from the stream before that position may contain erased content.
+    pub redacted_at: Option<Position>,
 }
 
 /// The state of a stream as the rules see it (docs/reference/protocol.md#expected-state).

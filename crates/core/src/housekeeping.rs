@@ -1,6 +1,6 @@
 //! Housekeeping: the internal commands of a cluster.
 //!
-//! They involve no client streams. Authorization happens before they are proposed. They are never
+//! Authorization happens before they are proposed. They are never
 //! rejected for lack of disk space, because they are needed to recover from that. Most of them
 //! change a value in [`crate::Registers`].
 
@@ -10,6 +10,7 @@ use uuid::Uuid;
 use crate::cluster_version::{self, ClusterVersion};
 use crate::command::{Command, put_len};
 use crate::decide::{Decision, Heads};
+use crate::erasure;
 use crate::lease::{self, Acquire};
 use crate::projection::{self, Change};
 use crate::scavenge::{self, Reclaim};
@@ -53,11 +54,19 @@ pub enum Housekeeping {
     },
     /// Create, change or delete a projection.
     ChangeProjection(Change),
+    /// Start an erasure, redact events, or place or lift a legal hold.
+    Erasure(Box<erasure::Change>),
 }
 
 impl From<Housekeeping> for Command {
     fn from(command: Housekeeping) -> Self {
         Command::Housekeeping(command)
+    }
+}
+
+impl From<erasure::Change> for Command {
+    fn from(change: erasure::Change) -> Self {
+        Command::Housekeeping(Housekeeping::Erasure(Box::new(change)))
     }
 }
 
@@ -70,6 +79,7 @@ const ACQUIRE_LEASE: u8 = 32;
 const RELEASE_LEASE: u8 = 33;
 const RAISE_CLUSTER_VERSION: u8 = 64;
 const CHANGE_PROJECTION: u8 = 80;
+const ERASURE: u8 = 96;
 
 pub(crate) fn decide<H: Heads>(heads: &H, command: &Housekeeping) -> Result<Decision, H::Error> {
     match command {
@@ -83,6 +93,7 @@ pub(crate) fn decide<H: Heads>(heads: &H, command: &Housekeeping) -> Result<Deci
         Housekeeping::ReleaseLease { node, boot } => Ok(lease::decide_release(heads, *node, *boot)),
         Housekeeping::RaiseClusterVersion { to } => cluster_version::decide_raise(heads, *to),
         Housekeeping::ChangeProjection(change) => projection::decide_change(heads, change),
+        Housekeeping::Erasure(change) => erasure::decide_change(heads, change),
     }
 }
 
@@ -133,6 +144,10 @@ impl Housekeeping {
                 out.put_u8(CHANGE_PROJECTION);
                 change.put(out);
             }
+            Housekeeping::Erasure(change) => {
+                out.put_u8(ERASURE);
+                change.put(out);
+            }
         }
     }
 
@@ -141,6 +156,7 @@ impl Housekeeping {
         match self {
             Housekeeping::Reclaim(Reclaim { positions, .. }) => 37 + 8 * positions.len(),
             Housekeeping::ChangeProjection(change) => 1 + change.encoded_len(),
+            Housekeeping::Erasure(change) => 1 + change.encoded_len(),
             Housekeeping::AllocateNode { .. }
             | Housekeeping::StartScavenge { .. }
             | Housekeeping::StopScavenge { .. }
@@ -170,6 +186,7 @@ impl Housekeeping {
                 to: ClusterVersion::read(input)?,
             },
             CHANGE_PROJECTION => Housekeeping::ChangeProjection(Change::read(input)?),
+            ERASURE => Housekeeping::Erasure(Box::new(erasure::Change::read(input)?)),
             other => return Err(DecodeError::tag("command", other)),
         })
     }

@@ -279,6 +279,9 @@ mod tests {
         fn event(&self, at: Position) -> Result<Facts, Infallible> {
             unreachable!("nobody asks for the event at {at}")
         }
+        fn id_and_type(&self, _: Position) -> Result<(EventId, String), Infallible> {
+            unreachable!("nothing is redacted")
+        }
     }
 
     impl At {

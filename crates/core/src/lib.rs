@@ -7,7 +7,7 @@
 //! Reading order: the basic types ([`position`], [`revision`], [`stream_name`], [`event`]),
 //! commands ([`command`], [`expected`]), the state of a stream ([`head`], [`metadata`]), time
 //! formatting ([`rfc3339`]), access control ([`access`]), outcomes ([`outcome`]), and [`decide`],
-//! which ties them together. Then scavenging ([`scavenge`]), imports ([`import`]), the maintenance
+//! which ties them together. Then scavenging ([`scavenge`]), [`erasure`], imports ([`import`]), the maintenance
 //! lease ([`lease`]) and projections ([`projection`]). The cluster's internal commands are in
 //! [`housekeeping`], and most of them change [`registers`]. The log itself records from which event
 //! a new rule applies ([`cluster_version`]).
@@ -18,6 +18,7 @@ pub mod clock;
 pub mod cluster_version;
 pub mod command;
 pub mod decide;
+pub mod erasure;
 pub mod event;
 pub mod expected;
 pub mod filter;

@@ -8,8 +8,8 @@ use crate::head::State;
 use crate::import::TimeConflict;
 use crate::wire::{DecodeError, Input};
 use crate::{
-    Denied, Expected, Permission, Position, Revision, StreamName, Timestamp, lease, projection,
-    scavenge,
+    Denied, Expected, Permission, Position, Revision, StreamName, Timestamp, erasure, lease,
+    projection, scavenge,
 };
 
 /// The outcome of a command.
@@ -33,6 +33,9 @@ pub enum Outcome {
     Projection(projection::Answer),
     /// An import was rejected as a whole, because an event would not keep its time.
     TimeConflict(Box<TimeConflict>),
+    /// The outcome of a command about an erasure or a legal hold, or the rejection of any command that
+    /// one of them forbids.
+    Erasure(erasure::Answer),
 }
 
 /// A command that was applied.
@@ -133,6 +136,7 @@ impl Outcome {
             | Outcome::Lease(_)
             | Outcome::ClusterVersion(_)
             | Outcome::TimeConflict(_)
+            | Outcome::Erasure(_)
             | Outcome::Projection(_) => Err(self.into()),
         }
     }
@@ -197,6 +201,7 @@ impl Outcome {
             | Outcome::Scavenge(_)
             | Outcome::Lease(_)
             | Outcome::TimeConflict(_)
+            | Outcome::Erasure(_)
             | Outcome::ClusterVersion(_) => Err(self.into()),
         }
     }
@@ -272,6 +277,10 @@ impl Outcome {
             }
             Outcome::Projection(answer) => {
                 out.put_u8(80);
+                answer.encode(&mut out);
+            }
+            Outcome::Erasure(answer) => {
+                out.put_u8(96);
                 answer.encode(&mut out);
             }
         }
@@ -355,6 +364,7 @@ impl Outcome {
             })),
             64 => Outcome::ClusterVersion(ClusterVersion::read(&mut input)?),
             80 => Outcome::Projection(projection::Answer::read(&mut input)?),
+            96 => Outcome::Erasure(erasure::Answer::read(&mut input)?),
             other => return Err(DecodeError::tag("outcome", other)),
         };
         input.end()?;

@@ -11,19 +11,22 @@
 //! - A register that has a value never loses it.
 //! - Names and values are stored on every node and in snapshots, so their encoding must not change.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::cluster_version::ClusterVersion;
 use crate::command::put_bytes;
 use crate::wire::{DecodeError, Input};
-use crate::{Lease, Scavenge};
+use crate::{Lease, Position, Scavenge};
 
 /// The values of all registers. In a decision, only the registers that change are `Some`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Registers {
     /// The maintenance lease, as it was last granted.
     pub lease: Option<Lease>,
-    /// The cluster version, if it was ever raised. This is the only register that is derived from
+    /// The position of the latest event in `$redactions`. It is derived from events, like
+    /// `raised_version`. Whoever holds events in memory watches it.
+    pub last_redaction: Option<Position>,
+    /// The cluster version, if it was ever raised. It is derived from
     /// events: a command changes it only through the event that it writes.
     pub raised_version: Option<ClusterVersion>,
     /// The last scavenge that was started.
@@ -31,6 +34,7 @@ pub struct Registers {
 }
 
 const LEASE: &str = "lease";
+const REDACTION: &str = "redaction";
 const RULES: &str = "rules";
 const SCAVENGE: &str = "scavenge";
 
@@ -42,7 +46,7 @@ impl Registers {
     }
 
     /// The names of all registers.
-    pub const NAMES: [&str; 3] = [LEASE, RULES, SCAVENGE];
+    pub const NAMES: [&str; 4] = [LEASE, REDACTION, RULES, SCAVENGE];
 
     /// Returns the current cluster version.
     pub fn cluster_version(&self) -> ClusterVersion {
@@ -54,6 +58,7 @@ impl Registers {
     pub fn with(self, changes: Registers) -> Registers {
         Registers {
             lease: changes.lease.or(self.lease),
+            last_redaction: changes.last_redaction.or(self.last_redaction),
             raised_version: changes.raised_version.or(self.raised_version),
             scavenge: changes.scavenge.or(self.scavenge),
         }
@@ -68,7 +73,15 @@ impl Registers {
         let rules = self
             .raised_version
             .map(|version| written(|out| version.encode(out)));
-        let values = [(LEASE, lease), (RULES, rules), (SCAVENGE, scavenge)];
+        let redaction = self
+            .last_redaction
+            .map(|position| written(|out| out.put_u64_le(position.get())));
+        let values = [
+            (LEASE, lease),
+            (REDACTION, redaction),
+            (RULES, rules),
+            (SCAVENGE, scavenge),
+        ];
         values
             .into_iter()
             .filter_map(|(name, value)| Some((name, value?)))
@@ -81,6 +94,11 @@ impl Registers {
     pub fn decode(&mut self, name: &str, value: Bytes) -> Result<(), DecodeError> {
         match name {
             LEASE => self.lease = Some(Lease::decode(value)?),
+            REDACTION => {
+                let mut input = Input::new(value);
+                self.last_redaction = Some(Position::new(input.u64()?));
+                input.end()?;
+            }
             RULES => self.raised_version = Some(ClusterVersion::decode(value)?),
             SCAVENGE => self.scavenge = Some(Scavenge::decode(value)?),
             _ => {
@@ -194,6 +212,7 @@ mod tests {
                 until: at(4),
                 ended: false,
             }),
+            last_redaction: Some(Position::new(13)),
             raised_version: Some(ClusterVersion::FIRST.next()),
             scavenge: Some(Scavenge {
                 id: Uuid::from_u128(5),
@@ -231,6 +250,7 @@ mod tests {
     fn a_snapshot_is_read_only_in_full() {
         let full = full();
         let known_before = Registers {
+            last_redaction: None,
             raised_version: None,
             ..full
         };

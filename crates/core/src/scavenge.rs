@@ -16,6 +16,7 @@
 //!
 //! - A tombstone is never reclaimed. Neither is the latest event of a metastream, unless its stream
 //!   is tombstoned. These events define the state of the stream.
+//! - No event that a legal hold covers is reclaimed ([`crate::erasure::Hold`]).
 //! - Decisions use only the parts of an event that its stub keeps. So a node that has the stub
 //!   before it applies the command that made it decides alike. That is why the stub of an event
 //!   that describes a stream keeps its data ([`keeps_data`]).
@@ -28,7 +29,8 @@ use crate::event::{Content, EventType};
 use crate::head::State;
 use crate::wire::{DecodeError, Input};
 use crate::{
-    Head, Outcome, Position, Registers, Revision, StreamName, Timestamp, cluster_version, snapshot,
+    Head, Outcome, Position, Registers, Revision, StreamName, Timestamp, cluster_version, erasure,
+    snapshot,
 };
 
 /// The maximum number of events that one command reclaims. Each is read and rewritten while the
@@ -362,6 +364,10 @@ pub(crate) fn decide_reclaim<H: Heads>(heads: &H, step: &Reclaim) -> Result<Deci
     // The leader only proposes candidates. Check each one against the current heads.
     let mut reclaimed = Vec::with_capacity(step.positions.len());
     let mut examined = step.from;
+    let mut holds = None;
+    if heads.registers().cluster_version() >= erasure::MIN_CLUSTER_VERSION {
+        holds = Some(heads.holds()?);
+    }
     for position in &step.positions {
         if *position <= examined || *position > step.through {
             continue;
@@ -381,6 +387,12 @@ pub(crate) fn decide_reclaim<H: Heads>(heads: &H, step: &Reclaim) -> Result<Deci
         {
             // Its runner reads this event, whatever became of the stream.
             continue;
+        }
+        if let Some(holds) = &holds {
+            let stream = event.stream.as_str();
+            if erasure::is_permanent(stream) || holds.covering(stream).is_some() {
+                continue;
+            }
         }
         let head = heads.head(&event.stream)?;
         let parent = snapshot::parent(&event.stream, heads.registers().cluster_version());

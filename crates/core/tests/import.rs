@@ -68,6 +68,9 @@ impl Heads for Log {
     fn event(&self, _: Position) -> Result<Facts, Infallible> {
         unreachable!("nothing is reclaimed")
     }
+    fn id_and_type(&self, _: Position) -> Result<(EventId, String), Infallible> {
+        unreachable!("nothing is redacted")
+    }
 }
 
 impl Log {

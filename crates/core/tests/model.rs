@@ -412,6 +412,9 @@ impl Heads for Known {
     fn event(&self, _: Position) -> Result<Facts, Infallible> {
         unreachable!("nobody scavenges here")
     }
+    fn id_and_type(&self, _: Position) -> Result<(EventId, String), Infallible> {
+        unreachable!("nothing is redacted")
+    }
 }
 
 // ------------------------------------------------------------- generators

@@ -131,6 +131,9 @@ impl Heads for Log {
     fn event(&self, _: Position) -> Result<Facts, Infallible> {
         unreachable!("nobody scavenges here")
     }
+    fn id_and_type(&self, _: Position) -> Result<(EventId, String), Infallible> {
+        unreachable!("nothing is redacted")
+    }
 }
 
 // ---------------------------------------------------------------- the model

@@ -182,6 +182,10 @@ impl Heads for Log {
             bytes: event.event.data().len() as u64,
         })
     }
+    fn id_and_type(&self, at: Position) -> Result<(EventId, String), Infallible> {
+        let (placed, _) = &self.events[usize::try_from(at.get() - 1).expect("small")];
+        Ok((placed.event.id(), placed.event.event_type().to_string()))
+    }
 }
 
 #[derive(Clone, Debug)]

@@ -248,6 +248,10 @@ impl Heads for StoreState {
             bytes: bytes as u64,
         })
     }
+    fn id_and_type(&self, at: Position) -> Result<(EventId, String), Infallible> {
+        let record = self.record(at);
+        Ok((record.id(), record.event_type().to_owned()))
+    }
 }
 
 /// A state as a reader finds it.

@@ -11,9 +11,11 @@
 //! it is committed.
 
 use std::cell::RefCell;
+use std::sync::Arc;
 
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, decide};
+use annals_core::erasure::{self, Holds};
 use annals_core::origin::Origin;
 use annals_core::projection::Registry;
 use annals_core::scavenge::Facts;
@@ -36,8 +38,12 @@ pub(crate) struct Writer {
     pub(crate) remembered: IdempotencyWindow,
     /// Memory for records, many from one allocation.
     arena: BytesMut,
+    holds: HoldsCache,
     stopped: bool,
 }
+
+/// The legal holds that were parsed last, with the revision of `$holds` that has them.
+type HoldsCache = RefCell<(Option<Revision>, Arc<Holds>)>;
 
 /// The size of one such allocation. A record that is retained keeps its whole allocation alive, and
 /// a larger size would save little.
@@ -48,6 +54,7 @@ impl Writer {
         Writer {
             remembered,
             arena: BytesMut::with_capacity(ARENA_BYTES),
+            holds: HoldsCache::default(),
             stopped: false,
         }
     }
@@ -172,6 +179,7 @@ impl Writer {
                 prefetched: read_ahead(state, command)?,
                 effects: RefCell::new(effects),
                 remembered: &self.remembered,
+                holds: &self.holds,
                 created,
                 examined: RefCell::default(),
             };
@@ -275,7 +283,9 @@ fn may_take_long(command: &Command) -> bool {
         Command::Housekeeping(command) => {
             matches!(
                 command,
-                Housekeeping::Reclaim(_) | Housekeeping::ChangeProjection(_)
+                Housekeeping::Reclaim(_)
+                    | Housekeeping::ChangeProjection(_)
+                    | Housekeeping::Erasure(_)
             )
         }
         Command::Project(step) => step.attach.is_some(),
@@ -310,6 +320,7 @@ struct LogHeads<'a, 's> {
     /// Heads that are looked up are kept for the commands that follow.
     effects: RefCell<&'a mut Effects<'s>>,
     remembered: &'a IdempotencyWindow,
+    holds: &'a HoldsCache,
     /// The creation time of the entry's events.
     created: Timestamp,
     /// The events that a step of a scavenge names, in the order of their positions.
@@ -409,5 +420,21 @@ impl Heads for LogHeads<'_, '_> {
         let facts = record.facts();
         self.examined.borrow_mut().push(record);
         Ok(facts)
+    }
+
+    fn id_and_type(&self, at: Position) -> Result<(EventId, String), Error> {
+        let record = self.effects.borrow().record(at)?;
+        Ok((record.id(), record.event_type().to_owned()))
+    }
+
+    fn holds(&self) -> Result<Arc<Holds>, Error> {
+        let stream = erasure::holds_stream();
+        let latest = self.head(&stream)?.last;
+        let (cached_revision, cached) = &mut *self.holds.borrow_mut();
+        if *cached_revision != latest {
+            *cached = Arc::new(Holds::parse(&self.newest_data(&stream)?));
+            *cached_revision = latest;
+        }
+        Ok(Arc::clone(cached))
     }
 }

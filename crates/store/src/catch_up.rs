@@ -455,6 +455,7 @@ impl CatchUp {
         let same = found.chain == expected.chain
             && found.newest_time == expected.newest_time
             && found.next_list == expected.next_list
+            && found.registers.last_redaction == expected.registers.last_redaction
             && found.registers.raised_version == expected.registers.raised_version;
         if !same {
             return Err(CatchUpError::Diverged {

@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 
 use annals_core::cluster_version::{self, ClusterVersion};
+use annals_core::erasure::{self, Redacted};
 use annals_core::limits::STREAM_NAME_BYTES_MAX;
 use annals_core::projection::{self, IndexKeys, Registry};
 use annals_core::{
@@ -448,7 +449,7 @@ impl<'s> Effects<'s> {
         Ok(())
     }
 
-    /// Updates the head that a metadata event or a snapshot affects.
+    /// Updates the heads that a metadata event, a snapshot or a redaction affects.
     fn apply_system_event(&mut self, record: &Record, stream: &StreamName) -> Result<(), Error> {
         if let Some(described) = stream.described() {
             self.touched(&described)?
@@ -463,6 +464,26 @@ impl<'s> Effects<'s> {
             let covered = self.head(&covered)?.clone();
             self.touched(stream)?.head.add_snapshot(through, &covered);
         }
+        if let Some(redacted) = redaction_in(record, self.totals.registers.cluster_version()) {
+            self.redact(&redacted, record.position())?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the events that a redaction names with their stubs. `at` is the redaction's position.
+    ///
+    /// This follows from the record and not from the command. So a catch-up or a restore redacts the
+    /// events that it already has, without being told which stubs it lacks.
+    fn redact(&mut self, redacted: &Redacted, at: Position) -> Result<(), Error> {
+        for event in &redacted.events {
+            let record = self.record(Position::new(event.position))?;
+            // A copy of the name, because the head must not keep the redacted record in memory.
+            let stream =
+                StreamName::new(record.stream().to_owned()).expect("a copy of a valid name");
+            self.touched(&stream)?.head.redacted_at = Some(at);
+            self.reclaim(&record);
+        }
+        self.totals.registers.last_redaction = Some(at);
         Ok(())
     }
 
@@ -673,6 +694,14 @@ pub(crate) fn cluster_version_raised_by(record: &Record) -> Option<ClusterVersio
         record.event_type(),
         record.data_slice(),
     )
+}
+
+/// Returns the redaction that a record has, if it does. `version` is the cluster version before it.
+pub(crate) fn redaction_in(record: &Record, version: ClusterVersion) -> Option<Redacted> {
+    if version < erasure::MIN_CLUSTER_VERSION {
+        return None;
+    }
+    record.redaction()
 }
 
 /// The correlation id in the event's metadata, or what a stub keeps of it.

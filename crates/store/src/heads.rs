@@ -4,8 +4,9 @@
 //! ```text
 //! index   list u64 · entries u64
 //! stream  list u64 · last revision u64 (2^64 - 1: none) · flags u8
-//!         · $maxCount u64, $maxAge u64, $tb u64, furthest, $acl, each if its flag is set
+//!         · $maxCount u64, $maxAge u64, $tb u64, furthest, redaction, $acl, each if its flag is set
 //! furthest  revision of the snapshot u64 · its $through u64
+//! redaction position of the latest redaction in this stream u64
 //! $acl    permissions that it has u8, one bit each · for each of them: names u16,
 //!         for each of those its length u16 and its bytes
 //! ```
@@ -13,7 +14,7 @@
 use std::sync::Arc;
 
 use annals_core::snapshot::Furthest;
-use annals_core::{Acl, Head, Metadata, Revision};
+use annals_core::{Acl, Head, Metadata, Position, Revision};
 use bytes::{Buf, BufMut};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -43,6 +44,7 @@ const MAX_AGE: u8 = 8;
 const TRUNCATE_BEFORE: u8 = 16;
 const ACL: u8 = 32;
 const FURTHEST: u8 = 64;
+const REDACTED: u8 = 128;
 /// No revision is that high.
 const NO_REVISION: u64 = u64::MAX;
 
@@ -54,6 +56,7 @@ impl StreamHead {
             tombstoned,
             metadata,
             furthest,
+            redacted_at,
         } = &self.head;
         let Metadata {
             present,
@@ -73,7 +76,8 @@ impl StreamHead {
                 | flag(max_age_seconds.is_some(), MAX_AGE)
                 | flag(truncate_before.is_some(), TRUNCATE_BEFORE)
                 | flag(acl.is_some(), ACL)
-                | flag(furthest.is_some(), FURTHEST),
+                | flag(furthest.is_some(), FURTHEST)
+                | flag(redacted_at.is_some(), REDACTED),
         );
         for number in [
             *max_count,
@@ -88,6 +92,9 @@ impl StreamHead {
         if let Some(furthest) = furthest {
             out.put_u64_le(furthest.revision.get());
             out.put_u64_le(furthest.through.get());
+        }
+        if let Some(position) = redacted_at {
+            out.put_u64_le(position.get());
         }
         if let Some(acl) = acl {
             acl.put(out);
@@ -109,15 +116,11 @@ impl StreamHead {
             number => Some(revision(number)?),
         };
         let flags = bytes.get_u8();
-        if flags & !(TOMBSTONED | METADATA | MAX_COUNT | MAX_AGE | TRUNCATE_BEFORE | ACL | FURTHEST)
-            != 0
-        {
-            return Err(Corruption::Invalid("it has unknown flags"));
-        }
+        let is_redacted = flags & REDACTED != 0;
         let has_furthest = flags & FURTHEST != 0;
         let metadata_numbers =
             (flags & (MAX_COUNT | MAX_AGE | TRUNCATE_BEFORE)).count_ones() as usize;
-        let numbers = metadata_numbers + 2 * usize::from(has_furthest);
+        let numbers = metadata_numbers + 2 * usize::from(has_furthest) + usize::from(is_redacted);
         let has_acl = flags & ACL != 0;
         if bytes.len() < 8 * numbers || (!has_acl && bytes.len() > 8 * numbers) {
             return Err(Corruption::Length {
@@ -134,6 +137,11 @@ impl StreamHead {
                 revision: revision(bytes.get_u64_le())?,
                 through: revision(bytes.get_u64_le())?,
             })
+        } else {
+            None
+        };
+        let redacted_at = if is_redacted {
+            Some(Position::new(bytes.get_u64_le()))
         } else {
             None
         };
@@ -159,6 +167,7 @@ impl StreamHead {
                 tombstoned: flags & TOMBSTONED != 0,
                 metadata,
                 furthest,
+                redacted_at,
             },
         })
     }

@@ -14,6 +14,7 @@
 
 use std::collections::HashMap;
 
+use annals_core::erasure::{self, Holds};
 use annals_core::scavenge::{EVENTS_MAX, Facts, Parent, Reclaim, is_gone};
 use annals_core::{Head, Position, Scavenge, StreamName, snapshot};
 use bytes::{Buf, BufMut, Bytes};
@@ -122,6 +123,7 @@ impl State {
             through: cursor,
             positions: Vec::new(),
         };
+        let holds = self.holds()?;
         let mut looked_at = 0;
         let mut bytes = 0;
         while step.through < point && looked_at < limit.records && bytes < limit.bytes {
@@ -154,7 +156,10 @@ impl State {
                     created: header.created,
                     bytes: header.content_bytes,
                 };
-                if is_gone(at, &facts, head, parent.as_ref(), started) {
+                // `apply` would keep held events too, but only after a command for every 64 of them.
+                if is_gone(at, &facts, head, parent.as_ref(), started)
+                    && holds.covering(stream.as_str()).is_none()
+                {
                     if step.positions.len() == EVENTS_MAX {
                         break;
                     }
@@ -165,6 +170,16 @@ impl State {
             records.next();
         }
         Ok(Gone { step, bytes })
+    }
+
+    /// See [`crate::Store::holds`].
+    pub(crate) fn holds(&self) -> Result<Holds, Error> {
+        let stream = erasure::holds_stream();
+        let Some(last) = self.head(stream.as_str())?.last else {
+            return Ok(Holds::default());
+        };
+        let latest = self.record_at(&stream, last)?;
+        Ok(latest.map_or_else(Holds::default, |record| Holds::parse(record.data_slice())))
     }
 
     /// See [`crate::Store::parent`].

@@ -47,6 +47,7 @@
 mod fields;
 
 use annals_core::decide::Placed;
+use annals_core::erasure::Redacted;
 use annals_core::origin::Origin;
 use annals_core::scavenge::{Facts, keeps_data};
 use annals_core::{
@@ -378,6 +379,21 @@ impl Record {
             return None;
         }
         self.stream_name().described()
+    }
+
+    /// The redaction that this event records, if it is such an event of `$redactions`.
+    pub fn redaction(&self) -> Option<Redacted> {
+        // Nearly all records belong to other streams.
+        if self.stream_slice() != annals_core::system_streams::names::REDACTIONS.as_bytes() {
+            return None;
+        }
+        Redacted::in_event(
+            self.stream(),
+            self.position(),
+            self.id(),
+            self.event_type(),
+            self.data_slice(),
+        )
     }
 
     /// True if the event belongs to a metastream.

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use annals_core::cluster_version::ClusterVersions;
+use annals_core::erasure::Holds;
 use annals_core::projection::{self, Checkpoint, FailedPartition, Partition, Registry};
 use annals_core::scavenge::Parent;
 use annals_core::{
@@ -528,6 +529,14 @@ impl Store {
     /// [`Error`].
     pub fn head(&self, stream: &StreamName) -> Result<Head, Error> {
         self.state().head(stream.as_str())
+    }
+
+    /// The legal holds that are in force. They are parsed on each call.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn holds(&self) -> Result<Holds, Error> {
+        self.state().holds()
     }
 
     /// The chain hash at a position; `None` beyond the tail.

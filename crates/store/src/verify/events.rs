@@ -3,6 +3,7 @@
 use std::io;
 
 use annals_core::cluster_version::ClusterVersion;
+use annals_core::erasure::Redacted;
 use annals_core::{Position, Registers, Revision, StreamName, Timestamp};
 use bytes::Bytes;
 
@@ -11,7 +12,7 @@ use super::{Audience, END, Problems, count};
 use crate::applied_state::Totals;
 use crate::chain::ChainHash;
 use crate::database::{Database, Reach, reading};
-use crate::effects::{cluster_version_raised_by, indexes_of};
+use crate::effects::{cluster_version_raised_by, indexes_of, redaction_in};
 use crate::error::Error;
 use crate::heads::{HeadsCache, IndexHead, StreamHead};
 use crate::keys::{self, Column, Key, ListId, ListKind};
@@ -263,6 +264,9 @@ impl Walk<'_> {
             .map_err(|_| corrupt(Corruption::Invalid("its stream name is invalid")))?;
         self.chain = self.chain.map(|chain| chain.then(&record));
         let version = self.raised_version.unwrap_or(ClusterVersion::FIRST);
+        if let Some(redacted) = redaction_in(&record, version) {
+            self.redacted_events(&redacted, at, problems);
+        }
         self.raised_version = cluster_version_raised_by(&record).or(self.raised_version);
         if let Err(error) = self.time(&record, problems) {
             problems.add_failure(&error);
@@ -279,6 +283,23 @@ impl Walk<'_> {
             Ok(())
         })?;
         Ok(record)
+    }
+
+    /// Checks that the events which the redaction at a position names are stubs.
+    fn redacted_events(&self, redacted: &Redacted, at: Position, problems: &mut Problems) {
+        for event in &redacted.events {
+            // An event that cannot be read was reported when the walk passed it.
+            let stored = self
+                .database
+                .get(Column::Records, &keys::number(event.position));
+            let Ok(Some(bytes)) = stored else { continue };
+            if Record::from_slice(&bytes).is_ok_and(|record| !record.is_reclaimed()) {
+                problems.add(format!(
+                    "the event at position {} has its content, though the event at {at} redacts it",
+                    event.position
+                ));
+            }
+        }
     }
 
     /// Checks that the record is the list's next entry, or the one with this number. Only the first

@@ -131,6 +131,10 @@ impl Heads for Reference {
             bytes: bytes as u64,
         })
     }
+    fn id_and_type(&self, at: Position) -> Result<(EventId, String), Infallible> {
+        let (placed, _) = &self.events[usize::try_from(at.get() - 1).expect("small")];
+        Ok((placed.event.id(), placed.event.event_type().to_string()))
+    }
 }
 
 impl Reference {

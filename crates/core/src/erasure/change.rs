@@ -1,0 +1,464 @@
+//! The commands that start erasures, redact events, and place and lift holds.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::{
+    Answer, EVENTS_MAX, HOLDS_MAX, Hold, Holds, Protection, Redacted, RedactedEvent, Rejection,
+    Scope, obstacle, to_json,
+};
+use crate::command::{put_bytes, put_len, read_stream};
+use crate::decide::{Decision, Heads, Placing, own_event};
+use crate::event::{Content, EventType};
+use crate::head::State;
+use crate::wire::{DecodeError, Input};
+use crate::{Outcome, Position, Revision, StreamName};
+
+/// A command about an erasure or a hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Start an erasure. A repeated request with the same id has no further effect.
+    Start(Request),
+    /// Redact further events for an erasure: the rest of a stream, or derived copies.
+    Redact {
+        /// The id of the erasure.
+        erasure: Uuid,
+        /// The events; at most [`EVENTS_MAX`].
+        positions: Vec<Position>,
+    },
+    /// Place a hold. Placing an equal one again has no further effect.
+    PlaceHold(Hold),
+    /// Lift the hold with this name.
+    LiftHold(String),
+}
+
+/// The request for an erasure.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    /// The id of the erasure. The client chooses it, so that it can retry.
+    pub id: Uuid,
+    /// The events to erase.
+    pub subject: Subject,
+    /// Why they are erased, such as the number of a ticket. It is kept permanently.
+    pub reason: String,
+    /// True if projections may be rebuilt whose states cannot be corrected otherwise.
+    pub rebuild: bool,
+}
+
+/// The events that an erasure removes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// These events, at most [`EVENTS_MAX`]. The command redacts them.
+    Events(Vec<Position>),
+    /// All events that a stream has now. The command deletes the stream, and the job redacts them.
+    Stream {
+        /// An application's stream.
+        stream: StreamName,
+        /// True to close the stream permanently, false for a soft delete.
+        tombstone: bool,
+    },
+}
+
+/// The data of the first event of an erasure's stream. The author of that event made the request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Started {
+    /// See [`Request::id`].
+    pub id: Uuid,
+    /// See [`Request::reason`].
+    pub reason: String,
+    /// See [`Request::rebuild`].
+    pub rebuild: bool,
+    /// The positions of the events that the request names, ascending. Empty if it names a stream.
+    pub positions: Vec<u64>,
+    /// The stream that the request names.
+    pub stream: Option<String>,
+    /// The last revision of that stream when it was erased. Later events are not erased.
+    pub last_revision: Option<u64>,
+    /// True if the request tombstones that stream.
+    pub tombstone: bool,
+    /// The length of `$redactions` before the request. No earlier redaction belongs to this erasure.
+    pub first_redaction: u64,
+}
+
+impl Started {
+    /// The type of the event.
+    pub const TYPE: &str = "$erasureStarted";
+}
+
+pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Decision, H::Error> {
+    if heads.registers().cluster_version() < super::MIN_CLUSTER_VERSION {
+        return Ok(rejected(Rejection::ClusterVersionTooLow));
+    }
+
+    // Each function places the events of the change, which are discarded if it returns a rejection.
+    let mut place = Placing::new(heads);
+    let rejection = match change {
+        Change::Start(request) => start(heads, request, &mut place)?,
+        Change::Redact { erasure, positions } => {
+            if heads.head(&super::stream_of(*erasure))?.last.is_none() {
+                let id = erasure.to_string();
+                return Ok(rejected(Rejection::NoErasure { id }));
+            }
+            redact(heads, *erasure, &ascending(positions), &mut place)?
+        }
+        Change::PlaceHold(hold) => place_hold(heads, hold, &mut place)?,
+        Change::LiftHold(name) => lift_hold(heads, name, &mut place)?,
+    };
+    if let Some(rejection) = rejection {
+        return Ok(rejected(rejection));
+    }
+
+    let outcome = Outcome::Erasure(Answer::Applied(place.tail()));
+    Ok(Decision {
+        events: place.into_events(),
+        ..Decision::of(outcome)
+    })
+}
+
+fn rejected(rejection: Rejection) -> Decision {
+    Decision::of(Outcome::Erasure(rejection.into()))
+}
+
+fn ascending(positions: &[Position]) -> Vec<Position> {
+    let mut positions = positions.to_vec();
+    positions.sort_unstable();
+    positions.dedup();
+    positions
+}
+
+fn start<H: Heads>(
+    heads: &H,
+    request: &Request,
+    place: &mut Placing<'_, H>,
+) -> Result<Option<Rejection>, H::Error> {
+    // The id of the first event is derived from the request, so that it identifies a retry.
+    let own_stream = super::stream_of(request.id);
+    let request_id = request.event_id();
+    if let Some((first_id, _)) = heads.event_at(&own_stream, Revision::FIRST)? {
+        let id = request.id.to_string();
+        return Ok((first_id != request_id).then_some(Rejection::IdTaken { id }));
+    }
+
+    let redactions = heads.head(&super::redactions_stream())?;
+    let mut started = Started {
+        id: request.id,
+        reason: request.reason.clone(),
+        rebuild: request.rebuild,
+        positions: Vec::new(),
+        stream: None,
+        last_revision: None,
+        tombstone: false,
+        first_redaction: Revision::after(redactions.last).get(),
+    };
+
+    // Remove the events from all reads of their streams at once.
+    let rejection = match &request.subject {
+        Subject::Events(positions) => {
+            let positions = ascending(positions);
+            started.positions = positions.iter().map(|position| position.get()).collect();
+            redact(heads, request.id, &positions, place)?
+        }
+        Subject::Stream { stream, tombstone } => {
+            started.stream = Some(stream.to_string());
+            started.last_revision = heads.head(stream)?.last.map(Revision::get);
+            started.tombstone = *tombstone;
+            delete(heads, stream, *tombstone, place)?
+        }
+    };
+    if rejection.is_some() {
+        return Ok(rejection);
+    }
+
+    // Record the request, from which the job continues.
+    let event = crate::Event::new(
+        request_id,
+        EventType::new(Started::TYPE).expect("our own types are valid"),
+        Content::Json,
+        crate::Properties::Opaque,
+        Bytes::new(),
+        to_json(&started),
+    );
+    let revision = place.event(&own_stream, event)?;
+    let link = format!("{revision}@{own_stream}").into();
+    let erasures = super::erasures_stream();
+    write(place, &erasures, EventType::LINK, Content::Binary, link)?;
+    Ok(None)
+}
+
+/// Deletes the stream of an erasure, unless it is deleted already.
+fn delete<H: Heads>(
+    heads: &H,
+    stream: &StreamName,
+    tombstone: bool,
+    place: &mut Placing<'_, H>,
+) -> Result<Option<Rejection>, H::Error> {
+    let head = heads.head(stream)?;
+    let last_event = match head.last {
+        Some(last) => heads.event_at(stream, last)?,
+        None => None,
+    };
+    let Some((_, position)) = last_event else {
+        let stream = stream.to_string();
+        return Ok(Some(Rejection::NoStream { stream }));
+    };
+    if stream.is_system() {
+        return Ok(Some(Rejection::Protected {
+            position: position.get(),
+            why: Protection::InUse,
+        }));
+    }
+    if let Some(hold) = heads.holds()?.covering(stream.as_str()) {
+        return Ok(Some(Rejection::Held {
+            hold: hold.name.clone(),
+            stream: stream.to_string(),
+        }));
+    }
+
+    match head.state() {
+        State::Tombstoned => {}
+        _ if tombstone => place.tombstone(stream),
+        State::SoftDeleted(_) => {}
+        State::Live(_) | State::Empty => place.soft_delete(stream, &head)?,
+    }
+    Ok(None)
+}
+
+/// Places the event that redacts these ascending positions.
+fn redact<H: Heads>(
+    heads: &H,
+    erasure: Uuid,
+    positions: &[Position],
+    place: &mut Placing<'_, H>,
+) -> Result<Option<Rejection>, H::Error> {
+    let holds = heads.holds()?;
+    let projections = heads.projections();
+    let mut events = Vec::with_capacity(positions.len());
+    for &position in positions {
+        if position == Position::START || position > heads.tail() {
+            let position = position.get();
+            return Ok(Some(Rejection::NoEvent { position }));
+        }
+        let facts = heads.event(position)?;
+        let rejection = obstacle(
+            position,
+            &facts.stream,
+            facts.revision,
+            &holds,
+            &projections,
+        );
+        if rejection.is_some() {
+            return Ok(rejection);
+        }
+        let (id, event_type) = heads.id_and_type(position)?;
+        events.push(RedactedEvent {
+            stream: facts.stream.to_string(),
+            revision: facts.revision.get(),
+            position: position.get(),
+            id: id.uuid(),
+            event_type,
+        });
+    }
+
+    let data = to_json(&Redacted { erasure, events });
+    let stream = super::redactions_stream();
+    write(place, &stream, Redacted::TYPE, Content::Json, data)?;
+    Ok(None)
+}
+
+fn place_hold<H: Heads>(
+    heads: &H,
+    hold: &Hold,
+    place: &mut Placing<'_, H>,
+) -> Result<Option<Rejection>, H::Error> {
+    let mut holds = Holds::clone(&*heads.holds()?);
+    if let Some(existing) = holds.named(&hold.name) {
+        let is_retry = existing == hold;
+        let hold = hold.name.clone();
+        return Ok((!is_retry).then_some(Rejection::HoldExists { hold }));
+    }
+    if holds.holds.len() >= HOLDS_MAX {
+        return Ok(Some(Rejection::TooManyHolds));
+    }
+    holds.holds.push(hold.clone());
+    let stream = super::holds_stream();
+    write(
+        place,
+        &stream,
+        Holds::PLACED,
+        Content::Json,
+        holds.to_json(),
+    )?;
+    Ok(None)
+}
+
+fn lift_hold<H: Heads>(
+    heads: &H,
+    name: &str,
+    place: &mut Placing<'_, H>,
+) -> Result<Option<Rejection>, H::Error> {
+    let mut holds = Holds::clone(&*heads.holds()?);
+    if holds.named(name).is_none() {
+        let hold = name.to_owned();
+        return Ok(Some(Rejection::NoHold { hold }));
+    }
+    holds.holds.retain(|hold| hold.name != name);
+    let stream = super::holds_stream();
+    write(
+        place,
+        &stream,
+        Holds::LIFTED,
+        Content::Json,
+        holds.to_json(),
+    )?;
+    Ok(None)
+}
+
+fn write<H: Heads>(
+    place: &mut Placing<'_, H>,
+    stream: &StreamName,
+    event_type: &'static str,
+    content: Content,
+    data: Bytes,
+) -> Result<(), H::Error> {
+    let event = own_event(stream, place.next_position(), event_type, content, data);
+    place.event(stream, event)?;
+    Ok(())
+}
+
+/// The second byte of an encoded command.
+const START_EVENTS: u8 = 1;
+const START_STREAM: u8 = 2;
+const REDACT: u8 = 3;
+const PLACE_HOLD: u8 = 4;
+const LIFT_HOLD: u8 = 5;
+
+impl Request {
+    /// Returns the id of the erasure's first event: a hash of the whole request.
+    fn event_id(&self) -> crate::EventId {
+        let mut encoded = BytesMut::new();
+        self.put(&mut encoded);
+        let hash = xxhash_rust::xxh3::xxh3_128(&encoded).to_be_bytes();
+        crate::EventId::new(uuid::Builder::from_custom_bytes(hash).into_uuid())
+            .expect("a UUID with a version is not nil")
+    }
+
+    fn put(&self, out: &mut BytesMut) {
+        match &self.subject {
+            Subject::Events(positions) => {
+                out.put_u8(START_EVENTS);
+                put_positions(out, positions);
+            }
+            Subject::Stream { stream, tombstone } => {
+                out.put_u8(START_STREAM);
+                put_bytes(out, stream.as_bytes());
+                out.put_u8(u8::from(*tombstone));
+            }
+        }
+        out.put_slice(self.id.as_bytes());
+        put_bytes(out, self.reason.as_bytes());
+        out.put_u8(u8::from(self.rebuild));
+    }
+
+    fn read(subject: Subject, input: &mut Input) -> Result<Request, DecodeError> {
+        Ok(Request {
+            subject,
+            id: input.uuid()?,
+            reason: input.text()?.to_string(),
+            rebuild: input.flag()?,
+        })
+    }
+}
+
+impl Change {
+    pub(crate) fn put(&self, out: &mut BytesMut) {
+        match self {
+            Change::Start(request) => request.put(out),
+            Change::Redact { erasure, positions } => {
+                out.put_u8(REDACT);
+                out.put_slice(erasure.as_bytes());
+                put_positions(out, positions);
+            }
+            Change::PlaceHold(hold) => {
+                out.put_u8(PLACE_HOLD);
+                put_bytes(out, hold.name.as_bytes());
+                let (Scope::Stream(scope) | Scope::Prefix(scope)) = &hold.scope;
+                put_bytes(out, scope.as_bytes());
+                out.put_u8(u8::from(matches!(hold.scope, Scope::Prefix(_))));
+                put_bytes(out, hold.reason.as_bytes());
+                out.put_u8(u8::from(hold.immutable));
+            }
+            Change::LiftHold(name) => {
+                out.put_u8(LIFT_HOLD);
+                put_bytes(out, name.as_bytes());
+            }
+        }
+    }
+
+    /// Returns the encoded length, in bytes.
+    pub(crate) fn encoded_len(&self) -> usize {
+        // These commands are small and rare, so they are simply encoded twice.
+        let mut out = BytesMut::new();
+        self.put(&mut out);
+        out.len()
+    }
+
+    pub(crate) fn read(input: &mut Input) -> Result<Change, DecodeError> {
+        Ok(match input.u8()? {
+            START_EVENTS => {
+                let subject = Subject::Events(read_positions(input)?);
+                Change::Start(Request::read(subject, input)?)
+            }
+            START_STREAM => {
+                let subject = Subject::Stream {
+                    stream: read_stream(input)?,
+                    tombstone: input.flag()?,
+                };
+                Change::Start(Request::read(subject, input)?)
+            }
+            REDACT => Change::Redact {
+                erasure: input.uuid()?,
+                positions: read_positions(input)?,
+            },
+            PLACE_HOLD => Change::PlaceHold(read_hold(input)?),
+            LIFT_HOLD => Change::LiftHold(input.text()?.to_string()),
+            other => return Err(DecodeError::tag("erasure command", other)),
+        })
+    }
+}
+
+fn put_positions(out: &mut BytesMut, positions: &[Position]) {
+    put_len(out, positions.len());
+    for position in positions {
+        out.put_u64_le(position.get());
+    }
+}
+
+fn read_positions(input: &mut Input) -> Result<Vec<Position>, DecodeError> {
+    let count = input.count(8)?;
+    if count > EVENTS_MAX {
+        return Err(DecodeError::Invalid("too many events in a redaction"));
+    }
+    let mut positions = Vec::with_capacity(count);
+    for _ in 0..count {
+        positions.push(Position::new(input.u64()?));
+    }
+    Ok(positions)
+}
+
+fn read_hold(input: &mut Input) -> Result<Hold, DecodeError> {
+    let name = input.text()?.to_string();
+    let covered = input.text()?.to_string();
+    let scope = if input.flag()? {
+        Scope::Prefix(covered)
+    } else {
+        Scope::Stream(covered)
+    };
+    Ok(Hold {
+        name,
+        scope,
+        reason: input.text()?.to_string(),
+        immutable: input.flag()?,
+    })
+}

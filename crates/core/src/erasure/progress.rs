@@ -1,0 +1,117 @@
+//! The progress of an erasure, as its job records it. No rule reads it.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// The data of each event of an erasure's stream after the first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Progress {
+    /// True if the job has nothing left to do. Nodes may still have to scrub their files.
+    pub is_finished: bool,
+    /// True if projections may be rebuilt. A retry can allow what the request did not.
+    pub rebuild: bool,
+    /// The copies that the job has examined so far.
+    pub copies: Vec<CopyStatus>,
+    /// The position of the request in `$scrubs` that covers everything the job has removed.
+    pub scrub: Option<u64>,
+    /// The ids of the nodes that were members at any time while the job ran.
+    pub members: Vec<u64>,
+    /// The id of the cluster to which `members` belong. A restored cluster has another one.
+    pub cluster: String,
+}
+
+impl Progress {
+    /// The type of the event.
+    pub const TYPE: &str = "$erasureProgress";
+
+    /// Returns the data of the event.
+    pub fn to_json(&self) -> Bytes {
+        super::to_json(self)
+    }
+}
+
+/// The state of one copy of the erased content.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyStatus {
+    /// The kind of copy.
+    pub kind: CopyKind,
+    /// The projection, node, connector or backup that has the copy. Empty if the entry covers all
+    /// copies of its kind.
+    pub name: String,
+    /// Whether the copy is gone.
+    pub state: CopyState,
+    /// What was done, what is awaited, or what an operator has to do. It never quotes content.
+    pub detail: String,
+}
+
+impl CopyStatus {
+    /// Creates an entry.
+    pub fn new(
+        kind: CopyKind,
+        name: impl Into<String>,
+        state: CopyState,
+        detail: impl Into<String>,
+    ) -> CopyStatus {
+        CopyStatus {
+            kind,
+            name: name.into(),
+            state,
+            detail: detail.into(),
+        }
+    }
+}
+
+/// The kinds of copies that a node reports on, in the order of the report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CopyKind {
+    /// The events that the request names.
+    Events,
+    /// Snapshots of their streams.
+    Snapshots,
+    /// The states of a projection, with their indexes and failed partitions.
+    ProjectionStates,
+    /// The result streams of projections.
+    ResultStreams,
+    /// Events that projections have emitted.
+    EmittedEvents,
+    /// Events that applications have derived: views and process states of the toolkit, and events that
+    /// name an erased one as their cause.
+    DerivedEvents,
+    /// Parked (dead-lettered) events of consumer groups, projections and connectors.
+    ParkedEvents,
+    /// The files of one node: its RocksDB files and its Raft log.
+    NodeFiles,
+    /// A backup.
+    Backup,
+}
+
+impl CopyKind {
+    /// Returns the name that is used in reports.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            CopyKind::Events => "events",
+            CopyKind::Snapshots => "snapshots",
+            CopyKind::ProjectionStates => "projection-states",
+            CopyKind::ResultStreams => "result-streams",
+            CopyKind::EmittedEvents => "emitted-events",
+            CopyKind::DerivedEvents => "derived-events",
+            CopyKind::ParkedEvents => "parked-events",
+            CopyKind::NodeFiles => "node-files",
+            CopyKind::Backup => "backup",
+        }
+    }
+}
+
+/// Whether a copy is gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CopyState {
+    /// The content was removed from it, or never reached it.
+    Done,
+    /// The cluster will remove the content without further action.
+    Pending,
+    /// The copy may have the content, and the cluster cannot remove it.
+    Manual,
+}

@@ -1,0 +1,134 @@
+//! What holds and erasures forbid.
+
+use annals_system_streams::names;
+
+use super::{Holds, Protection, Rejection};
+use crate::decide::{Decision, Heads, Placed};
+use crate::projection::{self, Registry};
+use crate::scavenge::keeps_data;
+use crate::{Metadata, Outcome, Position, Revision, StreamName, cluster_version};
+
+/// The time after a redaction during which no snapshot of the event's stream is accepted, in seconds.
+///
+/// An application that read the event before it was redacted may still be computing a snapshot from it.
+pub const SNAPSHOT_PAUSE_SECONDS: u64 = 600;
+
+/// True if the events of a stream are never reclaimed or redacted at [`super::MIN_CLUSTER_VERSION`],
+/// because a restore or a catch-up derives state from all of them.
+pub fn is_permanent(stream: &str) -> bool {
+    let permanent = [
+        cluster_version::STREAM,
+        projection::REGISTRY,
+        names::REDACTIONS,
+        names::ERASURES,
+        names::SCRUBS,
+        names::HOLDS,
+    ];
+    permanent.contains(&stream) || stream.starts_with(names::ERASURE)
+}
+
+/// Returns the reason why `apply` would not redact an event, if there is one.
+pub fn obstacle(
+    position: Position,
+    stream: &StreamName,
+    revision: Revision,
+    holds: &Holds,
+    projections: &Registry,
+) -> Option<Rejection> {
+    let protection = if revision == Revision::TOMBSTONE {
+        Some(Protection::Tombstone)
+    } else if keeps_data(stream) {
+        Some(Protection::KeepsData)
+    } else if is_permanent(stream.as_str()) || projections.is_defined_by(stream, revision) {
+        Some(Protection::InUse)
+    } else {
+        None
+    };
+    if let Some(why) = protection {
+        return Some(Rejection::Protected {
+            position: position.get(),
+            why,
+        });
+    }
+
+    let hold = holds.covering(stream.as_str())?;
+    Some(Rejection::Held {
+        hold: hold.name.clone(),
+        stream: stream.to_string(),
+    })
+}
+
+/// Returns the decision, or a rejection if one of its events is forbidden by a hold or a recent redaction.
+///
+/// This examines the events and not the command, so it also covers commands that are added later.
+#[inline]
+pub(crate) fn enforce<H: Heads>(heads: &H, decision: Decision) -> Result<Decision, H::Error> {
+    for placed in &decision.events {
+        // Nearly all events end at this check.
+        if !placed.stream.is_system() && placed.revision != Revision::TOMBSTONE {
+            continue;
+        }
+        if let Some(rejection) = forbids(heads, placed)? {
+            return Ok(Decision::of(Outcome::Erasure(rejection.into())));
+        }
+    }
+    Ok(decision)
+}
+
+#[cold]
+fn forbids<H: Heads>(heads: &H, placed: &Placed) -> Result<Option<Rejection>, H::Error> {
+    if heads.registers().cluster_version() < super::MIN_CLUSTER_VERSION {
+        return Ok(None);
+    }
+    if placed.revision == Revision::TOMBSTONE {
+        return immutable(heads, &placed.stream);
+    }
+    if let Some(described) = placed.stream.described() {
+        let Some(rejection) = immutable(heads, &described)? else {
+            return Ok(None);
+        };
+        let before = heads.head(&described)?.metadata;
+        let after = Metadata::parse(placed.event.data());
+        return Ok(hides_more(&before, &after).then_some(rejection));
+    }
+    match placed.stream.snapshot_of() {
+        Some(covered) => snapshots_paused(heads, &covered),
+        None => Ok(None),
+    }
+}
+
+/// Returns the rejection for hiding events of a stream, if an immutable hold covers it.
+fn immutable<H: Heads>(heads: &H, stream: &StreamName) -> Result<Option<Rejection>, H::Error> {
+    let holds = heads.holds()?;
+    let hold = holds.immutable_covering(stream.as_str());
+    Ok(hold.map(|hold| Rejection::Immutable {
+        hold: hold.name.clone(),
+        stream: stream.to_string(),
+    }))
+}
+
+/// True if the new metadata can hide an event that the old one shows.
+fn hides_more(before: &Metadata, after: &Metadata) -> bool {
+    let is_lower = |before: Option<u64>, after: Option<u64>| {
+        after.unwrap_or(u64::MAX) < before.unwrap_or(u64::MAX)
+    };
+    after.truncate_before > before.truncate_before
+        || is_lower(before.max_count, after.max_count)
+        || is_lower(before.max_age_seconds, after.max_age_seconds)
+}
+
+fn snapshots_paused<H: Heads>(
+    heads: &H,
+    covered: &StreamName,
+) -> Result<Option<Rejection>, H::Error> {
+    let Some(redaction) = heads.head(covered)?.redacted_at else {
+        return Ok(None);
+    };
+    let redacted = heads.event(redaction)?.created;
+    if heads.time() >= redacted.plus_seconds(SNAPSHOT_PAUSE_SECONDS) {
+        return Ok(None);
+    }
+    Ok(Some(Rejection::SnapshotsPaused {
+        stream: covered.to_string(),
+    }))
+}
