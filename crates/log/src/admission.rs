@@ -20,17 +20,20 @@ mod auditing;
 mod author;
 mod content;
 mod declared;
+mod erasure;
 mod links;
 mod origin;
 mod permissions;
 mod wait;
 
 use annals_core::access::Denied;
+use annals_core::erasure::Answer;
 use annals_core::{Command, Outcome, Principal, Proof};
 use annals_raft::{Route, Ticket, WaitLimits};
 
 use self::auditing::PendingAudit;
 pub use self::author::{Author, Component};
+pub use self::erasure::check_request as check_erasure_request;
 use self::wait::Wait;
 use crate::caller::Caller;
 use crate::failure::Failure;
@@ -77,12 +80,14 @@ impl Log {
         .await
     }
 
-    /// Admits a command and commits it. The outcome is never [`Outcome::Denied`].
+    /// Admits a command and commits it. The outcome is never [`Outcome::Denied`] or
+    /// [`Answer::Rejected`].
     ///
     /// # Errors
     /// After [`Failure::TimedOut`] the command may have been applied. After any other failure it was not:
     /// [`Failure::AccessDenied`] and [`Failure::Unauthenticated`] for the author's permissions,
-    /// [`Failure::Invalid`] and [`Failure::ClusterVersionTooLow`] for the content, and those of the node.
+    /// [`Failure::Invalid`] and [`Failure::ClusterVersionTooLow`] for the content,
+    /// [`Failure::Erasure`] for what a legal hold or an erasure forbids, and those of the node.
     pub async fn propose(
         &self,
         author: Author<'_>,
@@ -200,6 +205,10 @@ impl Log {
         if let Some(step) = step {
             step.finish(&outcome);
         }
-        Ok(outcome?)
+        match outcome? {
+            // Any command can get this outcome, so it is handled here and not by each proposer.
+            Outcome::Erasure(Answer::Rejected(rejection)) => Err((*rejection).into()),
+            outcome => Ok(outcome),
+        }
     }
 }

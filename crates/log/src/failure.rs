@@ -6,6 +6,7 @@
 use std::fmt::{self, Write as _};
 
 use annals_core::cluster_version::ClusterVersion;
+use annals_core::erasure;
 use annals_core::filter::{self, TooCostly};
 use annals_core::group::GroupName;
 use annals_core::projection::select;
@@ -161,6 +162,10 @@ pub enum Failure {
     IndexNotFound(String),
     /// The scavenge with this id is not running. The id is empty if the request named none.
     ScavengeNotFound(String),
+    /// An erasure or a legal hold cannot be changed as requested, or forbids the request.
+    Erasure(Box<erasure::Rejection>),
+    /// The erasure, the legal hold or the events to erase do not exist.
+    ErasureNotFound(Box<erasure::Rejection>),
     /// A consumer group cannot be created or changed as requested.
     GroupFailed {
         /// The group.
@@ -318,11 +323,13 @@ impl Failure {
             Failure::SessionTwice(_) | Failure::InvalidScript(_) => "invalid",
             Failure::IndexNotFound(_)
             | Failure::ScavengeNotFound(_)
+            | Failure::ErasureNotFound(_)
             | Failure::GroupNotFound(_)
             | Failure::ProjectionNotFound(_)
             | Failure::UserNotFound(_) => "not_found",
             Failure::GroupFailed { .. }
             | Failure::GroupExists(_)
+            | Failure::Erasure(_)
             | Failure::ProjectionExists(_)
             | Failure::OrderNeedsIndex
             | Failure::ProjectionRejected(_) => "invalid",
@@ -436,6 +443,9 @@ impl Failure {
             Failure::IndexNotFound(name) => format!("Index '{name}' is not found."),
             Failure::ScavengeNotFound(id) if id.is_empty() => "No scavenge is running.".to_owned(),
             Failure::ScavengeNotFound(id) => format!("Scavenge '{id}' is not running."),
+            Failure::Erasure(rejection) | Failure::ErasureNotFound(rejection) => {
+                rejection.to_string()
+            }
             Failure::GroupFailed { name, why } => {
                 format!(
                     "Subscription group {} on stream {} failed: '{why}'",
@@ -514,6 +524,29 @@ impl From<select::Rejection> for Failure {
             Rejection::SortKeyTooLong | Rejection::RowTooLarge(_) => {
                 Failure::ProjectionLimit(rejection.to_string())
             }
+        }
+    }
+}
+
+impl From<erasure::Rejection> for Failure {
+    fn from(rejection: erasure::Rejection) -> Self {
+        use erasure::Rejection;
+        match rejection {
+            Rejection::ClusterVersionTooLow => Failure::ClusterVersionTooLow {
+                what: "erasures and legal holds",
+                needed: erasure::MIN_CLUSTER_VERSION,
+            },
+            Rejection::NoEvent { .. }
+            | Rejection::NoStream { .. }
+            | Rejection::NoErasure { .. }
+            | Rejection::NoHold { .. } => Failure::ErasureNotFound(Box::new(rejection)),
+            Rejection::IdTaken { .. }
+            | Rejection::Protected { .. }
+            | Rejection::Held { .. }
+            | Rejection::Immutable { .. }
+            | Rejection::SnapshotsPaused { .. }
+            | Rejection::HoldExists { .. }
+            | Rejection::TooManyHolds => Failure::Erasure(Box::new(rejection)),
         }
     }
 }

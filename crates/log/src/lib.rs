@@ -26,7 +26,7 @@ mod pacing;
 pub mod stream_state;
 mod tracer;
 
-pub use admission::{Author, Component};
+pub use admission::{Author, Component, check_erasure_request};
 pub use authorization::Principals;
 pub use blocking::blocking;
 pub use caller::{Caller, Identity, IdentityKind, SessionId};

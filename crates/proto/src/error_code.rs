@@ -91,6 +91,12 @@ error_codes! {
     ConnectorAccess = "ANN-2014",
     /// No index has the order of a select, and it has no limit that allows sorting.
     OrderNeedsIndex = "ANN-2015",
+    /// A legal hold forbids the request.
+    LegalHold = "ANN-2016",
+    /// An event can never be redacted.
+    EventProtected = "ANN-2017",
+    /// No snapshot of the stream is accepted, because one of its events was just erased.
+    SnapshotsPaused = "ANN-2018",
     /// `annals-sql` is not configured, or cannot be reached or verified.
     SqlUnavailable = "ANN-2020",
     /// A SQL statement was rejected or has failed.

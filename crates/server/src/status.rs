@@ -21,6 +21,7 @@ pub(crate) mod v2;
 
 use std::time::Duration;
 
+use annals_core::erasure::Rejection;
 use annals_log::Failure;
 use annals_proto::google::rpc;
 use annals_proto::{ErrorCode, ErrorTrailers};
@@ -100,6 +101,13 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         | Failure::SessionTwice(_)
         | Failure::SessionEmpty => ErrorCode::InvalidRequest,
         Failure::OrderNeedsIndex => ErrorCode::OrderNeedsIndex,
+        Failure::Erasure(rejection) => match **rejection {
+            Rejection::Held { .. } | Rejection::Immutable { .. } => ErrorCode::LegalHold,
+            Rejection::Protected { .. } => ErrorCode::EventProtected,
+            Rejection::SnapshotsPaused { .. } => ErrorCode::SnapshotsPaused,
+            Rejection::TooManyHolds => ErrorCode::LimitExceeded,
+            _ => ErrorCode::InvalidRequest,
+        },
         Failure::InvalidScript(_) => ErrorCode::InvalidScript,
         Failure::MessageTooLarge(_) | Failure::ProjectionLimit(_) => ErrorCode::LimitExceeded,
         Failure::AccessDenied { .. } => ErrorCode::AccessDenied,
@@ -117,6 +125,7 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         Failure::UserNotFound(_)
         | Failure::IndexNotFound(_)
         | Failure::ScavengeNotFound(_)
+        | Failure::ErasureNotFound(_)
         | Failure::GroupNotFound(_)
         | Failure::ProjectionNotFound(_) => ErrorCode::NotFound,
         // These have no error page. Their status code is enough for a program.

@@ -9,8 +9,9 @@
 use std::collections::BTreeMap;
 
 use annals_core::access::ACCOUNT_PREFIX;
+use annals_core::erasure;
 use annals_core::projection::{Answer, Change};
-use annals_core::system_streams::{StreamKind, SystemStream};
+use annals_core::system_streams::{StreamKind, SystemStream, names};
 use annals_core::{Append, Command, Expected, Housekeeping, Outcome, Permission, Role, StreamName};
 use annals_store::Store;
 use serde_json::Value;
@@ -71,6 +72,7 @@ impl<'a> PendingAudit<'a> {
                 Outcome::Appended(_)
                 | Outcome::Scavenge(_)
                 | Outcome::Projection(Answer::Changed(_))
+                | Outcome::Erasure(erasure::Answer::Applied(_))
                 | Outcome::Node(_)
                 | Outcome::Lease(_)
                 | Outcome::ClusterVersion(_),
@@ -79,6 +81,7 @@ impl<'a> PendingAudit<'a> {
             Ok(
                 Outcome::Rejected(_)
                 | Outcome::Projection(_)
+                | Outcome::Erasure(erasure::Answer::Rejected(_))
                 | Outcome::Denied(_)
                 | Outcome::TimeConflict(_),
             )
@@ -110,9 +113,18 @@ impl Drop for PendingAudit<'_> {
 
 async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec<Action> {
     let changes_account = matches!(author, Author::ComponentFor(Component::Accounts, _));
+    let changes_erasure = matches!(author, Author::ComponentFor(Component::Erasure, _));
     match command {
         // The entry is one of the events of this append.
         Command::Append(_) if changes_account => Vec::new(),
+        // The only append that a caller causes there is the request to run an erasure again.
+        Command::Append(append) if changes_erasure => {
+            let ids = append
+                .targets
+                .iter()
+                .filter_map(|target| target.stream.as_str().strip_prefix(names::ERASURE));
+            ids.map(|id| Action::new("erasures:retry", id)).collect()
+        }
         Command::Append(append) => {
             let mut actions = Vec::new();
             for (index, target) in (0u32..).zip(&append.targets) {
@@ -163,6 +175,7 @@ async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec
             Housekeeping::ChangeProjection(change) => {
                 projection_action(change).into_iter().collect()
             }
+            Housekeeping::Erasure(change) => erasure_actions(change),
             // No caller requests these through the gate.
             Housekeeping::Reclaim(_)
             | Housekeeping::AllocateNode { .. }
@@ -171,6 +184,23 @@ async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec
             | Housekeeping::RaiseClusterVersion { .. } => Vec::new(),
         },
         Command::Project(_) | Command::For { .. } => Vec::new(),
+    }
+}
+
+/// Returns the entries for a command about an erasure or a legal hold.
+fn erasure_actions(change: &erasure::Change) -> Vec<Action> {
+    match change {
+        erasure::Change::Start(request) => {
+            let mut actions = vec![Action::new("erasures:start", request.id.to_string())];
+            if let erasure::Subject::Stream { stream, .. } = &request.subject {
+                actions.push(Action::new("streams:erase", stream.as_str()));
+            }
+            actions
+        }
+        erasure::Change::PlaceHold(hold) => vec![Action::new("holds:place", &hold.name)],
+        erasure::Change::LiftHold(name) => vec![Action::new("holds:lift", name)],
+        // Only the job of an erasure proposes this.
+        erasure::Change::Redact { .. } => Vec::new(),
     }
 }
 

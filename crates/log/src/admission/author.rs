@@ -43,6 +43,8 @@ pub enum Component {
     Audit,
     /// Reports of backups.
     Backups,
+    /// Erasures and legal holds.
+    Erasure,
     /// Consumer groups.
     Groups,
     /// The registry of projections.
@@ -67,6 +69,7 @@ impl Component {
                 | Housekeeping::Reclaim(_)
                 | Housekeeping::StopScavenge { .. } => self == Component::Scavenger,
                 Housekeeping::ChangeProjection(_) => self == Component::Projections,
+                Housekeeping::Erasure(_) => self == Component::Erasure,
                 // `annals_raft` proposes these.
                 Housekeeping::AllocateNode { .. }
                 | Housekeeping::AcquireLease(_)
@@ -86,6 +89,7 @@ impl Component {
             Component::Accounts => &[StreamKind::Account, StreamKind::Audit],
             Component::Audit => &[StreamKind::Audit],
             Component::Backups => &[StreamKind::Backup],
+            Component::Erasure => &[StreamKind::Erasure],
             Component::Groups => &[StreamKind::Group],
             Component::Sessions => &[StreamKind::Session],
             Component::Projections | Component::Scavenger => &[],

@@ -4,9 +4,12 @@
 //! An event that the server could not use later is rejected now, so that it is not silently ignored.
 
 use annals_core::access::{Defaults, SETTINGS};
-use annals_core::{Acl, Append, Command, Event, Permission, Revision, StreamName, snapshot};
+use annals_core::{
+    Acl, Append, Command, Event, Housekeeping, Permission, Revision, StreamName, snapshot,
+};
 
 use super::author::Author;
+use super::erasure;
 use super::wait::Wait;
 use crate::blocking::blocking;
 use crate::failure::Failure;
@@ -37,6 +40,7 @@ pub(super) async fn check(
                 if stream.is_metastream() {
                     Acl::check_metadata(event.data())
                         .map_err(|why| Failure::invalid("data", why))?;
+                    erasure::check_metadata(stream, event)?;
                 }
             }
             // Rare, and boxed so that it does not enlarge the future of every append.
@@ -44,10 +48,16 @@ pub(super) async fn check(
         }
         // Imported metadata is history, and is kept as it was. Imported snapshots may precede their events;
         // one that is ahead of its stream is never used.
-        Command::Import(import) => import
-            .events
-            .iter()
-            .try_for_each(|imported| check_settings(&imported.stream, &imported.event)),
+        Command::Import(import) => {
+            for imported in &import.events {
+                check_settings(&imported.stream, &imported.event)?;
+                erasure::check_metadata(&imported.stream, &imported.event)?;
+            }
+            Ok(())
+        }
+        Command::Housekeeping(Housekeeping::Erasure(change)) => {
+            Box::pin(erasure::check_change(log, change, wait)).await
+        }
         // A projection step writes neither settings nor snapshots, and the other commands have no
         // events.
         Command::Project(_)
@@ -103,6 +113,8 @@ async fn check_snapshots(
             let why = "a snapshot needs $r, $w, $d and $mw on its stream, or $r, $w and the group $snapshots";
             return Err(log.denied(caller, &target.stream, Permission::Write, why));
         }
+
+        erasure::check_snapshot(log, &stream).await?;
 
         // The snapshot must not be ahead of its stream. This node may lag, so catch up before
         // rejecting.

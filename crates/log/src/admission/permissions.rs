@@ -36,6 +36,11 @@ pub(super) fn check(
         Author::ComponentFor(Component::Accounts, caller) => {
             check_account_change(log, caller, command)
         }
+        // An erasure cannot be undone, so `apply` checks that the account has not changed meanwhile.
+        Author::ComponentFor(Component::Erasure, caller) => {
+            log.permit_admin(caller, "erasures:change")?;
+            log.principal(caller)
+        }
         Author::Component(_) | Author::ComponentFor(..) => Ok(None),
         Author::Projection { owner } => match command {
             Command::Project(step) => {

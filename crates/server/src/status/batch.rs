@@ -93,7 +93,7 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
         | Failure::TooManyCalls { .. }
         | Failure::DiskFull { .. }
         | Failure::AnswerTooLarge { .. } => (Code::ResourceExhausted, failure.message(), empty()),
-        Failure::Inconsistent(_) | Failure::ClusterVersionTooLow { .. } => {
+        Failure::Inconsistent(_) | Failure::ClusterVersionTooLow { .. } | Failure::Erasure(_) => {
             (Code::FailedPrecondition, failure.message(), empty())
         }
         // Cannot happen in a batch, which does not read.
@@ -105,6 +105,7 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
         | Failure::UserConflict(_)
         | Failure::GroupFailed { .. }
         | Failure::ScavengeNotFound(_)
+        | Failure::ErasureNotFound(_)
         | Failure::GroupNotFound(_)
         | Failure::GroupExists(_)
         | Failure::MaximumSubscribers(_)

@@ -88,7 +88,9 @@ pub(super) fn status(failure: &Failure) -> Status {
             put("actual-version", &last_number(violation.actual).to_string());
             Code::FailedPrecondition
         }
-        Failure::Inconsistent(_) | Failure::ClusterVersionTooLow { .. } => Code::FailedPrecondition,
+        Failure::Inconsistent(_) | Failure::ClusterVersionTooLow { .. } | Failure::Erasure(_) => {
+            Code::FailedPrecondition
+        }
         Failure::StreamDeleted { stream, .. } => {
             put("exception", "stream-deleted");
             put("stream-name", stream.as_str());
@@ -130,7 +132,7 @@ pub(super) fn status(failure: &Failure) -> Status {
             Code::Cancelled
         }
         // Clients identify these by their status code alone.
-        Failure::ProjectionNotFound(_) => Code::NotFound,
+        Failure::ProjectionNotFound(_) | Failure::ErasureNotFound(_) => Code::NotFound,
         Failure::ProjectionExists(_) => Code::AlreadyExists,
         Failure::ProjectionRejected(_) | Failure::OrderNeedsIndex => Code::FailedPrecondition,
         Failure::ProjectionLimit(_) => Code::ResourceExhausted,

@@ -111,7 +111,7 @@ pub(super) fn status(failure: &Failure, recipient: Recipient) -> Status {
             Code::ResourceExhausted,
             server("SERVER_OVERLOADED", retry(5)),
         ),
-        Failure::ClusterVersionTooLow { .. } => (
+        Failure::ClusterVersionTooLow { .. } | Failure::Erasure(_) => (
             Code::FailedPrecondition,
             bad_request("", &failure.message()),
         ),
@@ -247,6 +247,7 @@ pub(super) fn status(failure: &Failure, recipient: Recipient) -> Status {
         | Failure::UserConflict(_)
         | Failure::GroupFailed { .. }
         | Failure::ScavengeNotFound(_)
+        | Failure::ErasureNotFound(_)
         | Failure::GroupNotFound(_)
         | Failure::GroupExists(_)
         | Failure::MaximumSubscribers(_)

@@ -1,0 +1,158 @@
+//! The checks of erasures and legal holds that need the table of system streams, or that keep erased
+//! content out of the Raft log. `apply` checks the rest ([`annals_core::erasure`]).
+
+use std::time::SystemTime;
+
+use annals_core::erasure::{
+    self, Change, EVENTS_MAX, Protection, REASON_BYTES_MAX, Rejection, Request,
+    SNAPSHOT_PAUSE_SECONDS, Subject,
+};
+use annals_core::system_streams::{self, StreamKind};
+use annals_core::{Event, Metadata, Position, StreamName, Timestamp};
+use annals_store::{Record, Store};
+
+use super::wait::Wait;
+use crate::blocking::blocking;
+use crate::failure::Failure;
+use crate::handle::Log;
+
+/// The ends of the names of system streams that hold copies of events or states. The server does not
+/// depend on their latest event.
+const COPY_SUFFIXES: [&str; 3] = ["-parked", "-result", "-failed"];
+
+/// Checks a command about an erasure or a hold.
+pub(super) async fn check_change(
+    log: &Log,
+    change: &Change,
+    wait: Wait<'_>,
+) -> Result<(), Failure> {
+    // A member that runs an earlier release would stop at this command. This node may lag, and the
+    // following checks must see the events that the caller has seen.
+    if !matches!(change, Change::Redact { .. }) {
+        log.node.read_barrier(wait.limits.outcome).await?;
+    }
+    if log.store().registers().cluster_version() < erasure::MIN_CLUSTER_VERSION {
+        return Err(Rejection::ClusterVersionTooLow.into());
+    }
+
+    match change {
+        Change::Start(request) => {
+            let store = log.store().clone();
+            let request = request.clone();
+            blocking(move || check_request(&store, &request)).await
+        }
+        Change::Redact { positions, .. } => check_count(positions),
+        Change::PlaceHold(hold) => hold
+            .check()
+            .map_err(|invalid| Failure::invalid("hold", invalid.to_string())),
+        Change::LiftHold(_) => Ok(()),
+    }
+}
+
+/// Checks the request for an erasure against this node's state. Blocking.
+///
+/// # Errors
+/// The failure with which the request would be rejected now.
+pub fn check_request(store: &Store, request: &Request) -> Result<(), Failure> {
+    if request.reason.trim().is_empty() || request.reason.len() > REASON_BYTES_MAX {
+        let why = format!("the reason must have 1 to {REASON_BYTES_MAX} bytes");
+        return Err(Failure::invalid("reason", why));
+    }
+    match &request.subject {
+        Subject::Stream { stream, .. } if stream.is_system() => Err(Failure::invalid(
+            "stream",
+            "a system stream cannot be erased as a whole; redact its events instead",
+        )),
+        Subject::Stream { .. } => Ok(()),
+        Subject::Events(positions) => {
+            check_count(positions)?;
+            for &at in positions {
+                let position = at.get();
+                let Some(record) = store.stored_record(at)? else {
+                    return Err(Rejection::NoEvent { position }.into());
+                };
+                if is_in_use(store, &record)? {
+                    let why = Protection::InUse;
+                    return Err(Rejection::Protected { position, why }.into());
+                }
+            }
+            Ok(())
+        }
+    }
+}
+
+fn check_count(positions: &[Position]) -> Result<(), Failure> {
+    if (1..=EVENTS_MAX).contains(&positions.len()) {
+        return Ok(());
+    }
+    let why = format!("one request redacts 1 to {EVENTS_MAX} events");
+    Err(Failure::invalid("positions", why))
+}
+
+/// True if the record is the latest event of a system stream from which the server reads its state.
+/// An event that is not the latest now never will be, so `apply` need not check this again.
+fn is_in_use(store: &Store, record: &Record) -> Result<bool, Failure> {
+    let stream = record.stream();
+    let Some(kind) = system_streams::kind_of(stream) else {
+        return Ok(false);
+    };
+    let has_state = match kind {
+        StreamKind::Snapshot | StreamKind::Audit | StreamKind::Unlisted => false,
+        StreamKind::Group | StreamKind::Projection | StreamKind::Connector => {
+            !COPY_SUFFIXES.iter().any(|suffix| stream.ends_with(suffix))
+        }
+        StreamKind::Log
+        | StreamKind::Index
+        | StreamKind::View
+        | StreamKind::Settings
+        | StreamKind::Account
+        | StreamKind::Session
+        | StreamKind::Backup
+        | StreamKind::Cluster
+        | StreamKind::Redactions
+        | StreamKind::Erasure
+        | StreamKind::Holds
+        | StreamKind::ConnectorDefinitions
+        | StreamKind::Reserved => true,
+    };
+    Ok(has_state && store.head(&record.stream_name())?.last == Some(record.revision()))
+}
+
+/// Rejects metadata that hides events of `$redactions`, because connectors would miss those erasures.
+pub(super) fn check_metadata(metastream: &StreamName, event: &Event) -> Result<(), Failure> {
+    if metastream.described() != Some(erasure::redactions_stream()) {
+        return Ok(());
+    }
+    let metadata = Metadata::parse(event.data());
+    let has_retention = metadata.max_count.is_some()
+        || metadata.max_age_seconds.is_some()
+        || metadata.truncate_before.is_some();
+    if has_retention {
+        let why = "the list of redactions is permanent, and cannot have a retention policy";
+        return Err(Failure::invalid("data", why));
+    }
+    Ok(())
+}
+
+/// Rejects a snapshot of a stream with a recent redaction. `apply` rejects it too, but by then the
+/// Raft log has its content.
+pub(super) async fn check_snapshot(log: &Log, covered: &StreamName) -> Result<(), Failure> {
+    if log.store().registers().last_redaction.is_none() {
+        return Ok(());
+    }
+    let store = log.store().clone();
+    let covered = covered.clone();
+    blocking(move || {
+        let Some(redaction) = store.head(&covered)?.redacted_at else {
+            return Ok(());
+        };
+        let redacted = store.created(redaction)?.unwrap_or_default();
+        let now = Timestamp::from(SystemTime::now());
+        if now >= redacted.plus_seconds(SNAPSHOT_PAUSE_SECONDS) {
+            return Ok(());
+        }
+        let stream = covered.to_string();
+        Err(Rejection::SnapshotsPaused { stream }.into())
+    })
+    .await
+}
