@@ -287,6 +287,7 @@ mod tests {
             list: u64,
             last in proptest::option::of(0..=Revision::TOMBSTONE.get()),
             tombstoned: bool,
+            redacted_at: Option<u64>,
             present: bool,
             max_count: Option<u64>,
             max_age_seconds: Option<u64>,
@@ -305,7 +306,8 @@ mod tests {
                 truncate_before: truncate_before.and_then(Revision::new),
                 acl: acl.map(|json| Arc::new(Acl::parse(&json))),
             };
-            let head = Head { last: last.and_then(Revision::new), tombstoned, metadata, furthest };
+            let redacted_at = redacted_at.map(Position::new);
+            let head = Head { last: last.and_then(Revision::new), tombstoned, metadata, furthest, redacted_at };
             let head = StreamHead { list: ListId::new(list), head };
             let mut bytes = Vec::new();
             head.encode(&mut bytes);
