@@ -240,6 +240,10 @@ fn wire(recorded: &Recorded<'_>, data: Bytes, ids: Ids) -> read_event::RecordedE
             convert::content_type(recorded.content).to_owned(),
         ),
     ];
+    let mut metadata = HashMap::from(metadata.map(|(key, value)| (key.to_owned(), value)));
+    if let Some(created_by) = recorded.created_by {
+        metadata.insert(convert::CREATED_BY.to_owned(), text(created_by));
+    }
     read_event::RecordedEvent {
         id: Some(convert::wire_uuid(recorded.id, ids)),
         stream_identifier: Some(StreamIdentifier {
@@ -248,10 +252,7 @@ fn wire(recorded: &Recorded<'_>, data: Bytes, ids: Ids) -> read_event::RecordedE
         stream_revision: recorded.revision,
         prepare_position: recorded.position,
         commit_position: recorded.position,
-        metadata: metadata
-            .map(|(key, value)| (key.to_owned(), value))
-            .into_iter()
-            .collect::<HashMap<_, _>>(),
+        metadata,
         custom_metadata: Bytes::copy_from_slice(&recorded.custom_metadata),
         data,
     }

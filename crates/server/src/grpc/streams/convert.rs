@@ -22,6 +22,9 @@ pub(crate) const TYPE: &str = "type";
 pub(crate) const CONTENT_TYPE: &str = "content-type";
 pub(crate) const CREATED: &str = "created";
 
+/// The metadata key of an event's author. It appears only in responses, and only if there is one.
+pub(crate) const CREATED_BY: &str = "created-by";
+
 const JSON: &str = "application/json";
 const BINARY: &str = "application/octet-stream";
 

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use prost::Message;
 use uuid::Uuid;
 
-use super::convert::{self, CONTENT_TYPE, CREATED, Ids, TYPE};
+use super::convert::{self, CONTENT_TYPE, CREATED, CREATED_BY, Ids, TYPE};
 
 /// The largest response that all clients accept, in bytes.
 pub(crate) const ANSWER_BYTES_MAX: usize = 17 * 1024 * 1024;
@@ -52,6 +52,8 @@ pub(crate) struct Recorded<'a> {
     pub(crate) position: u64,
     pub(crate) event_type: &'a [u8],
     pub(crate) created: Timestamp,
+    /// The name of the author, UTF-8.
+    pub(crate) created_by: Option<&'a [u8]>,
     pub(crate) content: Content,
     pub(crate) custom_metadata: Cow<'a, [u8]>,
     pub(crate) data: &'a [u8],
@@ -66,6 +68,7 @@ impl<'a> From<&'a Record> for Recorded<'a> {
             position: record.position().get(),
             event_type: record.event_type_slice(),
             created: record.created(),
+            created_by: record.created_by_slice(),
             content: record.content(),
             custom_metadata: custom_metadata(record),
             data: record.data_slice(),
@@ -78,6 +81,8 @@ impl<'a, R: Borrow<Record>> From<&'a RecordedEvent<R>> for Recorded<'a> {
         match event {
             RecordedEvent::Written(record) => Recorded::from(record.borrow()),
             RecordedEvent::Withheld(record) => Recorded {
+                // Who changed an account is for the readers of the account and of the audit trail.
+                created_by: None,
                 custom_metadata: Cow::Borrowed(&[]),
                 data: WITHHELD,
                 ..Recorded::from(record.borrow())
@@ -89,6 +94,7 @@ impl<'a, R: Borrow<Record>> From<&'a RecordedEvent<R>> for Recorded<'a> {
                 position: entry.position.get(),
                 event_type: EventType::LINK.as_bytes(),
                 created: entry.created,
+                created_by: None,
                 content: Content::Binary,
                 custom_metadata: Cow::Borrowed(&entry.metadata),
                 data: &entry.data,
@@ -234,9 +240,12 @@ impl Sizes {
         let stream = bytes_len(recorded.stream.len());
         let created = decimal_len(recorded.created.ticks());
         let numbers = number_len(recorded.revision) + 2 * number_len(recorded.position);
-        let metadata = entry_field_len(TYPE, recorded.event_type.len())
+        let mut metadata = entry_field_len(TYPE, recorded.event_type.len())
             + entry_field_len(CREATED, created)
             + entry_field_len(CONTENT_TYPE, convert::content_type(recorded.content).len());
+        if let Some(created_by) = recorded.created_by {
+            metadata += entry_field_len(CREATED_BY, created_by.len());
+        }
         let payload = bytes_len(recorded.custom_metadata.len()) + bytes_len(recorded.data.len());
         Sizes {
             all: field_len(id) + field_len(stream) + numbers + metadata + payload,
@@ -271,6 +280,9 @@ impl Out<'_> {
             CONTENT_TYPE,
             convert::content_type(recorded.content).as_bytes(),
         );
+        if let Some(created_by) = recorded.created_by {
+            self.entry(CREATED_BY, created_by);
+        }
         self.bytes(tag::RECORDED_CUSTOM_METADATA, &recorded.custom_metadata);
         self.bytes(tag::RECORDED_DATA, recorded.data);
     }
@@ -392,6 +404,7 @@ mod tests {
     use std::collections::HashMap;
 
     use annals_core::decide::Placed;
+    use annals_core::origin::Origin;
     use annals_core::{Event, EventId, EventType, Position, Properties, Revision, StreamName};
     use annals_proto::event_store::client::StreamIdentifier;
     use annals_proto::event_store::client::streams::ReadResp;
@@ -401,6 +414,7 @@ mod tests {
     use annals_proto::event_store::client::streams::read_resp::{
         Content as Answer, ReadEvent, StreamNotFound,
     };
+    use annals_store::Marks;
     use bytes::{Buf as _, BytesMut};
     use proptest::prelude::*;
 
@@ -413,11 +427,14 @@ mod tests {
         } else {
             "application/octet-stream"
         };
-        let metadata: [(&str, String); 3] = [
+        let mut metadata = vec![
             ("type", record.event_type().to_owned()),
             ("created", record.created().ticks().to_string()),
             ("content-type", content_type.to_owned()),
         ];
+        if let Some(created_by) = record.created_by() {
+            metadata.push(("created-by", created_by.to_owned()));
+        }
         RecordedEvent {
             id: Some(convert::wire_uuid(record.id().uuid(), ids)),
             stream_identifier: Some(StreamIdentifier {
@@ -427,8 +444,8 @@ mod tests {
             prepare_position: record.position().get(),
             commit_position: record.position().get(),
             metadata: metadata
-                .map(|(key, value)| (key.to_owned(), value))
                 .into_iter()
+                .map(|(key, value)| (key.to_owned(), value))
                 .collect::<HashMap<_, _>>(),
             custom_metadata: Bytes::copy_from_slice(&custom_metadata(record)),
             data: record.data(),
@@ -461,7 +478,8 @@ mod tests {
     }
 
     fn record() -> impl Strategy<Value = Record> {
-        let names = ("[a-zäß/@-]{1,200}", "[A-ZÖa-z$]{1,200}");
+        let author = proptest::option::of("[a-zé$:]{1,200}");
+        let names = ("[a-zäß/@-]{1,200}", "[A-ZÖa-z$]{1,200}", author);
         let numbers = (
             0..=Revision::TOMBSTONE.get(),
             0..=u64::MAX,
@@ -475,7 +493,7 @@ mod tests {
         );
         (names, numbers, payload, any::<(bool, bool)>()).prop_map(
             |(
-                (stream, event_type),
+                (stream, event_type, created_by),
                 (revision, position, created, id),
                 (metadata, data),
                 (json, properties),
@@ -498,9 +516,15 @@ mod tests {
                     position: Position::new(position),
                     event,
                 };
-                Record::encode(
+                let origin = Origin {
+                    created_by: created_by.map(Cow::Owned),
+                    seed: None,
+                };
+                Record::encode_with_origin(
                     &placed,
                     Timestamp::from_ticks(created),
+                    Marks::default(),
+                    &origin,
                     &mut BytesMut::new(),
                 )
             },
@@ -525,6 +549,12 @@ mod tests {
             let expected = event(target.map(|record| reference(record, ids)), link.map(|record| reference(record, ids)), position);
             // With equal length and equal meaning, both leave out the same fields.
             prop_assert_eq!(messages(frames.into_bytes()), [(expected.encoded_len(), expected)]);
+        }
+
+        #[test]
+        fn a_withheld_event_has_no_author(record in record()) {
+            let withheld = annals_reading::RecordedEvent::Withheld(record);
+            prop_assert_eq!(Recorded::from(&withheld).created_by, None);
         }
 
         #[test]
@@ -582,6 +612,7 @@ mod tests {
             position: 1,
             event_type: b"T",
             created: Timestamp::default(),
+            created_by: None,
             content: Content::Binary,
             custom_metadata: Cow::Borrowed(&[]),
             data: &data,
