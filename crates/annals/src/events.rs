@@ -314,6 +314,7 @@ mod tests {
             id: uuid::Uuid::from_u128(5),
             event_type: "T".to_owned(),
             created: UNIX_EPOCH,
+            created_by: None,
             content_type: content_type.to_owned(),
             metadata: bytes::Bytes::new(),
             data: bytes::Bytes::from_static(data),

@@ -84,6 +84,9 @@ pub struct Recorded {
     pub event_type: String,
     /// When it was written.
     pub created: SystemTime,
+    /// Its authenticated author: a login name, or a name that starts with `$` such as
+    /// `$projection:totals`. `None` if the server has recorded none.
+    pub created_by: Option<String>,
     /// The content type of the data.
     pub content_type: String,
     /// Metadata.
@@ -136,6 +139,7 @@ impl Recorded {
             position: event.commit_position,
             id,
             created: created(&event.metadata)?,
+            created_by: event.metadata.get("created-by").cloned(),
             event_type: event.metadata.get("type").cloned().unwrap_or_default(),
             content_type: event
                 .metadata

@@ -32,13 +32,14 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_times(9);
 
 /// The columns that [`events`] needs.
-pub const EVENT_FIELDS: [Field; 9] = [
+pub const EVENT_FIELDS: [Field; 10] = [
     Field::Position,
     Field::Stream,
     Field::Revision,
     Field::Type,
     Field::Id,
     Field::Created,
+    Field::CreatedBy,
     Field::IsJson,
     Field::Data,
     Field::Metadata,
@@ -56,6 +57,8 @@ pub struct ScanQuery {
     pub types: Vec<String>,
     /// Values of `$correlationId` in the metadata.
     pub correlations: Vec<String>,
+    /// Names of authors. They have no index, so the other conditions determine the cost.
+    pub created_by: Vec<String>,
     /// A prefix that the stream's name must have.
     pub stream_prefix: String,
     /// Only events after this position or time.
@@ -89,6 +92,7 @@ impl Default for ScanQuery {
             categories: Vec::new(),
             types: Vec::new(),
             correlations: Vec::new(),
+            created_by: Vec::new(),
             stream_prefix: String::new(),
             after: None,
             until: None,
@@ -111,6 +115,7 @@ impl ScanQuery {
             categories: self.categories.clone(),
             types: self.types.clone(),
             correlations: self.correlations.clone(),
+            created_by: self.created_by.clone(),
             stream_prefix: self.stream_prefix.clone(),
             after: self.after.map(Into::into),
             until: self.until.map(Into::into),
@@ -343,6 +348,7 @@ fn check_columns(page: &ScanPage, fields: &[Field]) -> Result<(), Error> {
             Field::Type => is_complete(&page.types),
             Field::Id => page.ids.len() == rows * size_of::<Uuid>(),
             Field::Created => page.created.len() == rows,
+            Field::CreatedBy => is_complete(&page.created_by),
             Field::Correlation => is_complete(&page.correlations),
             Field::IsJson => page.is_json.len() == rows,
             Field::Data => is_complete(&page.data),
@@ -363,6 +369,7 @@ pub fn events(page: &ScanPage) -> Result<Vec<Recorded>, Error> {
     check_columns(page, &EVENT_FIELDS)?;
     let streams = split(page.streams.as_ref());
     let types = split(page.types.as_ref());
+    let authors = split(page.created_by.as_ref());
     let data = split(page.data.as_ref());
     let metadata = split(page.metadata.as_ref());
     let (ids, _) = page.ids.as_chunks();
@@ -370,6 +377,11 @@ pub fn events(page: &ScanPage) -> Result<Vec<Recorded>, Error> {
     let mut events = Vec::with_capacity(ids.len());
     for (row, id) in ids.iter().enumerate() {
         let content_type = if page.is_json[row] { JSON } else { BINARY };
+        let created_by = if authors[row].is_empty() {
+            None
+        } else {
+            Some(String::from_utf8_lossy(&authors[row]).into_owned())
+        };
         events.push(Recorded {
             stream: String::from_utf8_lossy(&streams[row]).into_owned(),
             revision: page.revisions[row],
@@ -377,6 +389,7 @@ pub fn events(page: &ScanPage) -> Result<Vec<Recorded>, Error> {
             id: Uuid::from_bytes(*id),
             event_type: String::from_utf8_lossy(&types[row]).into_owned(),
             created: UNIX_EPOCH + Duration::from_nanos(page.created[row].saturating_mul(100)),
+            created_by,
             content_type: content_type.to_owned(),
             metadata: metadata[row].clone(),
             data: data[row].clone(),

@@ -28,6 +28,7 @@ pub(crate) fn event(stream: &str, data: &'static str) -> Recorded {
         id: Uuid::nil(),
         event_type: "Placed".to_owned(),
         created: UNIX_EPOCH + Duration::from_secs(12 * 3_600),
+        created_by: None,
         content_type: "application/json".to_owned(),
         metadata: Bytes::new(),
         data: Bytes::from_static(data.as_bytes()),

@@ -17,6 +17,7 @@ pub(crate) fn event(stream: &str, event_type: &str, data: &str) -> Recorded {
         id: Uuid::nil(),
         event_type: event_type.to_owned(),
         created: UNIX_EPOCH,
+        created_by: None,
         content_type: "application/json".to_owned(),
         metadata: Bytes::new(),
         data: data.to_owned().into(),

@@ -17,6 +17,8 @@ pub struct Conditions {
     pub types: BTreeSet<String>,
     /// The values of `$correlationId`.
     pub correlations: BTreeSet<String>,
+    /// The names of authors. They have no index, so they do not shorten the plan.
+    pub created_by: BTreeSet<String>,
     /// The start of the stream's name.
     pub stream_prefix: String,
     /// The revisions of events in their streams.
@@ -35,6 +37,7 @@ impl Default for Conditions {
             categories: BTreeSet::new(),
             types: BTreeSet::new(),
             correlations: BTreeSet::new(),
+            created_by: BTreeSet::new(),
             stream_prefix: String::new(),
             revisions: 0..=u64::MAX,
             system: false,
@@ -57,6 +60,7 @@ impl Conditions {
             && (self.streams.is_empty() || self.streams.contains(stream))
             && (self.types.is_empty() || self.types.contains(record.event_type()))
             && (self.categories.is_empty() || is_among(&self.categories, category_of(stream)))
+            && (self.created_by.is_empty() || is_among(&self.created_by, record.created_by()))
             && (self.correlations.is_empty()
                 || is_among(&self.correlations, record.correlation_id().as_deref()))
     }

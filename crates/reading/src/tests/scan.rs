@@ -195,6 +195,7 @@ fn any_conditions() -> impl Strategy<Value = Conditions> {
                 revisions,
                 system,
                 hidden,
+                ..Conditions::default()
             }
         },
     )

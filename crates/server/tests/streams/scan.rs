@@ -94,7 +94,7 @@ async fn a_page_has_the_requested_columns() {
     let id = |event| Uuid::parse_str(&id_of(event)).expect("a UUID").into_bytes();
 
     let request = ScanRequest {
-        fields: (1..=11).collect(),
+        fields: (1..=12).collect(),
         ..scan_of(&stream, &[])
     };
     let pages = scan(&channel, request).await.expect("scanned");
@@ -117,6 +117,7 @@ async fn a_page_has_the_requested_columns() {
         types: values(&["Placed", "$>"]),
         ids: appended.iter().flat_map(id).collect(),
         created: vec![created.expect("ticks"); 2],
+        created_by: values(&["", ""]),
         correlations: values(&["flow", ""]),
         is_json: vec![true, false],
         data: values(&["{}", "0@other"]),

@@ -15,7 +15,7 @@ use crate::engine::plan::{Comparison, Direction};
 use crate::engine::types::{Type, Value, arrays, json};
 
 /// Each column, with the field that it is made from.
-const COLUMNS: [(&str, Type, Field); 11] = [
+const COLUMNS: [(&str, Type, Field); 12] = [
     ("position", Type::Int8, Field::Position),
     ("stream", Type::Text, Field::Stream),
     ("category", Type::Text, Field::Category),
@@ -27,13 +27,15 @@ const COLUMNS: [(&str, Type, Field); 11] = [
     ("data", Type::Json, Field::Data),
     ("metadata", Type::Json, Field::Metadata),
     ("bytes", Type::Bytea, Field::Data),
+    ("created_by", Type::Text, Field::CreatedBy),
 ];
 /// The fields for which a request has a list of names.
-const LISTED: [Field; 4] = [
+const LISTED: [Field; 5] = [
     Field::Stream,
     Field::Category,
     Field::Type,
     Field::Correlation,
+    Field::CreatedBy,
 ];
 /// The node's limit for the names of all lists.
 const NAMES_MAX: usize = 1000;
@@ -51,7 +53,14 @@ pub(super) fn definition(name: &str, kind: Kind) -> Definition {
         name: name.to_owned(),
         kind,
         columns: owned_columns(&COLUMNS.map(|(name, ty, _)| (name, ty))),
-        nullable: owned(&["category", "correlation_id", "data", "metadata", "bytes"]),
+        nullable: owned(&[
+            "category",
+            "correlation_id",
+            "data",
+            "metadata",
+            "bytes",
+            "created_by",
+        ]),
         indexes: indexes.map(owned).to_vec(),
         comment: match kind {
             Kind::SystemEvents => "The events of the streams whose name starts with $",
@@ -108,7 +117,7 @@ impl Bounds {
 pub(super) struct EventScan {
     is_system: bool,
     /// The names that each of the [`LISTED`] fields must have one of.
-    names: [Option<BTreeSet<String>>; 4],
+    names: [Option<BTreeSet<String>>; 5],
     stream_prefix: String,
     positions: Bounds,
     /// In microseconds. At each end, either this or `positions` is bounded, as in the request.
@@ -236,7 +245,7 @@ impl EventScan {
             min: self.revisions.min as u64,
             max: Some(self.revisions.max as u64),
         };
-        let [streams, categories, types, correlations] = self
+        let [streams, categories, types, correlations, created_by] = self
             .names
             .clone()
             .map(|names| names.into_iter().flatten().collect());
@@ -245,6 +254,7 @@ impl EventScan {
             categories,
             types,
             correlations,
+            created_by,
             stream_prefix: self.stream_prefix.clone(),
             after,
             until,
@@ -348,6 +358,7 @@ fn column(page: &ScanPage, index: usize) -> ArrayRef {
         Field::Type => split(&page.types).map(text).collect(),
         Field::Category => split(&page.categories).map(optional_text).collect(),
         Field::Correlation => split(&page.correlations).map(optional_text).collect(),
+        Field::CreatedBy => split(&page.created_by).map(optional_text).collect(),
         Field::Metadata => split(&page.metadata).map(as_json).collect(),
         Field::Data if ty == Type::Json => split(&page.data).map(as_json).collect(),
         Field::Data => split(&page.data)

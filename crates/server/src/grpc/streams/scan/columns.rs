@@ -67,6 +67,7 @@ struct Values {
     types: ByteStrings,
     ids: Vec<u8>,
     created: Vec<u64>,
+    created_by: ByteStrings,
     correlations: ByteStrings,
     is_json: Vec<bool>,
     data: ByteStrings,
@@ -84,6 +85,7 @@ struct Strings<'r> {
     stream: Option<&'r [u8]>,
     category: Option<&'r [u8]>,
     event_type: Option<&'r [u8]>,
+    created_by: Option<&'r [u8]>,
     correlation: Option<Vec<u8>>,
     data: Option<&'r [u8]>,
     metadata: Option<Cow<'r, [u8]>>,
@@ -142,6 +144,7 @@ impl Columns {
             types: values.types.into_column(),
             ids: values.ids.into(),
             created: values.created,
+            created_by: values.created_by.into_column(),
             correlations: values.correlations.into_column(),
             is_json: values.is_json,
             data: values.data.into_column(),
@@ -192,6 +195,7 @@ impl Rows for Columns {
         values.streams.push(strings.stream);
         values.categories.push(strings.category);
         values.types.push(strings.event_type);
+        values.created_by.push(strings.created_by);
         values.correlations.push(strings.correlation.as_deref());
         values.data.push(strings.data);
         values.metadata.push(strings.metadata.as_deref());
@@ -217,11 +221,13 @@ impl Rows for Columns {
 impl<'r> Strings<'r> {
     fn of(record: &'r Record, fields: Fields) -> Self {
         let category = || category_of(record.stream()).unwrap_or("").as_bytes();
+        let created_by = || record.created_by_slice().unwrap_or_default();
         let correlation = || record.correlation_id().unwrap_or_default().into_bytes();
         Strings {
             stream: fields.has(Field::Stream).then(|| record.stream_slice()),
             category: fields.has(Field::Category).then(category),
             event_type: fields.has(Field::Type).then(|| record.event_type_slice()),
+            created_by: fields.has(Field::CreatedBy).then(created_by),
             correlation: fields.has(Field::Correlation).then(correlation),
             data: fields.has(Field::Data).then(|| record.data_slice()),
             metadata: fields.has(Field::Metadata).then(|| custom_metadata(record)),
@@ -233,6 +239,7 @@ impl<'r> Strings<'r> {
             self.stream,
             self.category,
             self.event_type,
+            self.created_by,
             self.correlation.as_deref(),
             self.data,
             self.metadata.as_deref(),

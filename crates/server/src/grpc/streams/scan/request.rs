@@ -76,6 +76,7 @@ impl ScanQuery {
             categories: request.categories.into_iter().collect(),
             types: request.types.into_iter().collect(),
             correlations: request.correlations.into_iter().collect(),
+            created_by: request.created_by.into_iter().collect(),
             stream_prefix: request.stream_prefix,
             revisions: revisions.min..=revisions.max.unwrap_or(u64::MAX),
             system: request.system,
@@ -96,7 +97,7 @@ impl ScanQuery {
         })
     }
 
-    /// Returns the number of distinct names in its lists.
+    /// Returns the number of distinct names that planning looks up.
     pub(super) fn names(&self) -> usize {
         let conditions = &self.conditions;
         conditions.streams.len()
@@ -112,6 +113,7 @@ fn check_names(request: &ScanRequest) -> Result<(), Failure> {
         &request.categories,
         &request.types,
         &request.correlations,
+        &request.created_by,
     ];
     let names: usize = lists.iter().map(|list| list.len()).sum();
     if names > NAMES_MAX {
