@@ -49,6 +49,9 @@ pub struct Recorded {
     pub event_type: String,
     /// The time at which the store wrote it.
     pub created: SystemTime,
+    /// The account that the server authenticated for the append, which is usually the application's
+    /// own. `None` without authentication, and in stores other than Annals.
+    pub created_by: Option<String>,
     /// Its body, as it was written.
     pub data: Bytes,
     /// Its metadata. [`Recorded::meta`] reads one field.

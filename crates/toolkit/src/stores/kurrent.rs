@@ -236,6 +236,7 @@ impl From<client::Recorded> for Recorded {
             id,
             event_type,
             created,
+            created_by,
             metadata,
             data,
             ..
@@ -247,6 +248,7 @@ impl From<client::Recorded> for Recorded {
             id,
             event_type,
             created,
+            created_by,
             data,
             metadata,
         }

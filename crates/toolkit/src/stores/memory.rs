@@ -147,6 +147,7 @@ impl Log {
                     id: event.id,
                     event_type: event.event_type,
                     created,
+                    created_by: None,
                     data: event.data,
                     metadata: event.metadata,
                 });
