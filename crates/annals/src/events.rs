@@ -55,6 +55,8 @@ pub(crate) struct Events {
     limit: Option<u64>,
     printed: u64,
     has_printed_heading: bool,
+    /// True if the table has the column of authors.
+    shows_authors: bool,
 }
 
 impl Events {
@@ -66,6 +68,7 @@ impl Events {
             limit: None,
             printed: 0,
             has_printed_heading: false,
+            shows_authors: false,
         }
     }
 
@@ -124,20 +127,44 @@ impl Events {
                 }
             }
             Output::Table => {
+                // A log without authentication has no authors, so the column starts with the first one.
+                let event = resolved.event.as_ref();
+                let has_author = event.is_some_and(|event| event.created_by.is_some());
+                if has_author && !self.shows_authors {
+                    self.shows_authors = true;
+                    self.has_printed_heading = false;
+                }
                 if !self.has_printed_heading {
                     self.has_printed_heading = true;
-                    output::heading(match self.numbering {
-                        Numbering::Revision => {
-                            "REVISION  CREATED                      TYPE                      DATA"
-                        }
-                        Numbering::Position => {
-                            "POSITION  CREATED                      STREAM                    TYPE                      DATA"
-                        }
-                    })?;
+                    self.print_heading()?;
                 }
                 self.print_row(resolved)
             }
         }
+    }
+
+    fn print_heading(&self) -> io::Result<()> {
+        let number = match self.numbering {
+            Numbering::Revision => "REVISION",
+            Numbering::Position => "POSITION",
+        };
+        let origin = self.origin_cells("CREATED BY", "STREAM");
+        output::heading(&format!(
+            "{number}  {:<27}  {origin}{:<24}  DATA",
+            "CREATED", "TYPE"
+        ))
+    }
+
+    /// Returns the cells of the author and of the stream, if the table has these columns.
+    fn origin_cells(&self, author: &str, stream: &str) -> String {
+        let mut cells = String::new();
+        if self.shows_authors {
+            cells += &format!("{author:<16}  ");
+        }
+        if self.numbering == Numbering::Position {
+            cells += &format!("{stream:<24}  ");
+        }
+        cells
     }
 
     fn print_row(&self, resolved: &Resolved) -> io::Result<()> {
@@ -155,11 +182,9 @@ impl Events {
                 original.stream
             ));
         };
-        let stream = match self.numbering {
-            Numbering::Revision => String::new(),
-            Numbering::Position => format!("{:<24}  ", event.stream),
-        };
-        let before = format!("{number:>8}  {}  {stream}", rfc3339(event.created));
+        let author = event.created_by.as_deref().unwrap_or("-");
+        let origin = self.origin_cells(author, &event.stream);
+        let before = format!("{number:>8}  {}  {origin}", rfc3339(event.created));
         output::styled(
             &before,
             colour::NAME,
@@ -206,6 +231,9 @@ pub(crate) struct Event {
     event_type: String,
     /// Time at which it was written.
     created: Time,
+    /// Authenticated author, if the server has recorded one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    created_by: Option<String>,
     /// Content type of the data, such as application/json.
     content_type: String,
     /// The data as JSON, if it is JSON.
@@ -270,6 +298,7 @@ impl Event {
             id: event.id,
             event_type: event.event_type.clone(),
             created: event.created.into(),
+            created_by: event.created_by.clone(),
             content_type: event.content_type.clone(),
             data,
             data_base64,

@@ -18,7 +18,7 @@ use crate::Recorded;
 use crate::select::{Column, Row};
 
 /// The columns of [`event`].
-pub const EVENT_HEADER: [&str; 10] = [
+pub const EVENT_HEADER: [&str; 11] = [
     "position",
     "stream",
     "revision",
@@ -29,6 +29,7 @@ pub const EVENT_HEADER: [&str; 10] = [
     "metadata",
     "data_hex",
     "metadata_hex",
+    "created_by",
 ];
 
 /// Appends one line. `None` is NULL.
@@ -65,7 +66,7 @@ fn write_field(out: &mut String, text: &str) {
 ///
 /// Data or metadata that is not text is in the column that ends with `_hex`, and the other column is
 /// NULL. Both columns of the metadata are NULL if the event has none.
-pub fn event(event: &Recorded) -> [Option<Cow<'_, str>>; 10] {
+pub fn event(event: &Recorded) -> [Option<Cow<'_, str>>; 11] {
     let created = DateTime::<Utc>::from(event.created);
     let (data, data_hex) = text_or_hex(&event.data);
     let (metadata, metadata_hex) = if event.metadata.is_empty() {
@@ -84,6 +85,7 @@ pub fn event(event: &Recorded) -> [Option<Cow<'_, str>>; 10] {
         metadata,
         data_hex,
         metadata_hex,
+        event.created_by.as_deref().map(Cow::Borrowed),
     ]
 }
 

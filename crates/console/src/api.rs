@@ -104,7 +104,7 @@ pub(crate) async fn handle(
         }
         ["events"] => {
             // A form sends its empty fields. From a script, an empty name is more likely a mistake.
-            for name in ["stream", "category", "type", "correlation"] {
+            for name in ["stream", "category", "type", "correlation", "createdBy"] {
                 if params.iter().any(|parameter| parameter == (name, "")) {
                     return Err(HttpProblem::invalid(format!("`{name}` must not be empty")));
                 }

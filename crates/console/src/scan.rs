@@ -31,6 +31,7 @@ impl ScanSelection {
             categories: names("category"),
             types: names("type"),
             correlations: names("correlation"),
+            created_by: names("createdBy"),
             stream_prefix: params.text("prefix").to_owned(),
             after: params.since("since")?,
             until: params.until("until")?,

@@ -80,7 +80,7 @@ pub(crate) struct EventFilter {
     resolve_links: bool,
 }
 
-/// Flags that select events by the indexes. An event must match one value of each flag.
+/// Flags that select events with a scan. An event must match one value of each flag.
 #[derive(clap::Args)]
 #[group(multiple = true, conflicts_with_all = ["filter_type", "resolve_links", "from"])]
 pub(crate) struct IndexedNames {
@@ -99,6 +99,11 @@ pub(crate) struct IndexedNames {
     /// Print only events with this $correlationId. May be repeated.
     #[arg(long = "correlation", value_name = "ID")]
     correlations: Vec<String>,
+
+    /// Print only events that this account has written. May be repeated. Authors have no index, so
+    /// add another flag or a time range on a large log.
+    #[arg(long, value_name = "LOGIN")]
+    created_by: Vec<String>,
 }
 
 impl IndexedNames {
@@ -108,6 +113,7 @@ impl IndexedNames {
             &self.categories,
             &self.types,
             &self.correlations,
+            &self.created_by,
         ];
         lists.iter().all(|list| list.is_empty())
     }
@@ -225,6 +231,7 @@ async fn print_scan(
         categories: names.categories,
         types: names.types,
         correlations: names.correlations,
+        created_by: names.created_by,
         after: range.since,
         until: range.until,
         as_of: range.at,

@@ -33,9 +33,9 @@ state are consistent.
 
 With --dump, every intact event is written as one line of JSON, in log order, with the fields
 position, stream, revision, id, type, created (units of 100 ns since 1970), json (whether the
-data is marked as JSON), data and metadata (base64, as a client reads them). A scavenged event
-is written with its remaining fields and \"reclaimed\": true. With --dump -, the report goes to
-standard error.
+data is marked as JSON), data and metadata (base64, as a client reads them), and createdBy if
+it has an author. A scavenged event is written with its remaining fields and
+\"reclaimed\": true. With --dump -, the report goes to standard error.
 
 Examples:
   annals verify --data /var/lib/annals
@@ -146,6 +146,9 @@ impl Audience for VerifyAudience {
             "data": BASE64.encode(record.data()),
             "metadata": BASE64.encode(verify::metadata_as_read(record)),
         });
+        if let Some(created_by) = record.created_by() {
+            line["createdBy"] = json!(created_by);
+        }
         if record.is_reclaimed() {
             line["reclaimed"] = json!(true);
         }

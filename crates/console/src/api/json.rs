@@ -23,6 +23,8 @@ pub(crate) struct ApiEvent<'a> {
     id: Uuid,
     /// The time of the append, in UTC (RFC 3339).
     created: String,
+    /// The authenticated author. Null if the server has recorded none.
+    created_by: Option<&'a str>,
     /// True if `data` is not JSON and is therefore encoded as base64.
     binary: bool,
     data: ApiContent<'a>,
@@ -152,6 +154,7 @@ impl<'a> ApiEvent<'a> {
             r#type: &event.event_type,
             id: event.id,
             created: created.to_rfc3339_opts(SecondsFormat::AutoSi, true),
+            created_by: event.created_by.as_deref(),
             binary: matches!(data, ApiContent::Bytes { .. }),
             data,
             metadata,

@@ -145,6 +145,7 @@ const SCAN: &[ApiParameter] = &[
         "correlation",
         "Return only events with one of these values of $correlationId.",
     ),
+    repeatable("createdBy", "Return only events of one of these authors."),
     query(
         "system",
         Type::Boolean,

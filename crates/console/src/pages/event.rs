@@ -146,6 +146,9 @@ fn facts(event: &Recorded, correlation: Option<&str>) -> Markup {
             (fact("Revision", html! { a href=(stream_url) { (count(event.revision)) } }))
             (fact("Position", html! { a href=(log_url) { (count(event.position)) } }))
             (fact("Created", time(event.created)))
+            @if let Some(author) = &event.created_by {
+                (fact("Created by", html! { a href=(url("/events", &[("createdBy", author)])) { (author) } }))
+            }
             (fact("Size", size(bytes as u64)))
             (fact("Id", id_link(&event.id.to_string())))
             @if let Some(id) = correlation {

@@ -36,6 +36,7 @@ pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
                 (param_field(context, "Stream", "stream"))
                 (param_field(context, "Stream prefix", "prefix"))
                 (param_field(context, "Correlation id", "correlation"))
+                (param_field(context, "Created by", "createdBy"))
             }
             .filters {
                 (event_list::range_fields(context))
