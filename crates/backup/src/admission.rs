@@ -154,6 +154,7 @@ mod tests {
             event_type: event_type.into(),
             json: true,
             created: None,
+            created_by: None,
             metadata: Bytes::new(),
             data: Bytes::copy_from_slice(data.as_bytes()),
         }

@@ -684,6 +684,7 @@ mod tests {
             event_type: if link.is_some() { "$>" } else { "T" }.into(),
             json: true,
             created: None,
+            created_by: None,
             metadata: bytes::Bytes::new(),
             data: bytes::Bytes::copy_from_slice(link.unwrap_or_default().as_bytes()),
         };

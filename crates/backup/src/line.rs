@@ -2,16 +2,18 @@
 //!
 //! ```json
 //! {"stream":"order-1","revision":0,"position":7,"id":"…","type":"OrderPlaced",
-//!  "created":"2024-02-29T12:34:56.1234567Z","json":true,"data":{"total":42},"metadata":{…}}
+//!  "created":"2024-02-29T12:34:56.1234567Z","createdBy":"ada","json":true,"data":{"total":42},"metadata":{…}}
 //! ```
 //!
 //! Data and metadata are written as JSON if that preserves every byte, and otherwise as
 //! `dataBase64` and `metadataBase64`. Empty fields are omitted. Decoding returns the original
-//! bytes. An import needs only `stream`, `id` and `type`.
+//! bytes. An import needs only `stream`, `id` and `type`. It ignores `createdBy`, because the
+//! author of an imported event is the importer.
 
 use annals_core::{Timestamp, rfc3339};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
@@ -36,6 +38,8 @@ pub struct PortableEvent {
     pub json: bool,
     /// When it was recorded.
     pub created: Option<Timestamp>,
+    /// Its author in the source. No import sends it, and [`Rolling`] does not cover it.
+    pub created_by: Option<String>,
     /// Metadata.
     pub metadata: Bytes,
     /// Data.
@@ -59,6 +63,7 @@ impl From<annals_client::Recorded> for PortableEvent {
         PortableEvent {
             json: event.is_json(),
             created: Some(Timestamp::from(event.created)),
+            created_by: event.created_by,
             stream: event.stream,
             revision: Some(event.revision),
             id: event.id,
@@ -81,6 +86,9 @@ struct Form<'a> {
     event_type: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     created: Option<String>,
+    /// Files from other systems may have any value under this name.
+    #[serde(rename = "createdBy", default, skip_serializing_if = "Option::is_none")]
+    created_by: Option<Value>,
     #[serde(default = "yes")]
     json: bool,
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
@@ -119,6 +127,7 @@ pub fn encode(event: &PortableEvent, position: Option<u64>) -> Result<String, Er
         id: event.id,
         event_type: event.event_type.clone(),
         created: event.created.map(rfc3339::exact),
+        created_by: event.created_by.clone().map(Value::String),
         json: event.json,
         data,
         data_base64,
@@ -136,6 +145,7 @@ pub fn decode(line: &str) -> Result<PortableEvent, Error> {
     let form: Form<'_> =
         serde_json::from_str(line).map_err(|error| Error::Invalid(error.to_string()))?;
     let created = form.created.as_deref().map(parse_created);
+    let created_by = form.created_by.as_ref().and_then(Value::as_str);
     Ok(PortableEvent {
         stream: form.stream,
         revision: form.revision,
@@ -143,6 +153,7 @@ pub fn decode(line: &str) -> Result<PortableEvent, Error> {
         event_type: form.event_type,
         json: form.json,
         created: created.transpose()?,
+        created_by: created_by.map(str::to_owned),
         metadata: bytes("metadata", form.metadata, form.metadata_base64)?,
         data: bytes("data", form.data, form.data_base64)?,
     })
@@ -285,6 +296,7 @@ mod tests {
             event_type: "T".into(),
             json,
             created: Some(Timestamp::from_ticks(17_000_000_001_234_567)),
+            created_by: Some("ada".into()),
             metadata: Bytes::copy_from_slice(metadata),
             data: Bytes::copy_from_slice(data),
         }
@@ -383,5 +395,12 @@ mod tests {
         };
         assert_eq!(hash(&[&first], false), hash(&[&later], false));
         assert_ne!(hash(&[&first], true), hash(&[&later], true));
+
+        // An import changes the author, and must still arrive at the hash of the export.
+        let imported = PortableEvent {
+            created_by: Some("importer".into()),
+            ..first.clone()
+        };
+        assert_eq!(hash(&[&first], true), hash(&[&imported], true));
     }
 }

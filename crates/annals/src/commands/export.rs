@@ -21,11 +21,12 @@ use crate::when;
 /// Flags of `annals export`.
 #[derive(clap::Args)]
 #[command(after_help = "\
-Each event is one line with the fields stream, revision, position, id, type, created, json
-(whether the data is marked as JSON), data and metadata. Data and metadata are written as JSON
-if that preserves every byte, and otherwise in base64 as dataBase64 and metadataBase64. System
-streams, whose names start with $, are omitted unless --system is given. Stream metadata is
-exported with its stream. The event count, last position and hash go to standard error.
+Each event is one line with the fields stream, revision, position, id, type, created,
+createdBy (if it has an author), json (whether the data is marked as JSON), data and metadata.
+Data and metadata are written as JSON if that preserves every byte, and otherwise in base64 as
+dataBase64 and metadataBase64. System streams, whose names start with $, are omitted unless
+--system is given. Stream metadata is exported with its stream. The event count, last position
+and hash go to standard error.
 
 To resume an interrupted export, pass the position of the last line to --after-position; --to
 then appends to the file. --since and --until reject a position inside an append.
