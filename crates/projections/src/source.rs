@@ -311,6 +311,7 @@ fn event(record: &Record, kind: EventKind) -> Event {
         data: data_for_script(record),
         metadata,
         created_ticks: record.created().ticks(),
+        created_by: record.created_by().map(str::to_owned),
         category: None,
         link_metadata: None,
         category_stream: None,

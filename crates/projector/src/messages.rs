@@ -287,6 +287,9 @@ pub struct Event {
     /// True if a projection wrote the event, or the link through which it came. Scripts do not see this.
     #[prost(bool, tag = "14")]
     pub is_projected: bool,
+    /// The authenticated author of the event, not that of a link to it.
+    #[prost(string, optional, tag = "15")]
+    pub created_by: Option<String>,
 }
 
 /// The kinds of input to a projection.

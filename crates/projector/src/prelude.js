@@ -416,6 +416,7 @@
     created: "",
     position: 0,
     linkMetadataRaw: null,
+    createdBy: undefined,
   };
   // The parsed parts of the events that `partitionBy` has seen, by index in the batch.
   let parsedEvents = [];
@@ -432,6 +433,7 @@
     created,
     position,
     linkMetadataRaw,
+    createdBy,
   ) {
     current.streamId = streamId;
     current.sequenceNumber = sequenceNumber;
@@ -445,6 +447,8 @@
     current.created = created;
     current.position = position;
     current.linkMetadataRaw = linkMetadataRaw || null;
+    // Undefined and not null, so that the JSON of an event without an author is as in earlier releases.
+    current.createdBy = createdBy;
   }
 
   function unparsed() {
@@ -496,6 +500,7 @@
       partition,
       category: current.category,
       created: current.created,
+      createdBy: current.createdBy,
       position: current.position,
     };
   }

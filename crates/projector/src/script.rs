@@ -178,7 +178,7 @@ impl Script {
         let metadata = String::from_utf8_lossy(&event.metadata);
         let link_metadata = link_metadata(event);
         let created = created::text(event.created_ticks);
-        self.call::<()>(&self.functions.set_event, 0, 11, |arguments| {
+        self.call::<()>(&self.functions.set_event, 0, 12, |arguments| {
             arguments.push_arg(event.stream.as_str())?;
             arguments.push_arg(event.revision as f64)?;
             arguments.push_arg(event.r#type.as_str())?;
@@ -189,7 +189,8 @@ impl Script {
             arguments.push_arg(event.category.as_deref())?;
             arguments.push_arg(created.as_str())?;
             arguments.push_arg(event.position as f64)?;
-            arguments.push_arg(link_metadata.as_deref())
+            arguments.push_arg(link_metadata.as_deref())?;
+            arguments.push_arg(event.created_by.as_deref())
         })?;
         if !self.is_deterministic {
             return Ok(());

@@ -70,6 +70,19 @@ fn a_handler_gets_the_whole_event_however_it_accesses_it() {
 }
 
 #[test]
+fn an_event_has_its_author_if_there_is_one() {
+    let authored = Event {
+        created_by: Some("ada".to_owned()),
+        ..event("s", "A", "{}")
+    };
+    assert_eq!(see("[e.createdBy]", authored), r#"["ada"]"#);
+    assert_eq!(
+        see("[typeof e.createdBy]", event("s", "A", "{}")),
+        r#"["undefined"]"#
+    );
+}
+
+#[test]
 fn a_body_may_be_any_json_value() {
     for body in ["null", "42", r#""x""#, "[1]", "true"] {
         assert_eq!(see("[e.data]", event("s", "A", body)), format!("[{body}]"));
