@@ -562,6 +562,13 @@ impl FilesSettings {
         )
     }
 
+    /// Returns true if files end with the built-in column `created_by`. Definitions that are older than that column
+    /// may have their own of the same name, which then takes its place.
+    pub(crate) fn has_author_column(&self) -> bool {
+        let mut names = self.columns.keys();
+        !names.any(|name| name.eq_ignore_ascii_case("created_by"))
+    }
+
     /// Returns the two parts of a path that starts with `s3://`.
     pub(crate) fn bucket_and_prefix(&self) -> Option<(&str, &str)> {
         let path = self.path.strip_prefix("s3://")?;

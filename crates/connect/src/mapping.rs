@@ -27,7 +27,7 @@ use crate::targets::JsonbFit;
 const OVERHEAD_BYTES: usize = 400;
 
 /// The names of a message's headers, in the order of their values: see [`header_lines`].
-pub(crate) type HeaderNames = [&'static str; 8];
+pub(crate) type HeaderNames = [&'static str; 9];
 /// The names for all protocols except Kafka, whose CloudEvents binding has another prefix.
 pub(crate) const HEADER_NAMES: HeaderNames = [
     "ce-specversion",
@@ -38,6 +38,7 @@ pub(crate) const HEADER_NAMES: HeaderNames = [
     "ce-sequence",
     "annals-position",
     "content-type",
+    "annals-created-by",
 ];
 pub(crate) const KAFKA_HEADER_NAMES: HeaderNames = [
     "ce_specversion",
@@ -48,6 +49,7 @@ pub(crate) const KAFKA_HEADER_NAMES: HeaderNames = [
     "ce_sequence",
     "annals-position",
     "content-type",
+    "annals-created-by",
 ];
 /// The capacity that the header values of most messages fit into.
 const HEADER_BYTES_TYPICAL: usize = 224;
@@ -91,13 +93,16 @@ pub(crate) struct EventMapping<'a> {
 type InputField = (&'static str, fn(&Recorded) -> Val);
 
 /// The fields that expressions see besides `data` and `metadata`.
-const ENVELOPE: [InputField; 6] = [
+const ENVELOPE: [InputField; 7] = [
     ("id", |event| event.id.to_string().into()),
     ("stream", |event| event.stream.clone().into()),
     ("revision", |event| Val::from(event.revision as usize)),
     ("position", |event| Val::from(event.position as usize)),
     ("type", |event| event.event_type.clone().into()),
     ("created", |event| created(event).into()),
+    ("createdBy", |event| {
+        event.created_by.clone().map_or(Val::Null, Val::from)
+    }),
 ];
 
 /// The input of the expressions for one event. The event is only parsed if an expression may read its content.
@@ -327,7 +332,8 @@ impl Outbound {
     }
 }
 
-/// Returns the values for [`HeaderNames`], one on each line. They share one allocation.
+/// Returns the values for [`HeaderNames`], one on each line. They share one allocation. The last one is missing if
+/// the event has no author.
 fn header_lines(event: &Recorded, cluster: &str, content_type: &str) -> Bytes {
     let mut lines = String::with_capacity(HEADER_BYTES_TYPICAL);
     for (name, value) in attributes(event, cluster) {
@@ -341,6 +347,10 @@ fn header_lines(event: &Recorded, cluster: &str, content_type: &str) -> Bytes {
         lines.push('\n');
     }
     write!(lines, "{}\n{content_type}", event.position).expect("writing to a string cannot fail");
+    if let Some(author) = &event.created_by {
+        lines.push('\n');
+        lines.push_str(&percent_encode(author));
+    }
     lines.into()
 }
 
@@ -402,6 +412,9 @@ fn cloud_event(event: &Recorded, cluster: &str) -> Bytes {
     }
     fields.insert("subject", string(&event.stream));
     fields.insert("annalsposition", string(&event.position.to_string()));
+    if let Some(author) = &event.created_by {
+        fields.insert("annalscreatedby", string(author));
+    }
     if let Some(metadata) = json_metadata(event) {
         fields.insert("annalsmetadata", string(&metadata));
     }
@@ -506,6 +519,26 @@ mod tests {
             assert_eq!(result, expression.value(&input(&order)), "{text}");
             assert_eq!(lazy.whole.get().is_some(), is_parsed, "{text}");
         }
+    }
+
+    #[test]
+    fn expressions_headers_and_cloud_events_have_the_author() {
+        let mut order = event("order-1", "{}");
+        let shaped = http_sink("", "body = '[.createdBy]'");
+        let outbound = map(&shaped, order.clone()).expect("it is selected");
+        assert_eq!(outbound.body, "[null]");
+
+        order.created_by = Some("zoë".to_owned());
+        let outbound = map(&shaped, order.clone()).expect("it is selected");
+        assert_eq!(outbound.body, r#"["zoë"]"#);
+        assert_eq!(
+            outbound.headers(HEADER_NAMES).last(),
+            Some(("annals-created-by", "zo%C3%AB"))
+        );
+
+        let structured: serde_json::Value =
+            serde_json::from_slice(&cloud_event(&order, "cluster")).expect("it is JSON");
+        assert_eq!(structured["annalscreatedby"], "zoë");
     }
 
     #[test]

@@ -37,7 +37,8 @@ const CHECKPOINTS: &str = "annals_connector_checkpoint";
 const CHECKPOINT_COLUMNS: &str =
     "name text primary key, owner uuid not null, checkpoint jsonb not null, events text";
 const EVENT_COLUMNS: &str = "position bigint, stream text not null, revision bigint not null, type text not null, \
-    id uuid, created timestamptz not null, data jsonb, bytes bytea, metadata jsonb, primary key (position, id)";
+    id uuid, created timestamptz not null, data jsonb, bytes bytea, metadata jsonb, created_by text, \
+    primary key (position, id)";
 
 pub(super) struct PostgresTarget<'a> {
     session: PostgresSession,
@@ -47,6 +48,8 @@ pub(super) struct PostgresTarget<'a> {
     /// Identifies this connection in the checkpoint's row. It is the fencing token.
     owner: Uuid,
     insert_mode: InsertMode,
+    /// True if `table` had a column for the author when this connection took over.
+    has_author_column: bool,
 }
 
 /// How events are inserted into the table. It may have some of them already: after a reset, or from another
@@ -84,6 +87,7 @@ pub(super) async fn connect<'a>(
         rules: &settings.on,
         owner: Uuid::new_v4(),
         insert_mode: InsertMode::Probing,
+        has_author_column: false,
     };
 
     // Check that each statement is valid and has the right number of arguments.
@@ -125,6 +129,7 @@ impl SinkTarget for PostgresTarget<'_> {
         _: &ConnectorProgress,
     ) -> Result<Option<ConnectorMark>> {
         self.session.transaction(self.create_tables()).await?;
+        self.has_author_column = self.session.transaction(self.finds_author_column()).await?;
         let mark = self
             .session
             .transaction(self.claim_checkpoint(initial, truncate))
@@ -189,6 +194,19 @@ impl PostgresTarget<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns true if the event table has a column for the author. A table of an earlier release has none and is
+    /// not altered. A column of that name with another type, a default or `not null` serves another purpose.
+    async fn finds_author_column(&self) -> Result<bool> {
+        let query = "select from pg_catalog.pg_attribute \
+            where attrelid = to_regclass($1) and attname = 'created_by' and atttypid = 'text'::regtype \
+            and not atthasdef and not attnotnull";
+        let client = &self.session.client;
+        let found = client
+            .execute_typed(query, &[(&self.table, Type::TEXT)])
+            .await;
+        Ok(found.map_err(fault)? > 0)
     }
 
     /// Makes this worker the owner of the checkpoint, and returns the mark at which it continues.
@@ -282,9 +300,14 @@ impl PostgresTarget<'_> {
             InsertMode::Plain => "",
             InsertMode::Probing | InsertMode::Skipping => "on conflict (position, id) do nothing",
         };
+        let (author_column, author_parameter) = if self.has_author_column {
+            (", created_by", ", $10")
+        } else {
+            ("", "")
+        };
         let insert = format!(
-            "insert into {table} (position, stream, revision, type, id, created, data, bytes, metadata) \
-             select * from unnest($1, $2, $3, $4, $5, $6, $7::jsonb[], $8, $9::jsonb[]) {on_conflict}"
+            "insert into {table} (position, stream, revision, type, id, created, data, bytes, metadata{author_column}) \
+             select * from unnest($1, $2, $3, $4, $5, $6, $7::jsonb[], $8, $9::jsonb[]{author_parameter}) {on_conflict}"
         );
 
         // Each parameter is an array with the values of one column.
@@ -297,7 +320,9 @@ impl PostgresTarget<'_> {
         let created = Vec::from_iter(events().map(|event| event.created));
         let (data, bytes): (Vec<_>, Vec<_>) = batch.iter().map(data_columns).unzip();
         let metadata = Vec::from_iter(events().map(metadata_column));
-        let columns: [(&(dyn ToSql + Sync), Type); 9] = [
+        let authors =
+            Vec::from_iter(events().map(|event| event.created_by.as_deref().map(name_column)));
+        let mut columns: Vec<(&(dyn ToSql + Sync), Type)> = vec![
             (&positions, Type::INT8_ARRAY),
             (&streams, Type::TEXT_ARRAY),
             (&revisions, Type::INT8_ARRAY),
@@ -308,6 +333,9 @@ impl PostgresTarget<'_> {
             (&bytes, Type::BYTEA_ARRAY),
             (&metadata, Type::TEXT_ARRAY),
         ];
+        if self.has_author_column {
+            columns.push((&authors, Type::TEXT_ARRAY));
+        }
         self.session
             .client
             .execute_typed(&insert, &columns)

@@ -46,6 +46,9 @@ pub(super) fn encode(events: &[Outbound], settings: &FilesSettings) -> io::Resul
         for (name, value) in settings.columns.keys().zip(&outbound.columns) {
             write!(out, r#","{name}":{value}"#)?;
         }
+        if settings.has_author_column() {
+            write!(out, r#","created_by":{}"#, json!(event.created_by))?;
+        }
         out.write_all(b"}\n")?;
     }
     out.into_inner()?.finish()

@@ -41,6 +41,12 @@ pub(super) fn encode(rows: &[Outbound], settings: &FilesSettings) -> Result<Vec<
         let mut group = file.next_row_group()?;
         write_builtin_columns(&mut group, rows)?;
         write_defined_columns(&mut group, rows, settings)?;
+        if settings.has_author_column() {
+            let authors = rows
+                .iter()
+                .map(|row| row.event.created_by.clone().map(string));
+            write_column::<ByteArrayType>(&mut group, authors)?;
+        }
         group.close()?;
     }
     file.into_inner()
@@ -55,6 +61,10 @@ fn schema(settings: &FilesSettings) -> String {
             ColumnType::Double => format!("optional double {name};"),
             ColumnType::Boolean => format!("optional boolean {name};"),
         };
+    }
+    // It comes last, so that the other columns are where they are in the files of earlier releases.
+    if settings.has_author_column() {
+        defined += "optional binary created_by (STRING);";
     }
     format!("message events {{ {COLUMNS} {defined} }}")
 }
