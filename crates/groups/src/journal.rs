@@ -11,7 +11,7 @@ use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision, State,
     StreamName, Timestamp, rfc3339,
 };
-use annals_log::{Author, Component, Deadline, Failure, Log, blocking, broken};
+use annals_log::{Author, Caller, Component, Deadline, Failure, Log, blocking, broken};
 use annals_raft::Route;
 use annals_reading::view;
 use annals_store::{Record, Store};
@@ -44,10 +44,20 @@ async fn append(
     expected: Expected,
     event: Event,
 ) -> Result<Revision, Failure> {
+    append_as(log, AUTHOR, stream, expected, event).await
+}
+
+async fn append_as(
+    log: &Log,
+    author: Author<'_>,
+    stream: StreamName,
+    expected: Expected,
+    event: Event,
+) -> Result<Revision, Failure> {
     let command = Command::Append(Append::single(stream, expected, vec![event]));
     let outcome = log
         .propose(
-            AUTHOR,
+            author,
             command,
             Route::LeaderOnly,
             log.patience(Deadline::NONE),
@@ -129,9 +139,10 @@ pub(crate) fn load_definitions(store: &Store) -> Result<(Option<Revision>, Defin
     Ok((revision, definitions.unwrap_or_default()))
 }
 
-/// Replaces all definitions.
+/// Replaces all definitions. The caller who has requested the change is the author of the event.
 pub(crate) async fn save_definitions(
     log: &Log,
+    caller: Option<&Caller>,
     before: Option<Revision>,
     definitions: &Definitions,
 ) -> Result<Revision, Failure> {
@@ -143,7 +154,10 @@ pub(crate) async fn save_definitions(
         &serde_json::Value::Null,
         definitions.encode(),
     )?;
-    append(log, stream, expected, event).await
+    let author = caller.map_or(AUTHOR, |caller| {
+        Author::ComponentFor(Component::Groups, caller)
+    });
+    append_as(log, author, stream, expected, event).await
 }
 
 // ----------------------------------------------------------- checkpoints ----

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_core::group::GroupName;
-use annals_log::{Failure, Log, blocking};
+use annals_log::{Caller, Failure, Log, blocking};
 use annals_raft::{LeaderTask, Leadership};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -76,7 +76,7 @@ impl Leading {
         // Migrate groups of earlier releases that share their streams.
         let separated = definitions.separate();
         if !separated.is_empty() {
-            revision = Some(journal::save_definitions(log, revision, &definitions).await?);
+            revision = Some(journal::save_definitions(log, None, revision, &definitions).await?);
         }
         for group in separated {
             tracing::warn!(%group, "consumer group shared its checkpoint stream with another group; restarting from its start position");
@@ -104,7 +104,7 @@ impl Leading {
     /// # Errors
     /// [`Failure::GroupExists`], [`Failure::GroupFailed`] if there are too many groups or the names
     /// are too long, or a failure to write the definition.
-    pub async fn create(&self, definition: Definition) -> Result<(), Failure> {
+    pub async fn create(&self, caller: &Caller, definition: Definition) -> Result<(), Failure> {
         let name = definition.name.clone();
         let mut stored = self.definitions.lock().await;
 
@@ -132,7 +132,7 @@ impl Leading {
         // Commit the definition before the group is served.
         let mut next = stored.definitions.clone();
         next.0.insert(name.clone(), definition.clone());
-        self.save(&mut stored, next).await?;
+        self.save(caller, &mut stored, next).await?;
         limit_checkpoint_stream(&self.log, &definition).await;
         self.start_runner(name, definition);
         Ok(())
@@ -145,6 +145,7 @@ impl Leading {
     /// [`Failure::GroupNotFound`], or a failure to write the definition.
     pub async fn update(
         &self,
+        caller: &Caller,
         name: &GroupName,
         change: impl FnOnce(&Definition) -> Definition,
     ) -> Result<(), Failure> {
@@ -155,7 +156,7 @@ impl Leading {
         let definition = change(current);
         let mut next = stored.definitions.clone();
         next.0.insert(name.clone(), definition.clone());
-        self.save(&mut stored, next).await?;
+        self.save(caller, &mut stored, next).await?;
 
         // The old runner writes its final checkpoint before the new one loads it.
         self.close_runner(name).await;
@@ -167,13 +168,13 @@ impl Leading {
     ///
     /// # Errors
     /// [`Failure::GroupNotFound`], or a failure to write the definitions or to delete the streams.
-    pub async fn delete(&self, name: &GroupName) -> Result<(), Failure> {
+    pub async fn delete(&self, caller: &Caller, name: &GroupName) -> Result<(), Failure> {
         let mut stored = self.definitions.lock().await;
         let mut next = stored.definitions.clone();
         let Some(definition) = next.0.remove(name) else {
             return Err(Failure::GroupNotFound(name.clone()));
         };
-        self.save(&mut stored, next).await?;
+        self.save(caller, &mut stored, next).await?;
 
         // Close the runner first, so that its final checkpoint is deleted too.
         self.close_runner(name).await;
@@ -203,8 +204,13 @@ impl Leading {
     }
 
     /// Commits `next` and, if that succeeds, makes it the content of `stored`.
-    async fn save(&self, stored: &mut StoredDefinitions, next: Definitions) -> Result<(), Failure> {
-        match journal::save_definitions(&self.log, stored.revision, &next).await {
+    async fn save(
+        &self,
+        caller: &Caller,
+        stored: &mut StoredDefinitions,
+        next: Definitions,
+    ) -> Result<(), Failure> {
+        match journal::save_definitions(&self.log, Some(caller), stored.revision, &next).await {
             Ok(revision) => {
                 stored.revision = Some(revision);
                 stored.definitions = next;

@@ -342,7 +342,7 @@ impl PersistentSubscriptions for Service {
             let requested = parse::create(request.into_inner())?;
             let definition = requested.resolve(&self.context).await?;
             let name = definition.name.clone();
-            leading.create(definition).await?;
+            leading.create(&caller, definition).await?;
             self.audit_operation(&caller, "subscriptions:create", &name);
             Ok(CreateResp {})
         })
@@ -355,7 +355,7 @@ impl PersistentSubscriptions for Service {
             leading.group(&requested.name)?;
             let definition = requested.resolve(&self.context).await?;
             let name = definition.name.clone();
-            leading.update(&name, |before| before.updated(definition)).await?;
+            leading.update(&caller, &name, |before| before.updated(definition)).await?;
             self.audit_operation(&caller, "subscriptions:update", &name);
             Ok(UpdateResp {})
         })
@@ -364,7 +364,7 @@ impl PersistentSubscriptions for Service {
     async fn delete(&self, request: Request<DeleteReq>) -> Result<Response<DeleteResp>, Status> {
         as_operator!(self, request, delete, "subscriptions:delete", leading, caller => {
             let name = parse::delete(request.into_inner())?;
-            leading.delete(&name).await?;
+            leading.delete(&caller, &name).await?;
             self.audit_operation(&caller, "subscriptions:delete", &name);
             Ok(DeleteResp {})
         })
