@@ -76,7 +76,12 @@ pub async fn check(
     let schema = folder.schema()?;
     let source = folder.source();
     if schema.is_some() || source.columns.is_some() || source.indexes.is_some() {
-        check_version_for_columns(projections).await?;
+        let what = "columns and indexes of projections";
+        check_version(projections, what, schema::MIN_CLUSTER_VERSION).await?;
+    }
+    if folder.inline().is_some_and(|inline| inline.reads_author()) {
+        let what = "inline projections with /createdBy";
+        check_version(projections, what, annals_core::origin::MIN_CLUSTER_VERSION).await?;
     }
 
     // Store the source with the definition, and check that the owner may read it.
@@ -93,10 +98,14 @@ pub async fn check(
     Ok(definition.encode())
 }
 
-/// Checks that the cluster version allows columns and indexes. It never decreases, so the log will agree.
-async fn check_version_for_columns(projections: &Projections) -> Result<(), Failure> {
+/// Checks that the cluster version allows a feature. It never decreases, so the log will agree.
+async fn check_version(
+    projections: &Projections,
+    what: &'static str,
+    needed: ClusterVersion,
+) -> Result<(), Failure> {
     let log = &projections.log;
-    let is_too_low = || log.store().registers().cluster_version() < schema::MIN_CLUSTER_VERSION;
+    let is_too_low = || log.store().registers().cluster_version() < needed;
     let deadline = Instant::now() + log.request_timeout();
     // A new cluster is ready a moment before its first event raises the version.
     while is_too_low() && log.store().tail() == Position::START && Instant::now() < deadline {
@@ -108,10 +117,7 @@ async fn check_version_for_columns(projections: &Projections) -> Result<(), Fail
             .await?;
     }
     if is_too_low() {
-        return Err(Failure::ClusterVersionTooLow {
-            what: "columns and indexes of projections",
-            needed: schema::MIN_CLUSTER_VERSION,
-        });
+        return Err(Failure::ClusterVersionTooLow { what, needed });
     }
     Ok(())
 }

@@ -148,6 +148,7 @@ fn inline_event(event: &Event) -> InlineEvent<'_> {
         position: Position::new(event.position),
         event_type: &event.r#type,
         created: Timestamp::from_ticks(event.created_ticks),
+        created_by: event.created_by.as_deref(),
         data: &event.data,
         metadata: &event.metadata,
     }

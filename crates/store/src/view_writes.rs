@@ -162,6 +162,7 @@ impl<'d> ViewWrites<'d> {
             position: record.position(),
             event_type,
             created: record.created(),
+            created_by: record.created_by(),
             data: record.data_slice(),
             metadata: record.metadata_slice(),
         };

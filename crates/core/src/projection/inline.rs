@@ -193,6 +193,14 @@ impl Inline {
         self.handlers.keys().map(String::as_str)
     }
 
+    /// True if the definition has a pointer to the author. It may then be proposed only from
+    /// [`crate::origin::MIN_CLUSTER_VERSION`] on.
+    pub fn reads_author(&self) -> bool {
+        let operands = self.handlers.values().flat_map(Handler::pointers);
+        let mut pointers = self.key.iter().chain(operands);
+        pointers.any(|pointer| *pointer == Pointer::CreatedBy)
+    }
+
     /// Returns the handler for an event, if the projection selects it.
     pub fn handler(&self, stream: &str, event_type: &str) -> Option<&Handler> {
         let is_selected = match &self.category {
@@ -325,6 +333,7 @@ mod tests {
             position: Position::new(9),
             event_type: "A",
             created: Timestamp::default(),
+            created_by: Some("ada"),
             data: data.as_bytes(),
             metadata: br#"{"by":"ann"}"#,
         }
@@ -386,6 +395,18 @@ mod tests {
     }
 
     #[test]
+    fn a_definition_reports_whether_it_reads_the_author() {
+        for (inline, expected) in [
+            (r#"{"key":"/createdBy","on":{"A":"remove"}}"#, true),
+            (r#"{"on":{"A":{"by":{"set":"/createdBy"}}}}"#, true),
+            (r#"{"on":{"A":{"by":{"set":"/data/createdBy"}}}}"#, false),
+        ] {
+            let parsed = Inline::parse(&format!(r#"{{"inline":{inline}}}"#)).expect(inline);
+            assert_eq!(parsed.reads_author(), expected, "{inline}");
+        }
+    }
+
+    #[test]
     fn pointers_lead_into_data_metadata_and_the_event() {
         let data = [r#"{"a/b":[1,{"c":true}],"x":1,"x":2,"half":"\ud800"}"#];
         let found = |pointer: &str| folded(&format!(r#"{{"v":{{"set":"{pointer}"}}}}"#), &data).0;
@@ -394,6 +415,7 @@ mod tests {
         assert_eq!(found("/metadata/by"), r#"{"v":"ann"}"#);
         assert_eq!(found("/streamId"), r#"{"v":"order-1"}"#);
         assert_eq!(found("/position"), r#"{"v":9}"#);
+        assert_eq!(found("/createdBy"), r#"{"v":"ada"}"#);
         assert_eq!(found("/created"), r#"{"v":"1970-01-01T00:00:00.0000000Z"}"#);
         for nothing in [
             "/data/a~1b",

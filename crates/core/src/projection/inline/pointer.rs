@@ -20,6 +20,8 @@ pub struct InlineEvent<'a> {
     pub event_type: &'a str,
     /// Its time.
     pub created: Timestamp,
+    /// Its authenticated author, if it has one.
+    pub created_by: Option<&'a str>,
     /// Its data. Pointers find nothing in what is not JSON.
     pub data: &'a [u8],
     /// Its metadata, as it is stored.
@@ -35,6 +37,8 @@ pub(super) enum Pointer {
     Position,
     EventType,
     Created,
+    /// Needs [`crate::origin::MIN_CLUSTER_VERSION`]: earlier releases cannot parse it.
+    CreatedBy,
 }
 
 impl Pointer {
@@ -52,9 +56,10 @@ impl Pointer {
             (Some("position"), 0) => Ok(Pointer::Position),
             (Some("eventType"), 0) => Ok(Pointer::EventType),
             (Some("created"), 0) => Ok(Pointer::Created),
+            (Some("createdBy"), 0) => Ok(Pointer::CreatedBy),
             _ => Err(format!(
                 "{text} is not a field of an event: use /data/… or /metadata/… with at most {LEVELS_MAX} levels, \
-                 /streamId, /sequenceNumber, /position, /eventType or /created"
+                 /streamId, /sequenceNumber, /position, /eventType, /created or /createdBy"
             )),
         }
     }
@@ -89,7 +94,8 @@ impl<'a> ScannedEvent<'a> {
                 | Pointer::Revision
                 | Pointer::Position
                 | Pointer::EventType
-                | Pointer::Created => {}
+                | Pointer::Created
+                | Pointer::CreatedBy => {}
             }
         }
         let data = ScannedJson::new(event.data, data_paths);
@@ -115,6 +121,7 @@ impl<'a> ScannedEvent<'a> {
             Pointer::Position => Some(Scalar::of_number(self.event.position.get())),
             Pointer::EventType => Some(Scalar::of_text(self.event.event_type)),
             Pointer::Created => Some(Scalar::of_text(&rfc3339::exact(self.event.created))),
+            Pointer::CreatedBy => self.event.created_by.map(Scalar::of_text),
         }
     }
 }
