@@ -868,13 +868,16 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
 }
 
 #[cfg(test)]
+mod origin_tests;
+
+#[cfg(test)]
 mod tests {
     use annals_core::{Event, EventType};
     use proptest::prelude::*;
 
     use super::*;
 
-    fn placed(stream: &str, revision: u64, metadata: Vec<u8>, data: Vec<u8>) -> Placed {
+    pub(super) fn placed(stream: &str, revision: u64, metadata: Vec<u8>, data: Vec<u8>) -> Placed {
         Placed {
             stream: StreamName::new(stream.to_owned()).expect("a name"),
             revision: Revision::saturating(revision),
@@ -890,7 +893,7 @@ mod tests {
         }
     }
 
-    fn record(placed: &Placed) -> Record {
+    pub(super) fn record(placed: &Placed) -> Record {
         Record::encode(placed, Timestamp::from_ticks(99), &mut BytesMut::new())
     }
 
@@ -972,7 +975,7 @@ mod tests {
         damages(stub.encoded());
     }
 
-    fn damages(bytes: &Bytes) {
+    pub(super) fn damages(bytes: &Bytes) {
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.to_vec();
             flipped[bit / 8] ^= 1 << (bit % 8);

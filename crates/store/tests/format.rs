@@ -10,14 +10,16 @@ mod common;
 use std::path::{Path, PathBuf};
 
 use annals_core::cluster_version::ClusterVersion;
+use annals_core::decide::Placed;
+use annals_core::origin::{Origin, SaltSeed};
 use annals_core::projection::{Change, Ending, Id, Mode, Name, Partition, Reason, Step, View};
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position,
-    Properties, StreamName, Timestamp,
+    Principal, Properties, Revision, StreamName, Timestamp,
 };
 use annals_store::verify::{Audience, Problems, verify};
-use annals_store::{Options as StoreOptions, Record, Store};
-use bytes::Bytes;
+use annals_store::{Marks, Options as StoreOptions, Record, Store};
+use bytes::{Bytes, BytesMut};
 use common::{Reference, assert_store_is, mark};
 use rocksdb::{ColumnFamilyDescriptor, DB, IteratorMode, Options};
 use tempfile::TempDir;
@@ -298,6 +300,46 @@ fn projections_and_views_have_their_bytes() {
     store.apply(mark(1), Some(batch)).expect("applied");
     drop(store);
     assert_golden("projections-v2.txt", &dump(data.path(), &["meta", "views"]));
+}
+
+#[test]
+fn the_origin_has_its_bytes_in_records_and_commands() {
+    let placed = Placed {
+        stream: StreamName::new("a-1").expect("a name"),
+        revision: Revision::FIRST,
+        position: Position::new(9),
+        event: event(1, "One", Properties::Opaque, b"", b"{}"),
+    };
+    let created = Timestamp::from_ticks(17_000_000_000_000_000);
+    let seed = SaltSeed([7; 16]);
+
+    let mut found = String::new();
+    for (author, seed) in [("ann", None), ("", Some(seed)), ("ann", Some(seed))] {
+        let command = Command::For {
+            principal: Principal::vouched(author),
+            seed: seed.map(Box::new),
+            command: Box::new(Command::Tombstone {
+                stream: placed.stream.clone(),
+                expected: Expected::Any,
+            }),
+        };
+        let origin = Origin::of(&command, ClusterVersion::THIRD, || {
+            unreachable!("it is no step")
+        });
+        let record = Record::encode_with_origin(
+            &placed,
+            created,
+            Marks::default(),
+            &origin,
+            &mut BytesMut::new(),
+        );
+        found.push_str(&format!("record {}\n", hex(record.encoded())));
+        found.push_str(&format!("command {}\n", hex(&command.encode())));
+
+        assert_eq!(Record::from_slice(record.encoded()), Ok(record));
+        assert_eq!(Command::decode(command.encode()), Ok(command));
+    }
+    assert_golden("origin-v3.txt", &found);
 }
 
 #[test]
