@@ -1,5 +1,6 @@
 //! Real encodings that seed the corpora.
 
+use annals_core::origin::SaltSeed;
 use annals_core::projection::{
     self, Answer, Change, Checkpoint, KeyChange, Partition, Schema, Step, View,
 };
@@ -77,6 +78,11 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
         seed: None,
         command: Box::new(delete.clone()),
     };
+    let salted = Command::For {
+        principal: Principal::vouched("$node"),
+        seed: Some(Box::new(SaltSeed([7; 16]))),
+        command: Box::new(append.clone()),
+    };
     let denied = Denied::Permission {
         as_of: Position::new(7),
         stream: name(),
@@ -111,6 +117,7 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
             .to_vec(),
         ),
         ("command", on_behalf.encode().to_vec()),
+        ("command", salted.encode().to_vec()),
         (
             "command",
             Command::Housekeeping(Housekeeping::StartScavenge { id: uuid(7) })

@@ -3,6 +3,7 @@
 //! the result.
 
 use annals_core::decide::Placed;
+use annals_core::origin::{Origin, SaltSeed};
 use annals_core::projection::{Id, Schema, View};
 use annals_core::{
     Content, Event, EventId, EventType, Position, Properties, Revision, StreamName, Timestamp,
@@ -13,7 +14,7 @@ use uuid::Uuid;
 use crate::applied_state::{AppliedState, Totals};
 use crate::heads::{IndexHead, StreamHead};
 use crate::keys::{self, Column, Key};
-use crate::record::{self, Corruption, Header, Record};
+use crate::record::{self, Corruption, Header, Marks, Record};
 use crate::runs::Run;
 use crate::{view_index, views};
 
@@ -60,6 +61,7 @@ fn look_at_record(bytes: &[u8]) -> String {
                 record.id(),
                 record.revision(),
                 record.created(),
+                record.created_by(),
                 record.content(),
                 record.properties(),
             );
@@ -164,6 +166,19 @@ pub fn samples() -> Vec<(&'static str, Vec<u8>)> {
     };
     let record = Record::encode(&placed, Timestamp::from_ticks(99), &mut BytesMut::new());
     samples.push(("record", record.encoded().to_vec()));
+    let origin = Origin {
+        created_by: Some("alice".into()),
+        seed: Some(&SaltSeed([7; 16])),
+    };
+    let salted = Record::encode_with_origin(
+        &placed,
+        record.created(),
+        Marks::default(),
+        &origin,
+        &mut BytesMut::new(),
+    );
+    samples.push(("record", salted.encoded().to_vec()));
+    samples.push(("record", salted.stub(Some("c"), None).encoded().to_vec()));
 
     let schema = r#"{"columns":{"a":"text","b":"double"},"indexes":[["a","b"],["b"]]}"#;
     let schema = Schema::from_json(schema).expect("valid");

@@ -804,6 +804,9 @@ pub(crate) fn with_valid_checksums(bytes: &[u8]) -> Vec<u8> {
     if bytes.len() < STREAM_AT {
         return bytes;
     }
+    if bytes[0] == VERSION_WITH_FIELDS || is_stub(&bytes) {
+        return with_valid_header_checksum(bytes);
+    }
     bytes[0] = VERSION;
     let stream_end = STREAM_AT + usize::from(u16_at(&bytes, STREAM_LEN_AT));
     let data_at = stream_end
@@ -826,6 +829,21 @@ pub(crate) fn with_valid_checksums(bytes: &[u8]) -> Vec<u8> {
         bytes[CHECKSUM_AT..STREAM_LEN_AT].copy_from_slice(&checksum.to_le_bytes());
     }
     let crc = header_crc(&bytes[..stream_end]);
+    bytes[CRC_AT..POSITION_AT].copy_from_slice(&crc.to_le_bytes());
+    bytes
+}
+
+/// The same stub, or record with optional fields, with a correct checksum of its header and fields.
+#[cfg(feature = "fuzzing")]
+fn with_valid_header_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
+    let type_at = STREAM_AT + usize::from(u16_at(&bytes, STREAM_LEN_AT));
+    let trailer_at = bytes.len().saturating_sub(fields::trailer_len(&bytes));
+    let crc = if is_stub(&bytes) {
+        header_crc(&bytes)
+    } else {
+        let header = &bytes[..type_at.min(bytes.len())];
+        crc32c::crc32c_append(header_crc(header), &bytes[trailer_at..])
+    };
     bytes[CRC_AT..POSITION_AT].copy_from_slice(&crc.to_le_bytes());
     bytes
 }
