@@ -52,6 +52,26 @@ def test_the_table_of_events_takes_a_type_with_nul_and_keeps_the_original():
     assert rows == [r"a\u0000b|\x610062|t"] * 120 + [r"a\u0000b||t"]
 
 
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        ("alter created_by set storage extended", "admin"),
+        ("drop created_by", "no column"),
+        ("alter created_by set default 'its own'", "its own"),
+    ],
+)
+def test_the_table_of_events_gets_the_author_if_it_has_a_column_for_it(change, expected):
+    connector = define(system("postgres").head + "table = 'NAME'")
+    worker = Worker()
+    append(connector, ["1"])(worker)
+    worker.kill()
+
+    sql(f"alter table {connector.name} {change}")
+    append(connector, ["2"])(Worker())
+    author = "coalesce(to_json(t)->>'created_by', 'no column')"
+    assert sql(f"select {author} from {connector.name} t where data = '2'") == [expected]
+
+
 def test_arguments_keep_their_values_or_are_parked():
     sql("create type mood as enum ('glad'); create domain document as jsonb; create domain counts as bigint[]")
     sql("""create table typed (arrival serial, big bigint, exact numeric, double float8, words text[], grid counts,
@@ -268,3 +288,13 @@ def test_a_body_is_json_with_the_values_of_the_event_or_is_not_sent():
     caught_up(Worker())
     assert len(sink("parked")) == 2
     assert [(body["user"], body["v"], body["twice"]) for body in sink.system.read(sink.name)] == [("ada", 1, 2)]
+
+
+@pytest.mark.parametrize("kind", ["parquet", "ndjson"])
+@pytest.mark.parametrize(
+    ("columns", "expected"), [("", "admin"), ("columns.created_by = { value = '.data.by', type = 'text' }", "ada")]
+)
+def test_a_file_has_the_author_unless_the_definition_has_a_column_of_that_name(kind, columns, expected):
+    sink = Sink(kind, columns)
+    append(sink, ['{"by":"ada"}'])(Worker())
+    assert sink.system.select(sink.name, "created_by") == [(expected,)]

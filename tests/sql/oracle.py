@@ -30,7 +30,8 @@ fromCategory("flight").foreachStream().when({ FlightChanged: (state, event) => e
 
 SCHEMA = """
 CREATE TABLE events (position bigint, stream text, category text, revision bigint, type text, id uuid,
-                     created timestamptz, correlation_id text, data json, metadata json, bytes bytea);
+                     created timestamptz, correlation_id text, data json, metadata json, bytes bytea,
+                     created_by text);
 CREATE VIEW streams AS
   SELECT stream, category, count(*) AS events, max(revision) AS last_revision, max(position) AS last_position,
          max(created) AS last_created
@@ -128,6 +129,7 @@ def row_of(event):
         *(event.commit_position, name, category or None, event.stream_position, event.type, event.id),
         *(event.recorded_at, json.loads(metadata or "{}").get("$correlationId"), data, metadata),
         event.data if data is None else None,
+        None,  # A node without accounts records no author.
     )
 
 

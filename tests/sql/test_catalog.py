@@ -22,7 +22,7 @@ SCRIPT = """
 
 EVENT_COLUMNS = """position bigint PRIMARY KEY, stream text NOT NULL, category text, revision bigint NOT NULL,
     type text NOT NULL, id uuid NOT NULL, created timestamptz NOT NULL, correlation_id text, data json, metadata json,
-    bytes bytea"""
+    bytes bytea, created_by text"""
 
 STATE_COLUMNS = "partition text PRIMARY KEY, status text, delay bigint, state json NOT NULL, as_of bigint NOT NULL"
 

@@ -190,3 +190,20 @@ def test_logins_work_while_any_follower_is_frozen():
                     assert server.rows("SELECT count(*) FROM events") == [(0,)]
             finally:
                 os.kill(frozen.pid, signal.SIGCONT)
+
+
+def test_events_have_their_author_and_the_node_filters_by_it(cluster, sql):
+    cluster.annals("user", "create", "writer", "--password-stdin", stdin=PASSWORD)
+    append(cluster.client(), "authored-1", count=2)
+    append(cluster.client("writer", PASSWORD), "authored-1")
+    with sql.connect() as db:
+        authors = db.execute("SELECT created_by FROM events WHERE stream = 'authored-1' ORDER BY position")
+        assert authors.fetchall() == [("admin",), ("admin",), ("writer",)]
+
+        statement = "SELECT revision FROM events WHERE stream = 'authored-1' AND created_by = 'writer'"
+        assert db.execute(statement).fetchall() == [(2,)]
+        assert "rows received: 1" in [line.strip() for (line,) in db.execute(f"EXPLAIN ANALYZE {statement}")]
+
+        # The server creates the first account.
+        first = db.execute("SELECT created_by FROM system_events WHERE stream = '$user-admin' AND revision = 0")
+        assert first.fetchall() == [(None,)]

@@ -80,6 +80,20 @@ def test_streams_of_applications_are_everybodys_and_everything_is_for_administra
     assert len(list(client.read_all(limit=1))) == 1
 
 
+def test_the_author_is_in_the_system_metadata_which_this_client_drops(ann, bob):
+    stream = fresh()
+    claimed = NewEvent(type="T", data=b"{}", metadata=b'{"created-by":"mallory"}')
+    ann.append_to_stream(stream, current_version=StreamState.NO_STREAM, events=[claimed])
+    bob.append_to_stream(stream, current_version=0, events=events(1))
+    assert [event.metadata for event in bob.get_stream(stream)] == [claimed.metadata, b""]
+
+    # The client's own gRPC stub has the whole map.
+    request = bob.streams._construct_read_request(stream_name=stream)
+    responses = bob.streams._stub.Read(request, credentials=bob._call_credentials, timeout=10)
+    authors = [response.event.event.metadata["created-by"] for response in responses if response.HasField("event")]
+    assert authors == [ann.account.login, bob.account.login]
+
+
 def test_first_calls_at_once_wait_for_one_check_of_their_password(client, url):
     calls, stream = 200, fresh()
     client.append_to_stream(stream, current_version=StreamState.NO_STREAM, events=events(1))

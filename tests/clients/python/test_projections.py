@@ -337,6 +337,7 @@ def test_21_22_24_an_event_has_its_fields(p):
     p.append("A", data='{"a":1}', metadata=b'{"m":2}')
     p.create("fromCategory('<C>').when({A: (s, e) => ({...e, same: e.data === e.body})})")
     seen, [event] = p.state(), p.read(p.s)
+    assert seen.pop("createdBy", None) == ("admin" if os.environ.get("ANNALS_USERS") else None)
     created = seen.pop("created")
     assert re.fullmatch(r".*\.\d{7}Z", created)
     assert abs((datetime.fromisoformat(created[:26] + "+00:00") - event.recorded_at).total_seconds()) < 1e-5

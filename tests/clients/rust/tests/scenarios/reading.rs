@@ -118,6 +118,8 @@ let second = recorded(&stored[1]);
     assert_eq!((second.event_type.as_str(), second.is_json), ("Imaged", false));
     assert_eq!((&second.data[..], &second.custom_metadata[..]), (&raw[..], &[0u8, 255][..]));
     assert!(first.metadata.contains_key("created"));
+    let has_accounts = std::env::var_os("ANNALS_USERS").is_some();
+    assert_eq!(first.metadata.get("created-by").map(String::as_str), has_accounts.then_some("admin"));
     assert_eq!(stored[0].commit_position, Some(first.position.commit));
 }
 
