@@ -9,6 +9,7 @@ mod cluster;
 pub mod connection_string;
 pub mod connectors;
 pub mod csv;
+pub mod erasures;
 pub mod error;
 mod error_code;
 pub mod event;

@@ -1,0 +1,209 @@
+//! Erasure of events from every copy, and legal holds. Annals only, and for administrators only.
+//!
+//! An erasure removes its events from all reads at once. A job then follows their content into the
+//! derived copies, and the [`Report`] lists each copy as done, pending or manual.
+//!
+//! ```no_run
+//! # use annals_client::erasures::{Request, State, Subject};
+//! # async fn example(client: annals_client::Client) -> Result<(), annals_client::Error> {
+//! let subject = Subject::stream("customer-7");
+//! let request = Request::new(subject, "ticket 4711");
+//! client.erasures().start(&request).await?;
+//!
+//! let timeout = std::time::Duration::from_secs(600);
+//! let report = client.erasures().wait(request.id, timeout, |_| {}).await?;
+//! for copy in report.copies.iter().filter(|copy| copy.state != State::Done) {
+//!     println!("{} {}: {}", copy.kind, copy.name, copy.detail);
+//! }
+//! # Ok(()) }
+//! ```
+//!
+//! # Invariants
+//! - Connectors are clients of the cluster, so this module adds their rows to the node's report. If it
+//!   cannot read their state, a row says so.
+//! - Only a copy that the server or a connector reports as done is [`State::Done`].
+
+mod holds;
+mod report;
+mod request;
+
+use std::time::{Duration, Instant};
+
+use annals_proto::annals::v1;
+use annals_proto::annals::v1::erasures_client::ErasuresClient;
+use futures::{StreamExt as _, TryStreamExt as _};
+use tonic::transport::Channel;
+use uuid::Uuid;
+
+pub use self::holds::{Hold, Holds, Scope};
+pub use self::report::{CONNECTOR_KIND, CopyStatus, ErasedEvent, Page, Preview, Report, State};
+pub use self::request::{EventReference, InvalidEventReference, Request, Subject};
+use crate::client::Deadline;
+use crate::{Client, Error};
+
+/// The first and the longest interval between two requests of [`Erasures::wait`].
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// The number of erasures of a list for which the connectors are read concurrently.
+const CONCURRENT_REPORTS_MAX: usize = 4;
+
+/// Operations on erasures. Any node serves them, and the reads are linearizable.
+#[derive(Clone)]
+pub struct Erasures {
+    client: Client,
+}
+
+impl Client {
+    /// Erasure of events from every copy. Annals only.
+    pub fn erasures(&self) -> Erasures {
+        Erasures {
+            client: self.linearizable(),
+        }
+    }
+}
+
+impl Erasures {
+    /// Reports what [`Erasures::start`] would do, and changes nothing.
+    ///
+    /// # Errors
+    /// The error that [`Erasures::start`] would return.
+    pub async fn preview(&self, request: &Request) -> Result<Preview, Error> {
+        let message = request.to_message();
+        let request = || self.client.request(message.clone(), Deadline::Long);
+        let preview = self
+            .client
+            .call(|channel| async move { service(channel).preview(request()).await })
+            .await?;
+
+        let connectors = connector_copies(&self.client).await;
+        Ok(Preview::new(preview, connectors))
+    }
+
+    /// Removes the events from their streams, and starts the job that removes their copies.
+    ///
+    /// # Errors
+    /// - [`crate::Kind::NotFound`]: there is no such event or stream.
+    /// - [`crate::ErrorCode::LegalHold`], [`crate::ErrorCode::EventProtected`]: nothing was erased.
+    /// - If [`Error::is_retryable`], the outcome is unknown. Send the same request again: the server
+    ///   recognizes its id.
+    pub async fn start(&self, request: &Request) -> Result<Report, Error> {
+        let message = request.to_message();
+        let request = || self.client.request(message.clone(), Deadline::Long);
+        let erasure = self
+            .client
+            .call(|channel| async move { service(channel).start(request()).await })
+            .await?;
+        self.report(erasure).await
+    }
+
+    /// Returns the current report of an erasure.
+    ///
+    /// # Errors
+    /// [`crate::Kind::NotFound`], or the cluster is unavailable.
+    pub async fn status(&self, id: Uuid) -> Result<Report, Error> {
+        let message = v1::GetErasureRequest { id: id.to_string() };
+        let request = || self.client.request(message.clone(), Deadline::Default);
+        let erasure = self
+            .client
+            .call(|channel| async move { service(channel).get(request()).await })
+            .await?;
+        self.report(erasure).await
+    }
+
+    /// Returns up to `limit` erasures, the latest first. The server returns at most 100, and 20 if
+    /// `limit` is 0. `before` is [`Page::next`] of the previous page.
+    ///
+    /// # Errors
+    /// The cluster is unavailable.
+    pub async fn list(&self, limit: u32, before: Option<u64>) -> Result<Page, Error> {
+        let message = v1::ListErasuresRequest { limit, before };
+        let request = || self.client.request(message, Deadline::Long);
+        let reply = self
+            .client
+            .call(|channel| async move { service(channel).list(request()).await })
+            .await?;
+
+        let erasures = futures::stream::iter(reply.erasures)
+            .map(|erasure| self.report(erasure))
+            .buffered(CONCURRENT_REPORTS_MAX)
+            .try_collect()
+            .await?;
+        Ok(Page {
+            erasures,
+            next: reply.next,
+            as_of: reply.as_of,
+        })
+    }
+
+    /// Runs the job of an erasure again, for example after a hold was lifted. `rebuild` is as in
+    /// [`Request::rebuild`].
+    ///
+    /// # Errors
+    /// As [`Erasures::status`].
+    pub async fn retry(&self, id: Uuid, rebuild: bool) -> Result<Report, Error> {
+        let message = v1::RetryErasureRequest {
+            id: id.to_string(),
+            rebuild,
+        };
+        let request = || self.client.request(message.clone(), Deadline::Long);
+        let erasure = self
+            .client
+            .call(|channel| async move { service(channel).retry(request()).await })
+            .await?;
+        self.report(erasure).await
+    }
+
+    /// Waits until no copy is pending, and returns the report. After `timeout` it returns the latest
+    /// report, so **check [`Report::state`]**. `on_progress` receives each report that is still pending.
+    ///
+    /// # Errors
+    /// As [`Erasures::status`]. A retryable error is returned only if it persists at the timeout, because
+    /// the job continues during an election.
+    pub async fn wait(
+        &self,
+        id: Uuid,
+        timeout: Duration,
+        mut on_progress: impl FnMut(&Report),
+    ) -> Result<Report, Error> {
+        let started = Instant::now();
+        let mut interval = POLL_INTERVAL_MIN;
+        loop {
+            let result = self.status(id).await;
+            let remaining = timeout.saturating_sub(started.elapsed());
+            if remaining.is_zero() {
+                return result;
+            }
+            match result {
+                Ok(report) if report.state() == State::Pending => on_progress(&report),
+                Err(error) if error.is_retryable() => {}
+                result => return result,
+            }
+            tokio::time::sleep(interval.min(remaining)).await;
+            interval = (interval * 2).min(POLL_INTERVAL_MAX);
+        }
+    }
+
+    /// Completes a node's report with the rows of the connectors.
+    async fn report(&self, erasure: v1::Erasure) -> Result<Report, Error> {
+        let connectors = connector_copies(&self.client).await;
+        Report::new(erasure, connectors)
+    }
+}
+
+/// Returns a row for each sink. Sinks do not report erasures, so an operator has to check their targets.
+async fn connector_copies(client: &Client) -> Result<Vec<v1::ErasureCopy>, Error> {
+    let entries = client.connectors().entries().await?;
+    let sinks = entries.into_iter().filter(|(_, entry)| !entry.is_source);
+    let copies = sinks.map(|(name, _)| v1::ErasureCopy {
+        kind: CONNECTOR_KIND.to_owned(),
+        name,
+        state: v1::erasure_copy::State::Manual.into(),
+        detail: "remove the events from the connector's target".to_owned(),
+    });
+    Ok(copies.collect())
+}
+
+fn service(channel: Channel) -> ErasuresClient<Channel> {
+    ErasuresClient::new(channel).max_decoding_message_size(crate::client::MESSAGE_BYTES_MAX)
+}

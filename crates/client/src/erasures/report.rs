@@ -1,0 +1,295 @@
+//! The report of an erasure, and its preview.
+
+use std::fmt;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use annals_proto::annals::v1;
+use uuid::Uuid;
+
+use crate::Error;
+
+/// The [`CopyStatus::kind`] of a connector's target.
+pub const CONNECTOR_KIND: &str = "connector";
+
+/// Whether a copy of the erased content is gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// The content was removed, or never reached the copy.
+    Done,
+    /// The content will be removed without further action.
+    Pending,
+    /// The copy may have the content, and an operator has to remove it.
+    Manual,
+}
+
+/// One row of a report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyStatus {
+    /// The kind of copy, such as `snapshots`, `node-files` or [`CONNECTOR_KIND`]. Later releases may add
+    /// kinds.
+    pub kind: String,
+    /// The projection, node, connector or backup. Empty if the row covers all copies of its kind.
+    pub name: String,
+    /// Whether the copy is gone.
+    pub state: State,
+    /// What was done, what is awaited, or what an operator has to do.
+    pub detail: String,
+}
+
+/// An erasure, with the state of every copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The id that the request chose.
+    pub id: Uuid,
+    /// The reason that the request gave.
+    pub reason: String,
+    /// The author of the request. `None` without authentication.
+    pub requested_by: Option<String>,
+    /// When the request was committed.
+    pub requested_at: SystemTime,
+    /// The position of the request in the log.
+    pub position: u64,
+    /// True if projections may be rebuilt.
+    pub rebuild: bool,
+    /// The positions of the events that the request names. Empty if it names a stream.
+    pub positions: Vec<u64>,
+    /// The stream that the request names.
+    pub stream: Option<String>,
+    /// The rows of the node, followed by those of the connectors.
+    pub copies: Vec<CopyStatus>,
+    /// False while the job may still find further copies.
+    pub job_finished: bool,
+    /// The position that the report reflects.
+    pub as_of: u64,
+}
+
+/// A page of erasures, the latest first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Page {
+    /// Their reports.
+    pub erasures: Vec<Report>,
+    /// The cursor of the next page, if there are earlier erasures.
+    pub next: Option<u64>,
+    /// The position that the page reflects.
+    pub as_of: u64,
+}
+
+/// What an erasure would do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Preview {
+    /// The number of events that it would erase, without their copies.
+    pub event_count: u64,
+    /// The first 64 of them.
+    pub events: Vec<ErasedEvent>,
+    /// The projections and connectors that may have read them. The state is the one that the report
+    /// would end with.
+    pub copies: Vec<CopyStatus>,
+    /// The position that the preview reflects.
+    pub as_of: u64,
+}
+
+/// The parts of an event that remain in its stub.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ErasedEvent {
+    /// Its position in the log.
+    pub position: u64,
+    /// The name of its stream.
+    pub stream: String,
+    /// Its revision in that stream.
+    pub revision: u64,
+    /// Its id, a UUID.
+    pub id: String,
+    /// Its type.
+    pub event_type: String,
+    /// Its correlation id, if it has one.
+    pub correlation_id: Option<String>,
+}
+
+/// The rows of the connectors, or the reason why they could not be read.
+type ConnectorCopies = Result<Vec<v1::ErasureCopy>, Error>;
+
+impl State {
+    /// Returns `done`, `pending` or `manual`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            State::Done => "done",
+            State::Pending => "pending",
+            State::Manual => "manual",
+        }
+    }
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+impl Report {
+    pub(super) fn new(erasure: v1::Erasure, connectors: ConnectorCopies) -> Result<Report, Error> {
+        let Ok(id) = erasure.id.parse() else {
+            return Err(Error::Protocol("the id of an erasure is not a UUID"));
+        };
+        Ok(Report {
+            id,
+            reason: erasure.reason,
+            requested_by: non_empty(erasure.requested_by),
+            requested_at: UNIX_EPOCH + Duration::from_micros(erasure.requested_at / 10),
+            position: erasure.position,
+            rebuild: erasure.rebuild,
+            positions: erasure.positions,
+            stream: non_empty(erasure.stream),
+            copies: rows(erasure.copies, connectors),
+            job_finished: erasure.job_finished,
+            as_of: erasure.as_of,
+        })
+    }
+
+    /// Returns the overall state: pending while the job runs or any copy is pending, otherwise manual if
+    /// any copy is manual, and otherwise done.
+    pub fn state(&self) -> State {
+        if !self.job_finished || self.count(State::Pending) > 0 {
+            State::Pending
+        } else if self.count(State::Manual) > 0 {
+            State::Manual
+        } else {
+            State::Done
+        }
+    }
+
+    /// Returns the number of rows in a state.
+    pub fn count(&self, state: State) -> usize {
+        let copies = self.copies.iter();
+        copies.filter(|copy| copy.state == state).count()
+    }
+}
+
+impl Preview {
+    pub(super) fn new(preview: v1::ErasurePreview, connectors: ConnectorCopies) -> Preview {
+        let events = preview.events.into_iter().map(|event| ErasedEvent {
+            position: event.position,
+            stream: event.stream,
+            revision: event.revision,
+            id: event.id,
+            event_type: event.r#type,
+            correlation_id: non_empty(event.correlation_id),
+        });
+        Preview {
+            event_count: preview.event_count,
+            events: events.collect(),
+            copies: rows(preview.copies, connectors),
+            as_of: preview.as_of,
+        }
+    }
+}
+
+fn rows(node: Vec<v1::ErasureCopy>, connectors: ConnectorCopies) -> Vec<CopyStatus> {
+    let mut rows: Vec<CopyStatus> = node.into_iter().map(row).collect();
+    match connectors {
+        Ok(copies) => rows.extend(copies.into_iter().map(row)),
+        Err(error) => rows.push(unreadable_connectors(&error)),
+    }
+    rows
+}
+
+fn row(copy: v1::ErasureCopy) -> CopyStatus {
+    use v1::erasure_copy::State as Wire;
+    let mut detail = copy.detail;
+    let state = match Wire::try_from(copy.state) {
+        Ok(Wire::Done) => State::Done,
+        Ok(Wire::Pending) => State::Pending,
+        Ok(Wire::Manual) => State::Manual,
+        // Nothing is known about this copy, and waiting may not change that.
+        Ok(Wire::Unspecified) | Err(_) => {
+            detail = format!(
+                "the server reports the unknown state {}; upgrade this client: {detail}",
+                copy.state
+            );
+            State::Manual
+        }
+    };
+    CopyStatus {
+        kind: copy.kind,
+        name: copy.name,
+        state,
+        detail,
+    }
+}
+
+fn unreadable_connectors(error: &Error) -> CopyStatus {
+    let state = if error.is_retryable() {
+        State::Pending
+    } else {
+        State::Manual
+    };
+    CopyStatus {
+        kind: CONNECTOR_KIND.to_owned(),
+        name: String::new(),
+        state,
+        detail: format!("the state of the connectors cannot be read: {error}"),
+    }
+}
+
+fn non_empty(text: String) -> Option<String> {
+    if text.is_empty() { None } else { Some(text) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DONE: i32 = v1::erasure_copy::State::Done as i32;
+    const PENDING: i32 = v1::erasure_copy::State::Pending as i32;
+    const MANUAL: i32 = v1::erasure_copy::State::Manual as i32;
+
+    fn copies(states: &[i32]) -> Vec<v1::ErasureCopy> {
+        let copy = |&state| v1::ErasureCopy {
+            state,
+            ..v1::ErasureCopy::default()
+        };
+        states.iter().map(copy).collect()
+    }
+
+    fn report(states: &[i32], connectors: ConnectorCopies) -> Report {
+        let erasure = v1::Erasure {
+            id: Uuid::new_v4().to_string(),
+            copies: copies(states),
+            job_finished: true,
+            ..v1::Erasure::default()
+        };
+        Report::new(erasure, connectors).expect("the id is a UUID")
+    }
+
+    #[test]
+    fn pending_outranks_manual_and_manual_outranks_done() {
+        let state = |node: &[i32], sinks: &[i32]| report(node, Ok(copies(sinks))).state();
+        assert_eq!(state(&[DONE, DONE], &[DONE]), State::Done);
+        assert_eq!(state(&[DONE, MANUAL], &[]), State::Manual);
+        assert_eq!(state(&[DONE], &[MANUAL]), State::Manual);
+        assert_eq!(state(&[MANUAL], &[PENDING]), State::Pending);
+    }
+
+    #[test]
+    fn an_erasure_is_pending_until_its_job_has_finished() {
+        let mut report = report(&[DONE], Ok(Vec::new()));
+        report.job_finished = false;
+        assert_eq!(report.state(), State::Pending);
+    }
+
+    #[test]
+    fn an_unknown_state_is_not_done() {
+        for unknown in [0, 4] {
+            assert_eq!(report(&[unknown], Ok(Vec::new())).state(), State::Manual);
+        }
+    }
+
+    #[test]
+    fn connectors_that_cannot_be_read_get_a_row() {
+        let unavailable = report(&[DONE], Err(Error::NoNode("down".to_owned())));
+        assert_eq!(unavailable.copies[1].kind, CONNECTOR_KIND);
+        assert_eq!(unavailable.state(), State::Pending);
+
+        let undecodable = report(&[DONE], Err(Error::Protocol("not JSON")));
+        assert_eq!(undecodable.state(), State::Manual);
+    }
+}
