@@ -128,6 +128,23 @@ pub(crate) fn accounts() -> Vec<CompletionCandidate> {
     })
 }
 
+/// The latest erasures.
+pub(crate) fn erasures() -> Vec<CompletionCandidate> {
+    // The server's default page is short, because it computes a report for each erasure.
+    fetch_candidates(async |client| match client.erasures().list(0, None).await {
+        Ok(page) => page.erasures.iter().map(|one| one.id.to_string()).collect(),
+        Err(_) => Vec::new(),
+    })
+}
+
+/// Legal holds.
+pub(crate) fn holds() -> Vec<CompletionCandidate> {
+    fetch_candidates(async |client| {
+        let found = client.holds().list().await.unwrap_or_default();
+        found.into_iter().map(|hold| hold.name).collect()
+    })
+}
+
 async fn groups_of(client: &Client) -> Vec<(String, String)> {
     let found = client.groups().list(None).await.unwrap_or_default();
     found

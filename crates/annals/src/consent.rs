@@ -17,6 +17,11 @@ pub(crate) struct Consent {
 }
 
 impl Consent {
+    /// Returns true if `--yes` was given, so that nobody will be asked.
+    pub(crate) fn is_given(&self) -> bool {
+        self.yes
+    }
+
     /// Asks for confirmation, unless `--yes` was given. `what` is the consequence, as a clause that
     /// starts with "this"; `name` is the text to type.
     ///

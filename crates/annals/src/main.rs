@@ -42,9 +42,9 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::engine::ArgValueCandidates;
 
 use crate::commands::{
-    all, backup, bench, certs, cluster, completion, config, connector, context, doctor, explain,
-    export, import, log, metrics, new, node, projection, psub, reference, scavenge, sql, stream,
-    user, verify, version,
+    all, backup, bench, certs, cluster, completion, config, connector, context, doctor, erasure,
+    event, explain, export, hold, import, log, metrics, new, node, projection, psub, reference,
+    scavenge, sql, stream, user, verify, version,
 };
 use crate::failure::Failure;
 use crate::output::Output;
@@ -98,6 +98,8 @@ enum Command {
     New(new::Arguments),
     /// Append to, read and manage streams.
     Stream(stream::Arguments),
+    /// Redact single events.
+    Event(event::Arguments),
     /// Read the events of all streams.
     All(all::Arguments),
     /// Find the log position of a point in time.
@@ -118,6 +120,10 @@ enum Command {
     Node(node::Arguments),
     /// Reclaim the disk space of deleted, truncated and expired events (compaction).
     Scavenge(scavenge::Arguments),
+    /// Follow the removal of erased events from every copy.
+    Erasure(erasure::Arguments),
+    /// Manage legal holds, which preserve events against retention and erasure.
+    Hold(hold::Arguments),
     /// Create, verify and restore backups.
     Backup(backup::Arguments),
     /// Export events as newline-delimited JSON.
@@ -220,6 +226,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Dev(arguments) => dev::run(arguments).await,
         Command::New(arguments) => new::run(&arguments),
         Command::Stream(arguments) => stream::run(arguments).await,
+        Command::Event(arguments) => event::run(arguments).await,
         Command::All(arguments) => all::run(arguments).await,
         Command::Log(arguments) => log::run(arguments).await,
         Command::Psub(arguments) => psub::run(arguments).await,
@@ -230,6 +237,8 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Cluster(arguments) => cluster::run(arguments).await,
         Command::Node(arguments) => node::run(arguments).await,
         Command::Scavenge(arguments) => scavenge::run(arguments).await,
+        Command::Erasure(arguments) => erasure::run(arguments).await,
+        Command::Hold(arguments) => hold::run(arguments).await,
         Command::Backup(arguments) => backup::run(arguments).await,
         Command::Export(arguments) => export::run(arguments).await,
         Command::Import(arguments) => import::run(arguments).await,

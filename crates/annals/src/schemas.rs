@@ -10,8 +10,8 @@ use schemars::{JsonSchema, Schema};
 use serde_json::Value;
 
 use crate::commands::{
-    backup, bench, cluster, connector, context, doctor, explain, export, import, log, logs,
-    metrics, node, projection, psub, scavenge, sql, stream, user, verify, version,
+    backup, bench, cluster, connector, context, doctor, erasure, explain, export, hold, import,
+    log, logs, metrics, node, projection, psub, scavenge, sql, stream, user, verify, version,
 };
 use crate::events;
 
@@ -56,8 +56,10 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<stream::Described>("stream info", Shape::Once, "stream"),
     of::<stream::Written>("stream delete", Shape::Once, "stream-written"),
     of::<stream::Written>("stream tombstone", Shape::Once, "stream-written"),
+    of::<erasure::start::ErasureRequested>("stream erase", Shape::Once, "erasure-requested"),
     of::<stream::Metadata>("stream meta get", Shape::Once, "stream-metadata"),
     of::<stream::Written>("stream meta set", Shape::Once, "stream-written"),
+    of::<erasure::start::ErasureRequested>("event redact", Shape::Once, "erasure-requested"),
     of::<events::Line>("all read", Shape::Lines, "event"),
     of::<events::Line>("all tail", Shape::Lines, "event"),
     of::<log::LocatedPoint>("log locate", Shape::Once, "moment"),
@@ -135,6 +137,12 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<scavenge::Scavenge>("scavenge start", Shape::Once, "scavenge"),
     of::<scavenge::Scavenge>("scavenge status", Shape::Once, "scavenge"),
     of::<scavenge::Scavenge>("scavenge stop", Shape::Once, "scavenge"),
+    of::<erasure::report::ErasureReport>("erasure status", Shape::Once, "erasure"),
+    of::<erasure::report::ErasureReport>("erasure ls", Shape::Lines, "erasure"),
+    of::<erasure::report::ErasureReport>("erasure retry", Shape::Once, "erasure"),
+    of::<hold::ChangedHold>("hold place", Shape::Once, "hold-changed"),
+    of::<hold::ChangedHold>("hold lift", Shape::Once, "hold-changed"),
+    of::<hold::ListedHold>("hold ls", Shape::Lines, "hold"),
     of::<backup::BackupSummary>("backup create", Shape::Once, "backup"),
     of::<backup::Listed>("backup ls", Shape::Lines, "backup-listed"),
     of::<backup::Verified>("backup verify", Shape::Once, "backup-verified"),

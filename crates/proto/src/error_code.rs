@@ -145,6 +145,8 @@ error_codes! {
     DoctorConnectors = "ANN-3021",
     /// A drain or a stop hook is waiting for its turn.
     DoctorDrain = "ANN-3022",
+    /// An erasure has been pending for a long time.
+    DoctorErasures = "ANN-3023",
 }
 
 impl fmt::Display for ErrorCode {

@@ -6,6 +6,7 @@
 mod certificates;
 mod clocks;
 mod cluster;
+mod erasures;
 mod machine;
 mod names;
 

@@ -12,7 +12,8 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use self::append::{Append, append};
-use crate::commands::{At, cursor, follow, print};
+use crate::commands::erasure::start::{EraseStream, erase_stream};
+use crate::commands::{At, cursor, follow, hold, print};
 use crate::consent::Consent;
 use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::{Code, Failure};
@@ -147,6 +148,8 @@ Examples:
         #[command(flatten)]
         consent: Consent,
     },
+    /// Delete a stream, and permanently erase its events from the log and from every derived copy.
+    Erase(EraseStream),
     /// Show or change the metadata of a stream.
     Meta {
         #[command(subcommand)]
@@ -282,6 +285,9 @@ pub(crate) struct Described {
     last_position: Option<u64>,
     /// Its metadata; null if it has none.
     metadata: Option<Metadata>,
+    /// Names of the legal holds that cover it; null if they are unknown, because only
+    /// administrators can list them.
+    holds: Option<Vec<String>>,
 }
 
 /// Metadata of a stream. Keys that the server interprets start with $; applications may use all
@@ -346,7 +352,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             limit,
             system,
         } => ls(&client, &prefix, after, limit, system, output).await,
-        Command::Info { stream } => info(&client, &stream, format).await,
+        Command::Info { stream } => {
+            let credentials = arguments.connection.named()?.credentials;
+            let login = credentials.as_ref().map(|known| known.user.as_str());
+            info(&client, login, &stream, format).await
+        }
+        Command::Erase(command) => erase_stream(&client, command, format).await,
         Command::Delete {
             stream,
             expect,
@@ -626,7 +637,12 @@ fn state(stream: &Stream) -> &'static str {
     }
 }
 
-async fn info(client: &Client, stream: &str, format: Format) -> Result<(), Failure> {
+async fn info(
+    client: &Client,
+    login: Option<&str>,
+    stream: &str,
+    format: Format,
+) -> Result<(), Failure> {
     let listed = client
         .cluster()
         .list_streams(stream, "", 1, stream.starts_with('$'))
@@ -642,6 +658,7 @@ async fn info(client: &Client, stream: &str, format: Format) -> Result<(), Failu
         client.metadata(stream).await?
     };
     let metadata = metadata.map(|(_, json)| String::from_utf8_lossy(&json).into_owned());
+    let holds = hold::covering(client, login, stream).await;
     let first = first.as_ref().and_then(Resolved::original);
     let last = last.as_ref().and_then(Resolved::original);
     if format == Format::Json {
@@ -654,6 +671,7 @@ async fn info(client: &Client, stream: &str, format: Format) -> Result<(), Failu
             last_created: last.map(|event| event.created.into()),
             last_position: last.map(|event| event.position),
             metadata: metadata.as_deref().map(parse_metadata).transpose()?,
+            holds,
         })?;
         return Ok(());
     }
@@ -663,10 +681,9 @@ async fn info(client: &Client, stream: &str, format: Format) -> Result<(), Failu
         output::line(&format!("last      revision {revision}"))?;
     }
     if let (Some(first), Some(last)) = (first, last) {
-        let count = last.revision - first.revision + 1;
-        let events = if count == 1 { "event" } else { "events" };
+        // The number of events is unknown, because a redaction leaves a gap in this range.
         output::line(&format!(
-            "visible   {count} {events}, revisions {} to {}",
+            "visible   revisions {} to {}",
             first.revision, last.revision
         ))?;
         output::line(&format!(
@@ -677,6 +694,9 @@ async fn info(client: &Client, stream: &str, format: Format) -> Result<(), Failu
     }
     if let Some(json) = metadata {
         output::line(&format!("metadata  {json}"))?;
+    }
+    for name in holds.unwrap_or_default() {
+        output::line(&format!("hold      {name}"))?;
     }
     Ok(())
 }

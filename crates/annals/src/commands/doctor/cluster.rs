@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::clocks::{self, Clock};
 use super::machine::gib;
-use super::{Check, Finding, certificates, names};
+use super::{Check, Finding, certificates, erasures, names};
 use crate::commands::{host, member};
 use crate::duration;
 
@@ -119,6 +119,7 @@ pub(super) async fn check(settings: &Settings) -> Vec<Finding> {
     {
         findings.push(connectors(&all));
     }
+    findings.extend(erasures::check(&client).await);
     match client.groups().list(None).await {
         Ok(groups) => {
             let counts = groups.iter().map(|group| {

@@ -1,0 +1,247 @@
+//! Prints the report and the preview of an erasure.
+
+use std::io;
+
+use annals_client::erasures::{CopyStatus, Preview, Report, Request, State, Subject};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::colour;
+use crate::output::{self, Format, Time};
+
+/// An erasure, with the state of every copy.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ErasureReport {
+    /// Id of the erasure.
+    id: String,
+    /// Pending while the job runs or any copy is pending; otherwise manual if any copy is manual.
+    #[schemars(extend("enum" = ["done", "pending", "manual"]))]
+    state: &'static str,
+    /// Reason that the request gave.
+    reason: String,
+    /// Author of the request; null without authentication.
+    requested_by: Option<String>,
+    /// Time of the request.
+    requested_at: Time,
+    /// Position of the request in the log.
+    position: u64,
+    /// Whether projections may be rebuilt.
+    rebuild: bool,
+    /// Positions of the events that the request names; empty if it names a stream.
+    positions: Vec<u64>,
+    /// Stream that the request names; null if it names events.
+    stream: Option<String>,
+    /// Copies in the cluster, in backups and in the targets of connectors.
+    copies: Vec<ErasureCopy>,
+    /// Position that the report reflects.
+    as_of: u64,
+}
+
+/// A copy of the erased content.
+#[derive(Serialize, JsonSchema)]
+struct ErasureCopy {
+    /// Kind of copy, such as snapshots, projection-states, node-files, backup or connector. Later
+    /// releases may add kinds.
+    kind: String,
+    /// Projection, node, backup or connector; empty for all copies of the kind.
+    name: String,
+    /// Done: the content is gone. Pending: it will be removed without further action. Manual: an
+    /// operator has to remove it.
+    #[schemars(extend("enum" = ["done", "pending", "manual"]))]
+    state: &'static str,
+    /// What was done, what is awaited, or what an operator has to do.
+    detail: String,
+}
+
+/// What an erasure would do.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ErasurePreview {
+    /// Number of events that it would erase, without their copies.
+    event_count: u64,
+    /// The first 64 of them.
+    events: Vec<ErasedEvent>,
+    /// Projections and connectors that may have read them, with the state that each would end in.
+    copies: Vec<ErasureCopy>,
+    /// Position that the preview reflects.
+    as_of: u64,
+}
+
+/// Parts of an event that remain in its stub.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+struct ErasedEvent {
+    /// Position in the log.
+    position: u64,
+    /// Name of the stream.
+    stream: String,
+    /// Revision in the stream.
+    revision: u64,
+    /// Id of the event.
+    id: String,
+    /// Type of the event.
+    r#type: String,
+    /// Correlation id; null if it has none.
+    correlation_id: Option<String>,
+}
+
+impl ErasureReport {
+    pub(super) fn of(report: &Report) -> Self {
+        ErasureReport {
+            id: report.id.to_string(),
+            state: report.state().as_str(),
+            reason: report.reason.clone(),
+            requested_by: report.requested_by.clone(),
+            requested_at: report.requested_at.into(),
+            position: report.position,
+            rebuild: report.rebuild,
+            positions: report.positions.clone(),
+            stream: report.stream.clone(),
+            copies: report.copies.iter().map(ErasureCopy::of).collect(),
+            as_of: report.as_of,
+        }
+    }
+}
+
+impl ErasureCopy {
+    fn of(copy: &CopyStatus) -> Self {
+        ErasureCopy {
+            kind: copy.kind.clone(),
+            name: copy.name.clone(),
+            state: copy.state.as_str(),
+            detail: copy.detail.clone(),
+        }
+    }
+}
+
+impl ErasurePreview {
+    pub(super) fn of(preview: &Preview) -> Self {
+        let events = preview.events.iter().map(|event| ErasedEvent {
+            position: event.position,
+            stream: event.stream.clone(),
+            revision: event.revision,
+            id: event.id.clone(),
+            r#type: event.event_type.clone(),
+            correlation_id: event.correlation_id.clone(),
+        });
+        ErasurePreview {
+            event_count: preview.event_count,
+            events: events.collect(),
+            copies: preview.copies.iter().map(ErasureCopy::of).collect(),
+            as_of: preview.as_of,
+        }
+    }
+}
+
+/// Prints a report.
+pub(super) fn print(report: &Report, format: Format) -> io::Result<()> {
+    if format == Format::Json {
+        return output::json(&ErasureReport::of(report));
+    }
+    let style = match report.state() {
+        State::Done => colour::GOOD,
+        State::Pending => colour::WARNING,
+        State::Manual => colour::BAD,
+    };
+    let author = match &report.requested_by {
+        Some(login) => format!(" by {login}"),
+        None => String::new(),
+    };
+    let requested_at = Time::from(report.requested_at);
+    output::line(&format!("erasure    {}", report.id))?;
+    output::styled("state      ", style, report.state().as_str(), "")?;
+    output::line(&format!("erases     {}", subject(report)))?;
+    output::line(&format!("requested  {requested_at}{author}"))?;
+    output::line(&format!("reason     {}", report.reason))?;
+    output::line("")?;
+
+    let rows = report.copies.iter().map(|copy| {
+        let state = copy.state.to_string();
+        vec![state, label(copy), copy.detail.clone()]
+    });
+    output::table(&["STATE", "COPY", "DETAIL"], rows.collect())?;
+    output::line("")?;
+    output::line("Not tracked: exports, copies of backups, and what applications have read.")
+}
+
+/// Returns the lines that describe a preview. They are not escaped yet.
+pub(super) fn describe_preview(request: &Request, preview: &Preview) -> Vec<String> {
+    let count = events(preview.event_count);
+    let mut lines = vec![match &request.subject {
+        Subject::Events(_) => format!("Erases the data, metadata and author of {count}:"),
+        Subject::Stream { stream, tombstone } => {
+            let verb = if *tombstone { "Tombstones" } else { "Deletes" };
+            format!(
+                "{verb} the stream {stream}, and erases the data, metadata and author of {count}:"
+            )
+        }
+    }];
+
+    // Show the values that remain, so that the operator can notice personal data in them.
+    for event in &preview.events {
+        let mut line = format!(
+            "  position {}: {}@{}, type {}, id {}",
+            event.position, event.stream, event.revision, event.event_type, event.id
+        );
+        if let Some(id) = &event.correlation_id {
+            line.push_str(&format!(", correlation id {id}"));
+        }
+        lines.push(line);
+    }
+    let shown = preview.events.len() as u64;
+    if preview.event_count > shown {
+        lines.push(format!("  and {} more", preview.event_count - shown));
+    }
+    lines.push(
+        "These values remain in the stubs, with the time, size and checksum of each event."
+            .to_owned(),
+    );
+
+    if preview.copies.is_empty() {
+        lines.push("No projection or connector is affected.".to_owned());
+    } else {
+        lines.push("Affected copies, with the state that each would end in:".to_owned());
+    }
+    for copy in &preview.copies {
+        lines.push(format!(
+            "  {:<7}  {}: {}",
+            copy.state,
+            label(copy),
+            copy.detail
+        ));
+    }
+    if request.rebuild {
+        lines.push(
+            "A projection that is rebuilt loses the effect of every event that retention has removed."
+                .to_owned(),
+        );
+    }
+    lines
+}
+
+/// Returns the kind of a copy, followed by its name if it has one.
+pub(super) fn label(copy: &CopyStatus) -> String {
+    if copy.name.is_empty() {
+        copy.kind.clone()
+    } else {
+        format!("{} {}", copy.kind, copy.name)
+    }
+}
+
+/// Describes what the request of an erasure names.
+pub(super) fn subject(report: &Report) -> String {
+    match (&report.stream, &report.positions[..]) {
+        (Some(stream), _) => format!("stream {stream}"),
+        (None, [position]) => format!("position {position}"),
+        (None, positions) => events(positions.len() as u64),
+    }
+}
+
+/// Returns `1 event` or `2 events`.
+pub(super) fn events(count: u64) -> String {
+    match count {
+        1 => "1 event".to_owned(),
+        count => format!("{count} events"),
+    }
+}

@@ -1,0 +1,213 @@
+//! `annals hold`: places, lifts and lists legal holds.
+
+use annals_client::Client;
+use annals_client::erasures::{Hold, Scope};
+use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::commands::At;
+use crate::complete;
+use crate::consent::Consent;
+use crate::failure::Failure;
+use crate::output::{self, Format};
+
+/// Flags of `annals hold`.
+pub(crate) type Arguments = At<Command>;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// Place a legal hold on a stream, or on all streams with a prefix.
+    #[command(after_help = "\
+No scavenge and no erasure removes an event that a hold covers. Deletion and retention still
+hide events, unless the hold is immutable. `annals stream read --hidden` shows them.
+
+Examples:
+  annals hold place case-17 --stream customer-7 --reason 'court order 17/26'
+  annals hold place invoices --prefix invoice- --reason 'tax law' --immutable")]
+    Place {
+        /// Name of the hold.
+        name: String,
+        #[command(flatten)]
+        scope: ScopeFlags,
+        /// Why the events must be preserved. It is kept permanently, so it must not contain
+        /// personal data.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+        /// Also reject deletions, truncations and stricter retention of the streams.
+        #[arg(long)]
+        immutable: bool,
+    },
+    /// Lift a legal hold. The next scavenge removes the hidden events that it has preserved.
+    #[command(after_help = "\
+Examples:
+  annals hold lift case-17
+  annals hold lift case-17 --yes -o json")]
+    Lift {
+        /// Name of the hold.
+        #[arg(add = ArgValueCandidates::new(complete::holds))]
+        name: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// List the legal holds that are in force.
+    #[command(after_help = "\
+Examples:
+  annals hold ls
+  annals hold ls --stream customer-7 -o json")]
+    Ls {
+        /// List only the holds that cover this stream.
+        #[arg(long, add = ArgValueCompleter::new(complete::streams))]
+        stream: Option<String>,
+    },
+}
+
+#[derive(clap::Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct ScopeFlags {
+    /// Cover this stream.
+    #[arg(long, add = ArgValueCompleter::new(complete::streams))]
+    stream: Option<String>,
+    /// Cover all streams whose names start with this prefix, including future ones.
+    #[arg(long)]
+    prefix: Option<String>,
+}
+
+/// A legal hold.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ListedHold {
+    /// Name of the hold.
+    name: String,
+    /// Stream that it covers; null if it covers a prefix.
+    stream: Option<String>,
+    /// Prefix of the streams that it covers; null if it covers one stream.
+    prefix: Option<String>,
+    /// Why it was placed.
+    reason: String,
+    /// Whether it also rejects deletions, truncations and stricter retention.
+    immutable: bool,
+}
+
+/// Result of placing or lifting a legal hold.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ChangedHold {
+    /// Name of the hold.
+    name: String,
+    /// What was done.
+    #[schemars(extend("enum" = ["placed", "lifted"]))]
+    change: &'static str,
+    /// Position in the log from which the change is in force.
+    position: u64,
+}
+
+pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+    let holds = arguments.connection.client()?.holds();
+    let format = arguments.connection.format();
+    match arguments.command {
+        Command::Place {
+            name,
+            scope,
+            reason,
+            immutable,
+        } => {
+            let scope = match (scope.stream, scope.prefix) {
+                (Some(stream), None) => Scope::Stream(stream),
+                (None, Some(prefix)) => Scope::Prefix(prefix),
+                _ => return Err(Failure::usage("pass either --stream or --prefix")),
+            };
+            let hold = Hold {
+                name,
+                scope,
+                reason,
+                immutable,
+            };
+            let position = holds.place(&hold).await?;
+            print_change(hold.name, "placed", position, format)
+        }
+        Command::Lift { name, consent } => {
+            let what = format!(
+                "this lets the next scavenge permanently remove the hidden events that the hold {name} preserves"
+            );
+            consent.ask(&what, &name)?;
+            let position = holds.lift(&name).await?;
+            print_change(name, "lifted", position, format)
+        }
+        Command::Ls { stream } => {
+            let mut listed = holds.list().await?;
+            if let Some(stream) = &stream {
+                listed.retain(|hold| hold.covers(stream));
+            }
+            print_list(listed, format)
+        }
+    }
+}
+
+/// Returns the names of the holds that cover a stream, or `None` if the caller cannot list them.
+/// `login` is the caller's account, if it is known.
+pub(super) async fn covering(
+    client: &Client,
+    login: Option<&str>,
+    stream: &str,
+) -> Option<Vec<String>> {
+    // Do not send a request that would be denied, because the audit trail records each denial.
+    if let Some(login) = login
+        && let Ok(accounts) = client.users().list(Some(login)).await
+        && let [account] = &accounts[..]
+        && !account.groups.iter().any(|group| group == "$admins")
+    {
+        return None;
+    }
+    let holds = client.holds().list().await.ok()?;
+    let covering = holds.into_iter().filter(|hold| hold.covers(stream));
+    Some(covering.map(|hold| hold.name).collect())
+}
+
+fn print_change(
+    name: String,
+    change: &'static str,
+    position: u64,
+    format: Format,
+) -> Result<(), Failure> {
+    match format {
+        Format::Json => output::json(&ChangedHold {
+            name,
+            change,
+            position,
+        })?,
+        Format::Table => output::line(&format!("{name}: {change}, position {position}"))?,
+    }
+    Ok(())
+}
+
+fn print_list(holds: Vec<Hold>, format: Format) -> Result<(), Failure> {
+    if format == Format::Table {
+        let header = ["NAME", "COVERS", "IMMUTABLE", "REASON"];
+        return Ok(output::table(
+            &header,
+            holds.into_iter().map(row).collect(),
+        )?);
+    }
+    for hold in holds {
+        let (stream, prefix) = match hold.scope {
+            Scope::Stream(stream) => (Some(stream), None),
+            Scope::Prefix(prefix) => (None, Some(prefix)),
+        };
+        output::json(&ListedHold {
+            name: hold.name,
+            stream,
+            prefix,
+            reason: hold.reason,
+            immutable: hold.immutable,
+        })?;
+    }
+    Ok(())
+}
+
+fn row(hold: Hold) -> Vec<String> {
+    let covers = match hold.scope {
+        Scope::Stream(stream) => format!("stream {stream}"),
+        Scope::Prefix(prefix) => format!("prefix {prefix}"),
+    };
+    let immutable = if hold.immutable { "yes" } else { "no" };
+    vec![hold.name, covers, immutable.to_owned(), hold.reason]
+}
