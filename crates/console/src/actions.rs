@@ -13,6 +13,7 @@
 mod cluster;
 mod connectors;
 mod dry_run;
+mod erasures;
 mod groups;
 mod plan;
 mod projections;
@@ -90,6 +91,12 @@ async fn plan_action<'a>(
         "truncate" => streams::truncate(context, form).await,
         "delete" => streams::delete(context, form, streams::Deletion::Soft).await,
         "tombstone" => streams::delete(context, form, streams::Deletion::Tombstone).await,
+
+        "redact" => erasures::redact(context, form).await,
+        "erase" => erasures::erase(context, form).await,
+        "retry-erasure" => erasures::retry(context, form),
+        "place-hold" => erasures::place_hold(context, form),
+        "lift-hold" => erasures::lift_hold(context, form).await,
 
         "replay" => groups::replay_parked(context, form).await,
         "drop" => groups::drop_parked(context, form).await,

@@ -1,6 +1,7 @@
 //! The HTTP API, as documented in `docs/reference/http-api.md`.
 
 mod append;
+pub(crate) mod erasures;
 pub(crate) mod json;
 pub(crate) mod openapi;
 mod sql;
@@ -119,6 +120,20 @@ pub(crate) async fn handle(
             read_state(console, &client, name, params.text("partition")).await
         }
         ["projections", name, "states"] => states::read(console, &client, name, &params).await,
+        ["erasures"] if method == Method::POST => {
+            erasures::start(console, &client, &request.headers, body).await
+        }
+        ["erasures"] => erasures::list(console, &client, &params).await,
+        ["erasures", id] => erasures::read(console, &client, id).await,
+        ["erasures", id, "retry"] => {
+            erasures::retry(console, &client, id, &request.headers, body).await
+        }
+        ["holds"] => erasures::list_holds(console, &client).await,
+        ["holds", name] if method == Method::PUT => {
+            erasures::place_hold(console, &client, name, &request.headers, body).await
+        }
+        ["holds", name] if method == Method::DELETE => erasures::lift_hold(&client, name).await,
+        ["holds", name] => erasures::read_hold(console, &client, name).await,
         _ => Err(HttpProblem::not_found("unknown endpoint")),
     }
 }

@@ -6,6 +6,7 @@
 mod accounts;
 mod connectors;
 mod correlation;
+pub(crate) mod erasures;
 mod event;
 mod event_list;
 mod groups;
@@ -47,10 +48,12 @@ pub(crate) const SECTIONS: &[&str] = &[
     "audit",
     "connectors",
     "correlations",
+    "erasures",
     "events",
     "events.csv",
     "explain",
     "groups",
+    "holds",
     "operations",
     "projections",
     "search",
@@ -206,6 +209,9 @@ async fn page(context: &RequestContext, path: &[&str]) -> Result<WebPage> {
         ["connectors", name] => connectors::page(context, name).await,
         ["operations"] => operations::page(context, "").await,
         ["operations", tab] => operations::page(context, tab).await,
+        ["erasures"] => erasures::list(context).await,
+        ["erasures", id] => erasures::page(context, id).await,
+        ["holds"] => erasures::holds(context).await,
         ["users"] => accounts::users(context).await,
         ["audit"] => accounts::audit(context).await,
         ["explain", code] => explanation(context, code),

@@ -119,6 +119,10 @@ impl From<Error> for HttpProblem {
                 ),
                 _,
             ) => StatusCode::BAD_REQUEST,
+            (
+                Some(ErrorCode::LegalHold | ErrorCode::EventProtected | ErrorCode::SnapshotsPaused),
+                _,
+            ) => StatusCode::CONFLICT,
             (Some(ErrorCode::DiskFull), _) => StatusCode::INSUFFICIENT_STORAGE,
             (_, Kind::NotFound) => StatusCode::NOT_FOUND,
             (_, Kind::Conflict) => StatusCode::CONFLICT,

@@ -201,7 +201,7 @@ options! {
     /// Serve the web console. It uses the same port and the same permissions as the APIs.
     console_enabled: bool = true,
 
-    /// Disable all actions in the console. The HTTP API still accepts appends.
+    /// Disable all actions in the console. The HTTP API still accepts appends, erasures and legal holds.
     console_read_only: bool = false,
 
     /// A name that every page of the console shows, such as `production`.

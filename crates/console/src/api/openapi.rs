@@ -1,9 +1,11 @@
 //! The table of all API endpoints. Requests are validated against it, and `/openapi.json` is
 //! generated from it.
 
+mod erasures;
+
 use http::Method;
 use schemars::generate::SchemaSettings;
-use schemars::{Schema, SchemaGenerator};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::Value;
 use utoipa::openapi::path::{
     HttpMethod, Operation, OperationBuilder, Parameter, ParameterBuilder, ParameterIn,
@@ -19,6 +21,7 @@ use utoipa::openapi::{
     Content, Info, OpenApiBuilder, Paths, Ref, Required, Response, ResponseBuilder,
 };
 
+use super::erasures::{ApiNewErasure, ApiNewHold, ApiPreview, ApiRetry};
 use super::json::{ApiAppended, ApiEvent, ApiNewEvent, ApiPage, ApiState};
 use super::sql::{ApiSqlResult, ApiStatement};
 use super::states::ApiStatesResponse;
@@ -46,6 +49,14 @@ enum EndpointKind {
     Append,
     /// `POST`, with a SQL statement in the request body.
     Sql,
+    /// `POST`, with an erasure in the request body.
+    StartErasure,
+    /// `POST`, with the options of the retry in the request body.
+    RetryErasure,
+    /// `PUT`, with a legal hold in the request body.
+    PlaceHold,
+    /// `DELETE`.
+    LiftHold,
 }
 
 struct ApiParameter {
@@ -383,6 +394,9 @@ impl Endpoint {
         match self.kind {
             EndpointKind::Read | EndpointKind::Subscribe => "GET",
             EndpointKind::Append | EndpointKind::Sql => "POST",
+            EndpointKind::StartErasure | EndpointKind::RetryErasure => "POST",
+            EndpointKind::PlaceHold => "PUT",
+            EndpointKind::LiftHold => "DELETE",
         }
     }
 
@@ -408,6 +422,8 @@ impl Endpoint {
             EndpointKind::Read | EndpointKind::Sql => ("200", "application/json"),
             EndpointKind::Subscribe => ("200", "text/event-stream"),
             EndpointKind::Append => ("201", "application/json"),
+            EndpointKind::StartErasure | EndpointKind::RetryErasure => ("202", "application/json"),
+            EndpointKind::PlaceHold | EndpointKind::LiftHold => ("200", "application/json"),
         };
         let mut success = response("Success.", media_type, &(self.response)(schemas));
         if self.all_parameters().any(|known| known.name == "format") {
@@ -419,16 +435,23 @@ impl Endpoint {
         let problem = schemas.subschema_for::<HttpProblem>();
         let error = response("Error.", "application/problem+json", &problem);
 
-        let operation = OperationBuilder::new()
+        let mut operation = OperationBuilder::new()
             .operation_id(Some(self.id))
             .summary(Some(self.summary))
             .parameters(Some(self.all_parameters().map(ApiParameter::describe)))
             .response(status, success)
             .response("default", error);
+        if self.kind == EndpointKind::StartErasure {
+            let preview = schemas.subschema_for::<ApiPreview>();
+            operation = operation.response("200", response("A dry run.", media_type, &preview));
+        }
         let body = match self.kind {
-            EndpointKind::Read | EndpointKind::Subscribe => None,
+            EndpointKind::Read | EndpointKind::Subscribe | EndpointKind::LiftHold => None,
             EndpointKind::Append => Some(append_body(schemas)),
-            EndpointKind::Sql => Some(statement_body(schemas)),
+            EndpointKind::Sql => Some(json_body::<ApiStatement>(schemas)),
+            EndpointKind::StartErasure => Some(json_body::<ApiNewErasure>(schemas)),
+            EndpointKind::RetryErasure => Some(json_body::<ApiRetry>(schemas)),
+            EndpointKind::PlaceHold => Some(json_body::<ApiNewHold>(schemas)),
         };
         operation.request_body(body).build()
     }
@@ -457,18 +480,19 @@ impl ApiParameter {
     }
 }
 
+fn endpoints() -> impl Iterator<Item = &'static Endpoint> {
+    ENDPOINTS.iter().chain(erasures::ENDPOINTS)
+}
+
 /// Returns the method and the path pattern of every endpoint.
 pub(crate) fn routes() -> impl Iterator<Item = (&'static str, String)> {
-    ENDPOINTS
-        .iter()
-        .map(|endpoint| (endpoint.method(), endpoint.full_path()))
+    endpoints().map(|endpoint| (endpoint.method(), endpoint.full_path()))
 }
 
 /// Rejects endpoints and query parameters that are not in the table, so that a misspelled or
 /// repeated filter is not silently ignored.
 pub(super) fn validate(method: &Method, path: &[&str], params: &Parameters) -> Result<()> {
-    let at_path: Vec<&Endpoint> = ENDPOINTS
-        .iter()
+    let at_path: Vec<&Endpoint> = endpoints()
         .filter(|endpoint| endpoint.matches(path))
         .collect();
     if at_path.is_empty() {
@@ -521,10 +545,13 @@ pub fn openapi() -> Value {
     let mut schemas = settings.into_generator();
 
     let mut paths = Paths::new();
-    for endpoint in ENDPOINTS {
+    for endpoint in endpoints() {
         let method = match endpoint.kind {
             EndpointKind::Read | EndpointKind::Subscribe => HttpMethod::Get,
             EndpointKind::Append | EndpointKind::Sql => HttpMethod::Post,
+            EndpointKind::StartErasure | EndpointKind::RetryErasure => HttpMethod::Post,
+            EndpointKind::PlaceHold => HttpMethod::Put,
+            EndpointKind::LiftHold => HttpMethod::Delete,
         };
         let operation = endpoint.operation(&mut schemas);
         paths.add_path_operation(endpoint.full_path(), vec![method], operation);
@@ -587,11 +614,11 @@ fn append_body(schemas: &mut SchemaGenerator) -> RequestBody {
         .build()
 }
 
-fn statement_body(schemas: &mut SchemaGenerator) -> RequestBody {
-    let statement = reference(&schemas.subschema_for::<ApiStatement>());
+fn json_body<T: JsonSchema>(schemas: &mut SchemaGenerator) -> RequestBody {
+    let body = reference(&schemas.subschema_for::<T>());
     RequestBodyBuilder::new()
         .required(Some(Required::True))
-        .content("application/json", Content::new(Some(statement)))
+        .content("application/json", Content::new(Some(body)))
         .build()
 }
 

@@ -126,6 +126,9 @@ async fn show(context: &RequestContext, event: &Recorded) -> WebPage {
         @if is_copyable {
             (action_button(context, "Append a similar event", "append", &[("stream", &event.stream), ("like", &position)]))
         }
+        @if context.is_admin() {
+            (action_button(context, "Redact", "redact", &[("event", &position)]))
+        }
     };
     WebPage::new(&event.event_type, actions, body)
 }

@@ -71,13 +71,16 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
     // When the script continues a search, it takes only the events from the response.
     let mut state_field = html! {};
     let mut state = None;
+    let mut holds = html! {};
     if !context.params.flag("partial") {
         let panel = StatePanel::choose(context, name).await?;
         state_field = panel.field();
         state = panel.render(context, selection.at).await;
+        holds = super::erasures::hold_notices(context, name).await;
     }
 
     let body = html! {
+        (holds)
         @if let Some((first, last)) = time_span { (time_slider(context, first, last, selection.at)) }
         form #filters.filters {
             (param_field(context, "Type", "type"))
@@ -115,6 +118,9 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
         }
         @if !is_index {
             @for (label, action) in ACTIONS { (action_button(context, label, action, &[("stream", name)])) }
+        }
+        @if context.is_admin() && !name.starts_with('$') {
+            (action_button(context, "Erase", "erase", &[("stream", name)]))
         }
     };
     Ok(WebPage::new(name, actions, body))

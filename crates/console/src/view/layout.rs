@@ -142,12 +142,15 @@ fn navigation(context: &RequestContext) -> Markup {
         ("sql", "SQL", true),
         ("connectors", "Connectors", context.is_admin()),
         ("operations", "Operations", context.is_operator()),
+        ("erasures", "Erasures", context.is_admin()),
         ("users", "Users", context.is_admin()),
         ("audit", "Audit", context.is_admin()),
     ];
     // The page of a single event is not a part of the search.
     let current = if context.path.starts_with("/events/") {
         None
+    } else if context.path == "/holds" {
+        Some("erasures")
     } else {
         context.path.split('/').nth(1)
     };

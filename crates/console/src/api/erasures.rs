@@ -1,0 +1,484 @@
+//! `/api/erasures` and `/api/holds`.
+
+use annals_client::erasures::{self, EventReference, Hold, Report, Request, Scope, Subject};
+use annals_client::{Client, Error, Kind, Place};
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Response};
+use http::{HeaderMap, StatusCode, header};
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::{json, json_headers, respond};
+use crate::context::Console;
+use crate::parameters::Parameters;
+use crate::problem::{HttpProblem, Result};
+use crate::view::format::utc;
+
+/// The size limit of a request body. It fits 64 events with the longest stream names.
+const BODY_BYTES_MAX: usize = 64 * 1024;
+const LIMIT_DEFAULT: u32 = 20;
+const LIMIT_MAX: u32 = 100;
+
+/// The request for an erasure. It has either `events` or `stream`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename = "NewErasure", rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct ApiNewErasure {
+    /// A repeated request with the same id has no further effect. If absent, the id is generated.
+    id: Option<Uuid>,
+    /// Why the events are erased; 1 to 512 bytes. It is kept permanently, so it must not contain personal data.
+    reason: String,
+    /// Up to 64 events to redact.
+    events: Option<Vec<ApiEventReference>>,
+    /// A stream to delete, and whose events to redact.
+    stream: Option<String>,
+    /// With `stream`: close it permanently.
+    #[serde(default)]
+    tombstone: bool,
+    /// Rebuild the projections whose states cannot be corrected otherwise. A rebuild also loses the effect of every event that retention has removed.
+    #[serde(default)]
+    rebuild: bool,
+    /// Return a preview, and change nothing.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// The position of an event, or its stream and revision, such as `"order-1@3"`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename = "EventReference", untagged)]
+enum ApiEventReference {
+    Position(u64),
+    Text(String),
+}
+
+/// The request to run the job of an erasure again.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename = "ErasureRetry", deny_unknown_fields)]
+pub(super) struct ApiRetry {
+    /// As in the request for an erasure.
+    #[serde(default)]
+    rebuild: bool,
+}
+
+/// An erasure, with the state of every copy.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "Erasure", rename_all = "camelCase")]
+pub(super) struct ApiErasure<'a> {
+    id: Uuid,
+    /// Pending while the job runs or any copy is pending; otherwise manual if any copy is manual.
+    #[schemars(extend("enum" = ["done", "pending", "manual"]))]
+    state: &'static str,
+    reason: &'a str,
+    /// The author of the request. Null without authentication.
+    requested_by: Option<&'a str>,
+    /// The time of the request, in UTC (RFC 3339).
+    requested_at: String,
+    /// The position of the request in the log.
+    position: u64,
+    /// True if projections may be rebuilt.
+    rebuild: bool,
+    /// The positions of the events that the request names. Empty if it names a stream.
+    positions: &'a [u64],
+    /// The stream that the request names, or null.
+    stream: Option<&'a str>,
+    copies: Vec<ApiCopy<'a>>,
+    /// The log position that the report reflects.
+    as_of: u64,
+}
+
+/// A copy of the erased content.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "ErasureCopy")]
+struct ApiCopy<'a> {
+    /// For example snapshots, projection-states, node-files, backup or connector. Later releases may add kinds.
+    kind: &'a str,
+    /// The projection, node, backup or connector. Empty for all copies of the kind.
+    name: &'a str,
+    /// Done: the content is gone. Pending: it will be removed without further action. Manual: an operator has to remove it.
+    #[schemars(extend("enum" = ["done", "pending", "manual"]))]
+    state: &'static str,
+    /// What was done, what is awaited, or what an operator has to do.
+    detail: &'a str,
+}
+
+/// A page of erasures, the latest first.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "Erasures", rename_all = "camelCase")]
+pub(super) struct ApiErasures<'a> {
+    erasures: Vec<ApiErasure<'a>>,
+    /// The `before` of the next page, or null at the end.
+    next: Option<u64>,
+    /// The log position that the page reflects.
+    as_of: u64,
+}
+
+/// What an erasure would do.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "ErasurePreview", rename_all = "camelCase")]
+pub(super) struct ApiPreview<'a> {
+    /// The number of events that it would erase, without their copies.
+    event_count: u64,
+    /// The first 64 of them.
+    events: Vec<ApiErasedEvent<'a>>,
+    /// The projections and connectors that may have read them, with the state that each would end in.
+    copies: Vec<ApiCopy<'a>>,
+    /// The log position that the preview reflects.
+    as_of: u64,
+}
+
+/// The parts of an event that remain in its stub.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "ErasedEvent", rename_all = "camelCase")]
+struct ApiErasedEvent<'a> {
+    position: u64,
+    stream: &'a str,
+    revision: u64,
+    id: &'a str,
+    r#type: &'a str,
+    correlation_id: Option<&'a str>,
+}
+
+/// A legal hold to place. It has either `stream` or `prefix`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename = "NewHold", deny_unknown_fields)]
+pub(super) struct ApiNewHold {
+    /// The stream to cover.
+    stream: Option<String>,
+    /// Covers all streams whose name starts with it, including future ones.
+    prefix: Option<String>,
+    /// Why the events must be preserved; 1 to 512 bytes. It is kept permanently.
+    reason: String,
+    /// Also reject deletions, truncations and stricter retention of the streams.
+    #[serde(default)]
+    immutable: bool,
+}
+
+/// A legal hold.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "Hold")]
+pub(super) struct ApiHold<'a> {
+    name: &'a str,
+    /// The stream that it covers, or null.
+    stream: Option<&'a str>,
+    /// The prefix of the streams that it covers, or null.
+    prefix: Option<&'a str>,
+    reason: &'a str,
+    /// True if it also rejects deletions, truncations and stricter retention.
+    immutable: bool,
+}
+
+/// The legal holds that are in force, in the order in which they were placed.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "Holds")]
+pub(super) struct ApiHolds<'a> {
+    holds: Vec<ApiHold<'a>>,
+}
+
+/// The result of placing or lifting a legal hold.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "HoldChanged")]
+pub(super) struct ApiHoldChanged {
+    /// The change is in force from this log position on.
+    position: u64,
+}
+
+impl ApiNewErasure {
+    fn into_request(self) -> Result<Request> {
+        let subject = match (self.events, self.stream) {
+            (Some(_), None) if self.tombstone => {
+                return Err(HttpProblem::invalid("`tombstone` requires `stream`"));
+            }
+            (Some(events), None) => {
+                let events = events.into_iter().map(ApiEventReference::parse);
+                Subject::Events(events.collect::<Result<_>>()?)
+            }
+            (None, Some(stream)) => Subject::Stream {
+                stream,
+                tombstone: self.tombstone,
+            },
+            (Some(_), Some(_)) | (None, None) => {
+                return Err(HttpProblem::invalid(
+                    "the body must have either `events` or `stream`",
+                ));
+            }
+        };
+        Ok(Request {
+            id: self.id.unwrap_or_else(Uuid::new_v4),
+            subject,
+            reason: self.reason,
+            rebuild: self.rebuild,
+        })
+    }
+}
+
+impl ApiEventReference {
+    fn parse(self) -> Result<EventReference> {
+        let text = match self {
+            ApiEventReference::Position(position) => position.to_string(),
+            ApiEventReference::Text(text) => text,
+        };
+        text.parse()
+            .map_err(|error| HttpProblem::invalid(format!("`events` is invalid: {error}")))
+    }
+}
+
+impl<'a> ApiErasure<'a> {
+    fn of(report: &'a Report) -> Self {
+        ApiErasure {
+            id: report.id,
+            state: report.state().as_str(),
+            reason: &report.reason,
+            requested_by: report.requested_by.as_deref(),
+            requested_at: utc(report.requested_at),
+            position: report.position,
+            rebuild: report.rebuild,
+            positions: &report.positions,
+            stream: report.stream.as_deref(),
+            copies: report.copies.iter().map(ApiCopy::of).collect(),
+            as_of: report.as_of,
+        }
+    }
+}
+
+impl<'a> ApiCopy<'a> {
+    fn of(copy: &'a erasures::CopyStatus) -> Self {
+        ApiCopy {
+            kind: &copy.kind,
+            name: &copy.name,
+            state: copy.state.as_str(),
+            detail: &copy.detail,
+        }
+    }
+}
+
+impl<'a> ApiPreview<'a> {
+    fn of(preview: &'a erasures::Preview) -> Self {
+        let events = preview.events.iter().map(|event| ApiErasedEvent {
+            position: event.position,
+            stream: &event.stream,
+            revision: event.revision,
+            id: &event.id,
+            r#type: &event.event_type,
+            correlation_id: event.correlation_id.as_deref(),
+        });
+        ApiPreview {
+            event_count: preview.event_count,
+            events: events.collect(),
+            copies: preview.copies.iter().map(ApiCopy::of).collect(),
+            as_of: preview.as_of,
+        }
+    }
+}
+
+impl<'a> ApiHold<'a> {
+    fn of(hold: &'a Hold) -> Self {
+        let (stream, prefix) = match &hold.scope {
+            Scope::Stream(stream) => (Some(stream.as_str()), None),
+            Scope::Prefix(prefix) => (None, Some(prefix.as_str())),
+        };
+        ApiHold {
+            name: &hold.name,
+            stream,
+            prefix,
+            reason: &hold.reason,
+            immutable: hold.immutable,
+        }
+    }
+}
+
+pub(super) async fn start(
+    console: &Console,
+    client: &Client,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Response> {
+    let body: ApiNewErasure = receive(console, client, headers, body).await?;
+    let is_dry_run = body.dry_run;
+    let request = body.into_request()?;
+    if is_dry_run {
+        let preview = client.erasures().preview(&request).await.map_err(problem)?;
+        return respond(console, client, preview.as_of, &ApiPreview::of(&preview));
+    }
+
+    match client.erasures().start(&request).await {
+        Ok(report) => Ok(accepted(&report)),
+        Err(error) => {
+            let mut problem = problem(error);
+            if problem.status().is_server_error() {
+                problem.detail = format!(
+                    "the erasure may have started; repeat the request with the id {}: {}",
+                    request.id, problem.detail
+                );
+            }
+            Err(problem)
+        }
+    }
+}
+
+pub(super) async fn list(
+    console: &Console,
+    client: &Client,
+    params: &Parameters,
+) -> Result<Response> {
+    let limit = params.number("limit")?.unwrap_or(LIMIT_DEFAULT);
+    if !(1..=LIMIT_MAX).contains(&limit) {
+        return Err(HttpProblem::invalid(format!(
+            "`limit` must be between 1 and {LIMIT_MAX}"
+        )));
+    }
+    let before = params.number("before")?;
+    let page = client.erasures().list(limit, before).await?;
+    let body = ApiErasures {
+        erasures: page.erasures.iter().map(ApiErasure::of).collect(),
+        next: page.next,
+        as_of: page.as_of,
+    };
+    respond(console, client, page.as_of, &body)
+}
+
+pub(super) async fn read(console: &Console, client: &Client, id: &str) -> Result<Response> {
+    let report = client.erasures().status(parse_id(id)?).await?;
+    respond(console, client, report.as_of, &ApiErasure::of(&report))
+}
+
+pub(super) async fn retry(
+    console: &Console,
+    client: &Client,
+    id: &str,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Response> {
+    let body: ApiRetry = receive(console, client, headers, body).await?;
+    let report = client.erasures().retry(parse_id(id)?, body.rebuild).await?;
+    Ok(accepted(&report))
+}
+
+pub(super) async fn list_holds(console: &Console, client: &Client) -> Result<Response> {
+    let (holds, as_of) = client.holds().list_as_of().await?;
+    let body = ApiHolds {
+        holds: holds.iter().map(ApiHold::of).collect(),
+    };
+    respond(console, client, as_of, &body)
+}
+
+pub(super) async fn read_hold(console: &Console, client: &Client, name: &str) -> Result<Response> {
+    let (holds, as_of) = client.holds().list_as_of().await?;
+    match holds.iter().find(|hold| hold.name == name) {
+        Some(hold) => respond(console, client, as_of, &ApiHold::of(hold)),
+        None => Err(HttpProblem::not_found("legal hold not found")),
+    }
+}
+
+pub(super) async fn place_hold(
+    console: &Console,
+    client: &Client,
+    name: &str,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Response> {
+    let body: ApiNewHold = receive(console, client, headers, body).await?;
+    let scope = match (body.stream, body.prefix) {
+        (Some(stream), None) => Scope::Stream(stream),
+        (None, Some(prefix)) => Scope::Prefix(prefix),
+        (Some(_), Some(_)) | (None, None) => {
+            return Err(HttpProblem::invalid(
+                "the body must have either `stream` or `prefix`",
+            ));
+        }
+    };
+    let hold = Hold {
+        name: name.to_owned(),
+        scope,
+        reason: body.reason,
+        immutable: body.immutable,
+    };
+    let position = client.holds().place(&hold).await.map_err(problem)?;
+    Ok(changed(position, &ApiHoldChanged { position }))
+}
+
+pub(super) async fn lift_hold(client: &Client, name: &str) -> Result<Response> {
+    let position = client.holds().lift(name).await?;
+    Ok(changed(position, &ApiHoldChanged { position }))
+}
+
+/// Parses the id of an erasure.
+pub(crate) fn parse_id(text: &str) -> Result<Uuid> {
+    text.parse()
+        .map_err(|_| HttpProblem::invalid("the id of an erasure must be a UUID"))
+}
+
+/// Receives a JSON body.
+async fn receive<T: DeserializeOwned>(
+    console: &Console,
+    client: &Client,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<T> {
+    super::append::require_json(headers)?;
+    // Unauthenticated callers must not use up the memory budget. Any request verifies the credentials.
+    client.events().locate(Place::Position(0), None).await?;
+    let body = console.budget.receive(client, body, BODY_BYTES_MAX).await?;
+    serde_json::from_slice(&body)
+        .map_err(|error| HttpProblem::invalid(format!("the body is invalid: {error}")))
+}
+
+/// Converts the error of a change. A name or an id that is taken, and too many holds, have the codes of
+/// an invalid request and of a rate limit, but they are conflicts with the current state.
+fn problem(error: Error) -> HttpProblem {
+    match (error.kind(), error.code()) {
+        (Kind::Conflict, Some(code)) => {
+            HttpProblem::new(StatusCode::CONFLICT, code, error.to_string())
+        }
+        _ => error.into(),
+    }
+}
+
+/// Returns the response to a request that has started the job of an erasure.
+fn accepted(report: &Report) -> Response {
+    let location = [(header::LOCATION, format!("/api/erasures/{}", report.id))];
+    let response = changed(report.as_of, &ApiErasure::of(report));
+    (StatusCode::ACCEPTED, location, response).into_response()
+}
+
+/// Returns the response to a change. It bypasses the budget, because a 429 would claim that nothing was
+/// changed.
+fn changed(position: u64, body: &impl Serialize) -> Response {
+    (json_headers(position), json::text(body) + "\n").into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn subject(json: &str) -> Option<Subject> {
+        let body: ApiNewErasure = serde_json::from_str(json).ok()?;
+        Some(body.into_request().ok()?.subject)
+    }
+
+    #[test]
+    fn events_are_positions_or_revisions() {
+        let second = EventReference::Revision {
+            stream: "order-1".to_owned(),
+            revision: 3,
+        };
+        assert_eq!(
+            subject(r#"{"reason": "r", "events": [7, "order-1@3"]}"#),
+            Some(Subject::Events(vec![EventReference::Position(7), second]))
+        );
+    }
+
+    #[test]
+    fn an_ambiguous_or_misspelled_request_is_rejected() {
+        for json in [
+            r#"{"reason": "r"}"#,
+            r#"{"reason": "r", "events": [7], "stream": "order-1"}"#,
+            r#"{"reason": "r", "events": [7], "tombstone": true}"#,
+            r#"{"reason": "r", "events": [0]}"#,
+            // Ignoring this key would erase the stream.
+            r#"{"reason": "r", "stream": "order-1", "dry_run": true}"#,
+        ] {
+            assert_eq!(subject(json), None, "{json}");
+        }
+    }
+}
