@@ -9,6 +9,8 @@
 //! index, because releases that do not know one cannot open a database that has it. That is why column
 //! families are looked up under a lock.
 
+mod files;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -81,6 +83,16 @@ const OPEN_FILES_MAX: i32 = 400;
 /// No memtable reaches this size, so [`crate::state`] decides when to flush, never RocksDB. The
 /// setting does not allocate memory.
 const MEMTABLE_BYTES_NEVER: usize = 16 * 1024 * 1024 * 1024;
+
+/// The level in which compactions leave the oldest data. RocksDB has seven levels by default.
+pub(crate) const LAST_LEVEL: i32 = 6;
+
+/// RocksDB's default limit on the input of one compaction: 25 files.
+pub(crate) const COMPACTION_BYTES_DEFAULT: u64 = 25 * 64 * 1024 * 1024;
+
+/// The same limit for records. A file with old stubs and new records spans much of the log. Within this
+/// limit RocksDB may move it down whole, and must later rewrite everything that it spans.
+const RECORD_COMPACTION_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 impl Database {
     /// Opens the database in this directory, or makes it.
@@ -485,7 +497,13 @@ fn lacks_direct_io(error: &rocksdb::Error) -> bool {
 }
 
 fn database_options() -> rocksdb::Options {
-    let mut options = rocksdb::Options::default();
+    // The manifest is replaced when it has grown by a hundredth, so that a scrub can get rid of the keys
+    // in it with a few flushes. The Rust binding has no setter for this option.
+    let mut options = rocksdb::Options::default()
+        .get_options_from_string("max_manifest_space_amp_pct=1")
+        .expect("RocksDB has this option");
+    options.set_max_manifest_file_size(1);
+    options.set_manifest_preallocation_size(0);
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     options.set_atomic_flush(true);
@@ -542,8 +560,16 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
     // The same on every level: files of records never overlap, and a file that
     // need not be recompressed is moved instead of rewritten.
     out.set_compression_type(DBCompressionType::Lz4);
+    // Scavenges and scrubs compact these manually. With a filter, RocksDB also rewrites their files
+    // instead of moving them.
+    if matches!(
+        column,
+        Column::Records | Column::Meta | Column::Views | Column::ViewIndexes
+    ) {
+        out.set_compaction_filter_factory(Pacing(pace.clone()));
+    }
     match column {
-        Column::Records => out.set_compaction_filter_factory(Pacing(pace.clone())),
+        Column::Records => out.set_max_compaction_bytes(RECORD_COMPACTION_BYTES_MAX),
         // Each flush contains runs of most lists. Levelled compaction would rewrite all of them
         // every few flushes, at a cost that grows with the log. Universal compaction merges files
         // of similar size, and a lookup reads one or two more files.

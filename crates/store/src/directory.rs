@@ -121,6 +121,20 @@ impl Directory {
         attempt("list", &self.data, list())
     }
 
+    /// Removes the copies that a crash has interrupted. RocksDB builds a copy as `state-<n>.tmp`, with
+    /// hard links that would keep erased content on the disk.
+    pub(crate) fn remove_unfinished_copies(&self) -> Result<(), Failed> {
+        for entry in attempt("list", &self.data, fs::read_dir(&self.data))? {
+            let entry = attempt("list", &self.data, entry)?;
+            let name = entry.file_name();
+            let state = name.to_str().and_then(|name| name.strip_suffix(".tmp"));
+            if state.and_then(number_of).is_some() {
+                attempt("remove", &entry.path(), fs::remove_dir_all(entry.path()))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Removes a state that is not the current one.
     pub(crate) fn remove(&self, number: u64) -> Result<(), Failed> {
         let path = self.state(number);

@@ -6,7 +6,7 @@
 //! Reading order: the handle ([`store`]); the stored data (`keys`, [`record`], [`chain`], `runs`,
 //! `heads`, [`views`], `view_index`, `applied_state`) and its storage (`delta`, `database`, `directory`, `state`,
 //! `open`); writing (`effects`, `idempotency_window`, `saved_ids`, `apply`, [`catch_up`]) and
-//! reclaiming space ([`reclaim`]); reading (`recent`, [`read`], `stream_snapshot`, `moments`,
+//! removing data ([`reclaim`], `scrub`, `table`); reading (`recent`, [`read`], `stream_snapshot`, `moments`,
 //! [`index`], `streams`, `scanning`, `list_watch`, [`select`]); and checking a directory offline
 //! ([`verify`]).
 //!
@@ -52,12 +52,14 @@ pub mod record;
 mod runs;
 mod saved_ids;
 mod scanning;
+mod scrub;
 pub mod select;
 mod state;
 pub mod statistics;
 pub mod store;
 mod stream_snapshot;
 mod streams;
+mod table;
 pub mod verify;
 mod view_index;
 mod view_writes;
@@ -76,6 +78,7 @@ pub use pace::{CompactionHook, CompactionStep};
 pub use read::{Direction, PageLimit, StreamPage, StreamView};
 pub use reclaim::{Compacted, Gone, ScanLimit};
 pub use record::{Author, Corruption, Marks, Record, WriteMark};
+pub use scrub::{Scrub, ScrubError, ScrubObstacle, ScrubStep};
 pub use select::{Row, SelectError, SelectPage, SelectSummary, Selection};
 pub use statistics::{ColumnStatistics, Statistics};
 pub use store::{Durable, Mark, Store};

@@ -36,6 +36,7 @@ pub(crate) fn open(data: &Path, options: Options) -> Result<Store, OpenError> {
     {
         directory.remove(other)?;
     }
+    directory.remove_unfinished_copies()?;
     let unreadable = |source| OpenError::Unreadable {
         directory: directory.state(number),
         source,

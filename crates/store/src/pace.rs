@@ -1,4 +1,4 @@
-//! Lets the caller of a compaction after a scavenge pause it.
+//! Lets the caller of a compaction for a scavenge or a scrub pause it.
 //!
 //! A manual compaction uses all available CPU and disk bandwidth for seconds. RocksDB's own rate
 //! limit also slows flushes, which would stall appends. So the compaction is throttled in its

@@ -59,6 +59,18 @@ pub struct Compacted {
     pub is_last: bool,
 }
 
+/// A range of the log that is to be compacted.
+pub(crate) struct Stretch {
+    /// The scavenge that has passed it.
+    pub(crate) scavenge: Uuid,
+    /// The first position.
+    pub(crate) from: Position,
+    /// The last position.
+    pub(crate) through: Position,
+    /// True if the scavenge has ended, and this is the rest of its range.
+    pub(crate) is_last: bool,
+}
+
 /// Bytes of files that are compacted at once: several files, so that little is written
 /// twice at the ends, and a second or two of one processor.
 const STRETCH_BYTES: u64 = 128 * 1024 * 1024;
@@ -213,9 +225,8 @@ impl State {
         Ok((stream, head, parent))
     }
 
-    /// Returns the next range to compact: its first and last position, and whether it is the last
-    /// range. Returns `None` if there is nothing to compact.
-    pub(crate) fn next_stretch(&self) -> Result<Option<(Position, Position, bool)>, Error> {
+    /// Returns the next range to compact, or `None` if there is nothing to compact.
+    pub(crate) fn next_stretch(&self) -> Result<Option<Stretch>, Error> {
         let Some(scavenge) = self
             .totals()
             .registers
@@ -231,23 +242,35 @@ impl State {
         if from > through || scavenge.events == 0 {
             return Ok(None);
         }
+        let (end, bytes) = self.stretch_after(done, through);
+        let is_whole_rest = end == through;
+        // While the scavenge is running, wait for a range that is worth compacting.
+        if is_whole_rest && scavenge.is_running() && bytes < STRETCH_BYTES / 2 {
+            return Ok(None);
+        }
+        Ok(Some(Stretch {
+            scavenge: scavenge.id,
+            from,
+            through: end,
+            is_last: is_whole_rest && !scavenge.is_running(),
+        }))
+    }
+
+    /// Divides the positions in `(done, through]` into ranges to compact. Returns the last position of
+    /// the first range, and the approximate bytes of all.
+    pub(crate) fn stretch_after(&self, done: Position, through: Position) -> (Position, u64) {
         let bytes = self.database.size_of(
             Column::Records,
-            &keys::number(from.get()),
+            &keys::number(done.next().get()),
             &keys::number(through.next().get()),
         );
         let stretches = bytes.div_ceil(STRETCH_BYTES).max(1);
-        if stretches == 1 {
-            // While the scavenge is running, wait for a range that is worth compacting.
-            let worth_it = !scavenge.is_running() || bytes >= STRETCH_BYTES / 2;
-            return Ok(worth_it.then_some((from, through, !scavenge.is_running())));
-        }
         let positions = (through.get() - done.get()).div_ceil(stretches);
-        Ok(Some((from, done.plus(positions).min(through), false)))
+        (done.plus(positions).min(through), bytes)
     }
 
     /// Returns the position up to which this scavenge's range is compacted.
-    fn given_back(&self, scavenge: &Scavenge) -> Result<Position, Error> {
+    pub(crate) fn given_back(&self, scavenge: &Scavenge) -> Result<Position, Error> {
         let mark = self.database.get(Column::Meta, &Key::Compacted.encode())?;
         let mark = mark.map(|bytes| Mark::decode(&bytes)).transpose()?;
         Ok(mark
@@ -268,24 +291,26 @@ impl State {
         }
     }
 
-    /// Compacts a range, and remembers that. Its records must have been flushed.
-    pub(crate) fn compact_stretch(&self, from: Position, through: Position) -> Result<(), Error> {
+    /// Compacts a range that a scavenge has passed, and remembers that. Its records must have been
+    /// flushed.
+    pub(crate) fn compact_stretch(
+        &self,
+        scavenge: Uuid,
+        from: Position,
+        through: Position,
+    ) -> Result<(), Error> {
         self.database.compact(
             Column::Records,
             &keys::number(from.get()),
             &keys::number(through.get()),
         );
-        let Some(scavenge) = self.totals().registers.scavenge else {
+        // A scavenge that has started meanwhile needs the whole log compacted again.
+        let last = self.totals().registers.scavenge;
+        if last.is_none_or(|last| last.id != scavenge) {
             return Ok(());
-        };
-        self.database.put(
-            &Key::Compacted,
-            &Mark {
-                scavenge: scavenge.id,
-                through,
-            }
-            .encode(),
-        )
+        }
+        let mark = Mark { scavenge, through };
+        self.database.put(&Key::Compacted, &mark.encode())
     }
 
     /// Bytes of the files of records.

@@ -19,7 +19,7 @@ use annals_core::projection::{self, Registry};
 use annals_core::{Head, Position, Registers, StreamName};
 use bytes::{Bytes, BytesMut};
 use parking_lot::RwLock;
-use rocksdb::{Cache, DBPinnableSlice, WriteBatch, properties};
+use rocksdb::{Cache, DBPinnableSlice, WriteBatch};
 
 use crate::applied_state::{AppliedState, Totals};
 use crate::database::{Database, Reach};
@@ -441,11 +441,7 @@ impl State {
             .durable_mark()?
             .is_none_or(|durable| durable.index < mark.index)
         {
-            if self
-                .database
-                .property(Column::Meta, properties::BACKGROUND_ERRORS)
-                > 0
-            {
+            if self.database.background_errors()? > 0 {
                 return Ok(false);
             }
             std::thread::sleep(LOOK_EVERY);

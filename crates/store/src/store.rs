@@ -61,7 +61,7 @@ pub(crate) struct Inner {
     pub(crate) tail: watch::Sender<Position>,
     pub(crate) registers: watch::Sender<Registers>,
     pub(crate) projections: watch::Sender<Registry>,
-    /// Held while reclaimed events are compacted.
+    /// Held while reclaimed events are compacted, and during each step of a scrub.
     pub(crate) compacting: Mutex<()>,
     pub(crate) watches: Arc<ListWatches>,
 }
@@ -434,22 +434,22 @@ impl Store {
         hook: Option<crate::CompactionHook>,
     ) -> Result<Option<Compacted>, Error> {
         let _turn = self.inner.compacting.lock();
-        let Some((from, through, is_last)) = self.state().next_stretch()? else {
+        let Some(stretch) = self.state().next_stretch()? else {
             return Ok(None);
         };
         self.flush()?;
         let state = self.state();
         let before = state.record_file_bytes();
         state.database.pace().set(hook);
-        let compacted = state.compact_stretch(from, through);
+        let compacted = state.compact_stretch(stretch.scavenge, stretch.from, stretch.through);
         state.database.pace().set(None);
         compacted?;
         Ok(Some(Compacted {
-            from,
-            through,
+            from: stretch.from,
+            through: stretch.through,
             before,
             after: state.record_file_bytes(),
-            is_last,
+            is_last: stretch.is_last,
         }))
     }
 
