@@ -54,6 +54,7 @@ pub use config::{Config, InvalidConfig};
 pub use error::{AdminError, AppendError, BarrierError, OpenError};
 pub use leadership::lease::LeaseCondition;
 pub use leadership::task::{LeaderTask, Leadership};
+pub use log::scrub::ScrubError;
 pub use membership::admin::AdminRequest;
 pub use membership::seeds::{Resolved, Seeds};
 pub use network::connector::Connector;

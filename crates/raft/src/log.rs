@@ -6,11 +6,13 @@
 //! - [`segments`] is the file format: segments, frames and records, and recovery after a crash.
 //! - [`witness`] records what the node has acknowledged, so that a shortened log is detected.
 //! - [`retention`] flushes the state and purges the entries that are no longer needed.
+//! - [`scrub`] removes all applied entries from the disk, for an erasure.
 //! - [`disk_space`] rejects commands before the disk is full.
 
 pub(crate) mod cache;
 pub(crate) mod disk_space;
 pub(crate) mod retention;
+pub(crate) mod scrub;
 pub(crate) mod segments;
 pub(crate) mod state;
 pub(crate) mod store;

@@ -201,7 +201,9 @@ impl Bounds {
 }
 
 /// Returns the number of entries that survive a crash without the log.
-async fn durable<S: EventStore, L: SnapshotStorage>(machine: &StateMachine<S, L>) -> u64 {
+pub(super) async fn durable<S: EventStore, L: SnapshotStorage>(
+    machine: &StateMachine<S, L>,
+) -> u64 {
     let store = machine.store().clone();
     match blocking::run(move || store.durable()).await {
         Ok(Ok(durable)) => durable.map_or(0, |durable| durable.mark.index + 1),
@@ -211,37 +213,50 @@ async fn durable<S: EventStore, L: SnapshotStorage>(machine: &StateMachine<S, L>
     }
 }
 
-async fn flush<S: EventStore>(store: &S) {
+pub(super) async fn flush<S: EventStore>(store: &S) {
     let store = store.clone();
     if let Ok(Err(error)) = blocking::run(move || store.flush()).await {
         stop_process("the state could not be flushed", &error);
     }
 }
 
-async fn purge<M: RaftStateMachine<TypeConfig>>(raft: &Raft<M>, upto: u64) -> Result<(), String> {
-    let mut metrics = raft.metrics();
-    let snapshot = |metrics: &crate::types::Metrics| index_of(metrics.snapshot.as_ref());
-
+/// Requests a purge up to and including the entry `upto`, which must be durable in the state.
+pub(super) async fn purge<M: RaftStateMachine<TypeConfig>>(
+    raft: &Raft<M>,
+    upto: u64,
+) -> Result<(), String> {
     // The consensus library purges only what its snapshot includes, so renew that first.
-    if snapshot(&metrics.borrow_watched()) < upto {
-        raft.trigger()
-            .snapshot()
-            .await
-            .map_err(|error| error.to_string())?;
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
-        while snapshot(&metrics.borrow_watched()) < upto {
-            match tokio::time::timeout_at(deadline, metrics.changed()).await {
-                Ok(Ok(())) => {}
-                Ok(Err(_)) => return Err("the node is stopping".into()),
-                Err(_) => return Err("timed out waiting for the snapshot".into()),
-            }
-        }
-    }
+    renew_snapshot(raft, upto).await?;
     tracing::debug!(upto, "purging the log");
     raft.trigger()
         .purge_log(upto)
         .await
         .map_err(|error| error.to_string())
+}
+
+/// Makes the durable state the current snapshot, unless that already includes the entry `upto`.
+pub(super) async fn renew_snapshot<M: RaftStateMachine<TypeConfig>>(
+    raft: &Raft<M>,
+    upto: u64,
+) -> Result<(), String> {
+    let mut metrics = raft.metrics();
+    let snapshot = |metrics: &crate::types::Metrics| index_of(metrics.snapshot.as_ref());
+    if snapshot(&metrics.borrow_watched()) >= upto {
+        return Ok(());
+    }
+    raft.trigger()
+        .snapshot()
+        .await
+        .map_err(|error| error.to_string())?;
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
+    while snapshot(&metrics.borrow_watched()) < upto {
+        match tokio::time::timeout_at(deadline, metrics.changed()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) => return Err("the node is stopping".into()),
+            Err(_) => return Err("timed out waiting for the snapshot".into()),
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

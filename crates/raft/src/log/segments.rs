@@ -8,7 +8,7 @@
 //! A file whose entries are all purged is recycled as the next segment. Blocks that were written
 //! before sync in half the time, because the file system has no metadata to write. Every segment
 //! starts with a copy of the log's metadata ([`Values`]), so earlier segments are needed only for
-//! their entries.
+//! their entries. The files from before a [seal](Writer::seal) are deleted instead.
 //!
 //! Invariants
 //! - A frame is written only when all earlier frames are on disk.
@@ -54,6 +54,19 @@ pub(crate) fn note_failed_read(directory: &Path) {
     if let Err(error) = File::create(directory.join(READ_FAILED)) {
         tracing::warn!(%error, "cannot record that the log is damaged; the next start may not notice it");
     }
+}
+
+/// Returns true if no segment before this one is left in the directory, even after a power failure.
+pub(crate) fn is_deleted_before(directory: &Path, segment: u64) -> io::Result<bool> {
+    for entry in std::fs::read_dir(directory)? {
+        let name = entry?.file_name();
+        let name = name.to_str().and_then(Name::parse);
+        if name.is_some_and(|name| name.number < segment) {
+            return Ok(false);
+        }
+    }
+    File::open(directory)?.sync_all()?;
+    Ok(true)
 }
 
 /// The parts of a file's name.
@@ -245,6 +258,16 @@ impl Segments {
             }
         }
         0
+    }
+
+    /// Returns the index of the last entry in the segments before this one, if they have any.
+    pub(crate) fn last_entry_before(&self, segment: u64) -> Option<u64> {
+        let index = self.index.lock();
+        let entries = index
+            .locations
+            .partition_point(|location| location.segment < segment);
+        let last = entries.checked_sub(1)?;
+        Some(index.first + last as u64)
     }
 
     /// Reads a prefix of the entries `[start, end)`: those that are in the same file and fit in

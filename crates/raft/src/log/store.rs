@@ -139,6 +139,28 @@ impl LogStore {
         Ok(())
     }
 
+    /// Writes everything that is queued, and continues in a new file. Returns the number of that
+    /// segment. The earlier files are deleted when their entries are purged.
+    pub(crate) async fn seal(&self) -> io::Result<u64> {
+        let (done, sealed) = oneshot::channel();
+        self.flusher.send(Request::Seal { done }).await?;
+        sealed.await.map_err(|_| closed())
+    }
+
+    /// The index of the last entry in the segments before this one, if they have any.
+    pub(crate) fn last_entry_before(&self, segment: u64) -> Option<u64> {
+        let segments = self.shared.segments.read();
+        segments.as_ref()?.last_entry_before(segment)
+    }
+
+    /// True if the files of all segments before this one are durably deleted.
+    pub(crate) async fn is_deleted_before(&self, segment: u64) -> io::Result<bool> {
+        let directory = self.directory.clone();
+        tokio::task::spawn_blocking(move || segments::is_deleted_before(&directory, segment))
+            .await
+            .map_err(io::Error::other)?
+    }
+
     /// Wakes the flusher so that it updates a stale witness.
     pub(crate) fn tick(&self) {
         // If the queue is full, the flusher is busy and checks the witness anyway.

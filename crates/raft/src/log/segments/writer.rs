@@ -34,6 +34,8 @@ pub(crate) struct Writer {
     /// Obsolete files, in order. Only the first may be recycled, because the next start reads them
     /// and their numbers must have no gap.
     spares: Vec<(Name, Arc<File>)>,
+    /// Segments with a lower number are sealed: they are deleted instead of recycled.
+    first_unsealed: u64,
     next_segment: u64,
     next_frame: u64,
     /// The buffer in which a frame is encoded.
@@ -103,6 +105,7 @@ impl Writer {
             values,
             current,
             spares: Vec::new(),
+            first_unsealed: 0,
             next_segment,
             next_frame,
             buffer: Vec::new(),
@@ -199,6 +202,25 @@ impl Writer {
         if drops { self.retire() } else { Ok(()) }
     }
 
+    /// Continues the log in a new file, and returns the number of that segment. All earlier files are
+    /// deleted as soon as they are obsolete, so that none of their bytes survives in a recycled file.
+    ///
+    /// After an error the contents of the disk are unknown, so the process must exit.
+    pub(crate) fn seal(&mut self) -> io::Result<u64> {
+        self.first_unsealed = self.next_segment;
+        if self.current.is_none() {
+            return Ok(self.first_unsealed);
+        }
+        self.retire()?;
+        assert!(self.spares.is_empty(), "all spare files are sealed");
+        self.start_segment()?;
+
+        // The metadata must be durable in the new file before the old one can be deleted.
+        self.write(&[], true)?;
+        self.retire()?;
+        Ok(self.first_unsealed)
+    }
+
     /// Starts the next segment in a recycled or a new file.
     fn start_segment(&mut self) -> io::Result<()> {
         let name = Name::new(self.next_segment);
@@ -244,7 +266,7 @@ impl Writer {
         Some(self.spares.remove(0))
     }
 
-    /// Finds the files that have become obsolete, and removes all but [`SPARES`] of them.
+    /// Finds the files that have become obsolete, and removes all but [`SPARES`] unsealed ones.
     fn retire(&mut self) -> io::Result<()> {
         let Some(current) = &self.current else {
             return Ok(());
@@ -261,7 +283,9 @@ impl Writer {
             self.spares.push(entry.remove());
         }
         drop(files);
-        while self.spares.len() > SPARES {
+        while let Some((oldest, _)) = self.spares.first()
+            && (self.spares.len() > SPARES || oldest.number < self.first_unsealed)
+        {
             let (name, _) = self.spares.remove(0);
             fs::remove_file(self.directory.join(name.to_string()))?;
         }

@@ -70,6 +70,8 @@ pub(super) enum Request {
         encoded: Bytes,
         done: oneshot::Sender<()>,
     },
+    /// Continue in a new file after this group, and return the number of that segment.
+    Seal { done: oneshot::Sender<u64> },
     /// Bring the witness up to date if it is stale.
     Tick,
     /// Write everything that is queued, update the witness and exit.
@@ -269,6 +271,7 @@ struct WriteGroup {
     entries: usize,
     appended: Vec<(u64, u64, Instant, IOFlushed<TypeConfig>)>,
     waiters: Vec<oneshot::Sender<()>>,
+    seals: Vec<oneshot::Sender<u64>>,
     close: bool,
 }
 
@@ -344,6 +347,7 @@ impl Flusher {
                 group.records.push(Record::Snapshot(encoded));
                 group.waiters.push(done);
             }
+            Request::Seal { done } => group.seals.push(done),
             Request::Tick => {}
             Request::Close => group.close = true,
         }
@@ -378,6 +382,12 @@ impl Flusher {
         for done in group.waiters {
             // The caller may have been cancelled. The write is durable regardless.
             let _ = done.send(());
+        }
+        for done in group.seals {
+            let sealed = self.writer.seal();
+            let segment =
+                sealed.unwrap_or_else(|error| stop_process("the log could not be sealed", &error));
+            let _ = done.send(segment);
         }
         self.witness_if_stale();
     }
