@@ -19,10 +19,12 @@ pub mod audit;
 mod authorization;
 mod blocking;
 mod caller;
+mod compaction;
 mod deadline;
 mod failure;
 mod handle;
 mod pacing;
+mod scrub;
 pub mod stream_state;
 mod tracer;
 

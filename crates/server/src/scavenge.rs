@@ -10,7 +10,6 @@
 //! `scavenge_bytes_per_second` if that is set. Nodes take turns to rewrite their files, as far as
 //! their clocks agree: an append needs only a majority, so it rarely waits for the slow node.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use annals_background::{Ceiling, Kind, Permit, Progress, StepSize, Task};
@@ -18,9 +17,7 @@ use annals_core::scavenge::Answer;
 use annals_core::{Command, Housekeeping, Scavenge};
 use annals_log::{Author, Caller, Component, Failure, blocking, broken};
 use annals_raft::{LeaderTask, Leadership, Route, Status};
-use annals_store::{Compacted, CompactionHook, ScanLimit};
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinError;
+use annals_store::ScanLimit;
 use uuid::Uuid;
 
 use crate::context::{Context, Shared};
@@ -226,7 +223,10 @@ pub(crate) async fn compact_reclaimed(context: Shared) {
         }
         // Marked as seen first, so that later changes are noticed.
         registers.borrow_and_update();
-        let rewritten = compact_next_range(&context).await;
+        let store = context.log.store().clone();
+        let compact = move |hook| store.compact_reclaimed_in_steps(Some(hook));
+        let bytes_per_second = context.config.scavenge_bytes_per_second;
+        let rewritten = context.log.compact_paced(bytes_per_second, compact).await;
         let pause = match rewritten {
             Ok(Ok(Some(rewritten))) => {
                 tracing::info!(
@@ -256,49 +256,6 @@ pub(crate) async fn compact_reclaimed(context: Shared) {
             () = tokio::time::sleep(pause) => {}
         }
     }
-}
-
-/// Compacts the next range that a scavenge has passed, one admitted step at a time.
-async fn compact_next_range(
-    context: &Context,
-) -> Result<Result<Option<Compacted>, annals_store::Error>, JoinError> {
-    // After each step, the compaction's thread waits until its `resume` is dropped.
-    let (report, mut steps) = mpsc::channel(1);
-    let hook: CompactionHook = Arc::new(move |step| {
-        let (resume, resumed) = oneshot::channel::<()>();
-        if report.blocking_send((step, resume)).is_ok() {
-            let _ = resumed.blocking_recv();
-        }
-    });
-    let store = context.log.store().clone();
-    let mut compaction =
-        tokio::task::spawn_blocking(move || store.compact_reclaimed_in_steps(Some(hook)));
-
-    let mut task = Task::new(context.log.background(), Kind::Scavenge, "");
-    let bytes_per_second = context.config.scavenge_bytes_per_second;
-    let throttle = async move {
-        let mut ceiling = Ceiling::new(bytes_per_second);
-        let mut permit = Permit::foreground();
-        let mut done = 0;
-        while let Some((step, resume)) = steps.recv().await {
-            permit.finish(step.took);
-            // One large event must not block RocksDB's thread for more than a second.
-            ceiling.wait_after(step.bytes.min(bytes_per_second)).await;
-            // Automatic compactions may have to wait for this one, so it keeps up with appends.
-            done += step.records;
-            // Only the growth of the end matters here. A compaction never reaches it.
-            let end = u64::MAX / 2 + context.log.store().tail().get();
-            permit = task.admit_at(Progress { done, end }).await;
-            drop(resume);
-        }
-    };
-
-    // Without the throttle, the compaction runs at full speed and ends within the shutdown timeout.
-    tokio::select! {
-        result = &mut compaction => return result,
-        _ = context.stopping.run_until_cancelled(throttle) => {}
-    }
-    compaction.await
 }
 
 /// Returns the time until it is this node's turn; zero during its turn. The members take turns by
