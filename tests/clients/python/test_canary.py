@@ -31,7 +31,7 @@ PERMISSIONS = ("$r", "$w", "$d", "$mr", "$mw")
 NOBODY = dict.fromkeys(PERMISSIONS, [])
 TELLTALE_COUNT = 1_237
 MARKERS = """data metadata type stream correlation stream_metadata snapshot deleted half_protected late state failure
-    script group parked connector full_name""".split()
+    script group parked connector full_name erased erasure hold""".split()
 
 # The markers that the administrator must find through each entry point.
 EVENT_MARKERS = {"data", "metadata", "type", "stream", "correlation", "stream_metadata", "snapshot", "parked", "hash"}
@@ -42,6 +42,7 @@ VISIBLE_TO_ADMINISTRATOR = {
     "console": EVENT_MARKERS | {"state", "failure", "script", "group", "connector", "full_name", "count"},
     "command line": {"data", "stream", "snapshot", "deleted", "state", "failure", "group", "full_name", "count"},
     "metrics": {"group", "count"},
+    "erasures": {"erased", "erasure", "hold", "type", "correlation", "count"},
 }
 
 
@@ -81,6 +82,7 @@ class Scene:
         self.projection = f"{self.word}totals"
         self.connector = f"{self.word}secret"
         self.secret_id = uuid4()
+        self.erasure = str(uuid4())
         self.public_marker = f"public{uuid4().hex}"
 
     def administer(self, *arguments, stdin: str = "") -> str:
@@ -175,6 +177,14 @@ class Scene:
         self.append(
             self.share(self.public), event(f"{self.word}Known", {"note": self.public_marker}, metadata=public_flow)
         )
+
+        # An erasure and a hold. Their records have their reasons, and the name of the erased event's stream.
+        erased = f"{self.word}erased-{marker['erased']}"
+        self.protect(erased)
+        self.append(erased, event())
+        self.administer("event", "redact", f"{erased}@0", "--reason", marker["erasure"], "--id", self.erasure, "--yes")
+        self.administer("hold", "place", self.word, "--stream", self.public, "--reason", marker["hold"])
+        self.cleanups.append(("hold", "lift", self.word, "--yes"))
 
         # Projections, with a state, a result and a failure.
         self.project(
@@ -511,6 +521,28 @@ def metrics_probes(scene: Scene) -> dict:
     return probes
 
 
+def erasure_probes(scene: Scene) -> dict:
+    """Through every entry point. A preview would show the type of an event, and the number of events."""
+    records = ["$redactions", "$erasures", f"$erasure-{scene.erasure}", "$scrubs", "$holds"]
+    indexes = ["$et-$redacted", "$et-$erasureStarted", "$et-$holdPlaced", "$ce-$erasure"]
+    probes = official("get_stream", scene.public)
+    for stream in (*records, *indexes):
+        probes |= official("get_stream", stream, backwards=True, limit=20, resolve_links=True)
+        probes |= calls("api", [f"/api/streams/{quote(stream)}?direction=backwards&limit=20"])
+        probes |= calls("rpc", ["Events/Scan", {1: stream, 12: True, 13: bytes(range(1, 12)).decode()}])
+    probes |= calls("rpc", ["Erasures/Get", {1: scene.erasure}], ["Erasures/List", {}], ["Erasures/ListHolds", {}])
+    for path in ("/erasures", f"/erasures/{scene.erasure}", "/holds"):
+        probes |= calls("api", [f"/api{path}"]) | calls("page", [path])
+    probes |= calls("api", [f"/api/holds/{scene.word}"])
+    probes |= calls("page", [f"/acts/lift-hold?name={scene.word}"], [f"/streams/{scene.public}"])
+    probes |= calls("cli", ["erasure", "ls"], ["erasure", "status", scene.erasure], ["hold", "ls"])
+    for stream in (scene.secret, scene.vault):
+        probes |= calls("rpc", ["Erasures/Preview", {2: "r", 5: stream}])
+        probes |= calls("api", ["/api/erasures", {"reason": "r", "stream": stream, "dryRun": True}])
+        probes |= calls("cli", ["stream", "erase", stream, "--reason", "r", "--dry-run"])
+    return probes
+
+
 PROBES = {
     "official client": official_client_probes,
     "own RPCs": own_rpc_probes,
@@ -518,6 +550,7 @@ PROBES = {
     "console": console_probes,
     "command line": command_line_probes,
     "metrics": metrics_probes,
+    "erasures": erasure_probes,
 }
 
 

@@ -145,9 +145,11 @@ impl TestNode {
         match row.protocol {
             Protocol::Rpc => self.rpc(login, target, body, row.shows.is_some()),
             Protocol::Get => self.http(&format!("GET {target}"), &headers, ""),
-            Protocol::Post => {
+            Protocol::Delete => self.http(&format!("DELETE {target}"), &headers, ""),
+            Protocol::Post | Protocol::Put => {
+                let method = row.protocol.http_method().expect("both are HTTP");
                 headers.push("content-type: application/json".to_owned());
-                self.http(&format!("POST {target}"), &headers, body)
+                self.http(&format!("{method} {target}"), &headers, body)
             }
             Protocol::Page | Protocol::Follow => {
                 let kind = if row.protocol == Protocol::Page {

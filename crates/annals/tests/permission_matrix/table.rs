@@ -12,6 +12,10 @@ pub(crate) enum Protocol {
     Get,
     /// `POST` of JSON with a password.
     Post,
+    /// `PUT` of JSON with a password.
+    Put,
+    /// `DELETE` with a password.
+    Delete,
     /// `GET` with a session of the console.
     Page,
     /// The same, for the stream of updates of a page.
@@ -26,6 +30,8 @@ impl Protocol {
             Protocol::Rpc => None,
             Protocol::Get | Protocol::Page | Protocol::Follow => Some("GET"),
             Protocol::Post | Protocol::Form => Some("POST"),
+            Protocol::Put => Some("PUT"),
+            Protocol::Delete => Some("DELETE"),
         }
     }
 }
@@ -110,6 +116,8 @@ fn parse(line: usize, text: &str) -> Row {
         "rpc" => Protocol::Rpc,
         "get" => Protocol::Get,
         "post" => Protocol::Post,
+        "put" => Protocol::Put,
+        "delete" => Protocol::Delete,
         "page" => Protocol::Page,
         "follow" => Protocol::Follow,
         "form" => Protocol::Form,
