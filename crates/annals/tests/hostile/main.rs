@@ -16,6 +16,7 @@
 //! | [`names`] | stream names |
 //! | [`ports`] | operator and node-to-node services, called by other clients |
 //! | [`operators`] | invalid, oversized, slow and unauthenticated requests to the operator services |
+//! | [`erasures`] | ambiguous and partly invalid erasures and legal holds |
 //!
 //! The module [`secrets`] covers passwords and tokens.
 
@@ -23,6 +24,7 @@
 mod support;
 
 mod call;
+mod erasures;
 mod grpc;
 mod http1;
 mod http2;
@@ -102,6 +104,11 @@ fn a_node_withstands_what_operators_never_send() {
 }
 
 #[test]
+fn a_node_withstands_invalid_erasures() {
+    withstands("erasures", erasures::SHAPES);
+}
+
+#[test]
 fn there_are_as_many_shapes_as_the_reference_wants() {
     let families = [
         http2::SHAPES,
@@ -112,6 +119,7 @@ fn there_are_as_many_shapes_as_the_reference_wants() {
         names::SHAPES,
         ports::SHAPES,
         operators::SHAPES,
+        erasures::SHAPES,
     ];
     let mut names: Vec<&str> = families
         .iter()

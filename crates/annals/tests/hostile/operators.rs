@@ -37,7 +37,7 @@ pub(crate) const SHAPES: &[Shape] = &[
 const UNAUTHENTICATED: &str = "16";
 
 /// Methods that only an operator may call.
-const OPERATORS: [&str; 35] = [
+const OPERATORS: [&str; 43] = [
     "annals.v1.Cluster/AddNode",
     "annals.v1.Cluster/Promote",
     "annals.v1.Cluster/Remove",
@@ -52,6 +52,14 @@ const OPERATORS: [&str; 35] = [
     "annals.v1.Backup/Records",
     "annals.v1.Backup/Report",
     "annals.v1.Backup/Import",
+    "annals.v1.Erasures/Preview",
+    "annals.v1.Erasures/Start",
+    "annals.v1.Erasures/Get",
+    "annals.v1.Erasures/List",
+    "annals.v1.Erasures/Retry",
+    "annals.v1.Erasures/PlaceHold",
+    "annals.v1.Erasures/LiftHold",
+    "annals.v1.Erasures/ListHolds",
     "annals.v1.Projections/Query",
     "annals.v1.Projections/Rebuild",
     "annals.v1.Projections/ConfirmRebuild",
