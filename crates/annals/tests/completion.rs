@@ -153,6 +153,24 @@ fn a_server_is_asked_for_what_it_has() {
             .offered("annals cluster transfer-leader --to 127")
             .contains(&name)
     );
+    node.run(&[
+        "hold", "place", "case-17", "--stream", "order-1", "--reason", "r",
+    ])
+    .exits(0);
+    assert_eq!(person.offered("annals hold lift ca"), ["case-17"]);
+    let id = "0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10";
+    node.run(&[
+        "event",
+        "redact",
+        "order-2@0",
+        "--reason",
+        "r",
+        "--id",
+        id,
+        "--yes",
+    ])
+    .exits(0);
+    assert_eq!(person.offered("annals erasure status 0f"), [id]);
     // The line takes precedence over the environment.
     let elsewhere = Person::new(&url(support::free_ports(1)));
     let line = format!("annals stream --server {} read ot", node.url());

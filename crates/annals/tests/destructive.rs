@@ -22,6 +22,14 @@ const DESTROY: &[(&str, &[&str], &str)] = &[
         &["order-1", "{\"$maxCount\": 1}"],
         "--yes",
     ),
+    ("stream erase", &["order-1", "--reason", "r"], "--yes"),
+    ("event redact", &["order-1@0", "--reason", "r"], "--yes"),
+    (
+        "erasure retry",
+        &["0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10", "--rebuild"],
+        "--yes",
+    ),
+    ("hold lift", &["case-17"], "--yes"),
     ("psub delete", &["order-1", "mailer"], "--yes"),
     ("psub drop-parked", &["order-1", "mailer"], "--yes"),
     ("projection skip", &["totals"], "--yes"),
@@ -118,6 +126,10 @@ const KEEP: &[&str] = &[
     "scavenge start",
     "scavenge status",
     "scavenge stop",
+    "erasure status",
+    "erasure ls",
+    "hold place",
+    "hold ls",
     "backup create",
     "backup ls",
     "backup verify",
@@ -188,6 +200,17 @@ fn furnished() -> Running {
             .run(&["stream", "append", "order-1", "--type", "T", "--data", data])
             .exits(0);
     }
+    nodes
+        .run(&[
+            "hold",
+            "place",
+            "case-17",
+            "--stream",
+            "invoice-1",
+            "--reason",
+            "r",
+        ])
+        .exits(0);
     nodes.run(&["psub", "create", "order-1", "mailer"]).exits(0);
     let parked = "$persistentsubscription-order-1::mailer-parked";
     nodes
@@ -228,22 +251,24 @@ fn furnished() -> Running {
 
 /// Lists everything that the commands above would change.
 fn there(nodes: &Running) -> Vec<String> {
-    let commands: [&[&str]; 6] = [
+    let commands: [&[&str]; 8] = [
         &["stream", "ls"],
         &["stream", "read", "order-1"],
         &["psub", "parked", "order-1", "mailer"],
         &["user", "ls"],
         &["projection", "state", "totals"],
+        &["erasure", "ls"],
+        &["hold", "ls"],
         &["psub", "ls", "-o", "json"],
     ];
-    let mut found: Vec<String> = commands[..5]
+    let mut found: Vec<String> = commands[..7]
         .iter()
         .map(|command| nodes.run(command).exits(0).out)
         .collect();
     // The status of groups changes by itself, but not their existence.
     found.extend(
         nodes
-            .run(commands[5])
+            .run(commands[7])
             .exits(0)
             .lines()
             .iter()
@@ -273,7 +298,7 @@ fn is_rejected(ran: CommandOutput, flag: &str) {
 fn where_nobody_can_be_asked_nothing_is_destroyed() {
     let nodes = furnished();
     let before = there(&nodes);
-    assert!(before.len() >= 8, "{before:#?}");
+    assert!(before.len() >= 10, "{before:#?}");
     for (command, arguments, flag) in DESTROY
         .iter()
         .filter(|(command, ..)| *command != "node recover")

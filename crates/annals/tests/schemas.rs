@@ -245,6 +245,7 @@ fn of_events(commands: &mut Commands, directory: &Path) {
     );
     wait_ready(node.running.port);
     let server = node.running.url();
+    erasures(commands, &server);
     streams(commands, &server);
     groups(commands, &server);
     projections(commands, &server, directory);
@@ -360,6 +361,40 @@ fn streams(commands: &mut Commands, server: &str) {
     assert!(gone, "an event that is gone: {links:#?}");
     commands.at(server, "stream ls", &["--system"]);
     commands.at(server, "all read", &[]);
+}
+
+/// It runs before there are backups and connectors, so that every copy ends as done.
+fn erasures(commands: &mut Commands, server: &str) {
+    for _ in 0..2 {
+        commands.at(server, "stream append", &["customer-7", "--type", "T"]);
+    }
+    commands.at(
+        server,
+        "hold place",
+        &["a", "--stream", "customer-7", "--reason", "r"],
+    );
+    commands.at(
+        server,
+        "hold place",
+        &["b", "--prefix", "invoice-", "--reason", "r"],
+    );
+    commands.at(server, "hold ls", &[]);
+    commands.at(server, "stream info", &["customer-7"]);
+    commands.at(server, "hold lift", &["a", "--yes"]);
+
+    for (command, subject) in [
+        ("event redact", "customer-7@0"),
+        ("stream erase", "customer-7"),
+    ] {
+        commands.at(server, command, &[subject, "--reason", "r", "--dry-run"]);
+        let report = commands
+            .at(server, command, &[subject, "--reason", "r", "--yes"])
+            .json();
+        let id = report["id"].as_str().expect("an id");
+        commands.at(server, "erasure status", &[id, "--wait"]);
+        commands.at(server, "erasure retry", &[id, "--wait"]);
+    }
+    commands.at(server, "erasure ls", &[]);
 }
 
 fn groups(commands: &mut Commands, server: &str) {

@@ -79,6 +79,29 @@ fn commands_escape_names_events_and_errors() {
 }
 
 #[test]
+fn erasures_and_holds_escape_names_and_reasons() {
+    let node = Running::dev(1, &[]);
+    node.run(&["stream", "append", STREAM, "--type", HOSTILE])
+        .exits(0);
+    let erase = ["stream", "erase", STREAM, "--reason", HOSTILE];
+
+    // The preview goes to standard error before a confirmation, and to standard output in a dry run.
+    assert_shown_safely(&node.run(&erase).exits(2));
+    let commands: [&[&str]; 5] = [
+        &[&erase[..], &["--dry-run"]].concat(),
+        &[&erase[..], &["--yes"]].concat(),
+        &["erasure", "ls"],
+        &[
+            "hold", "place", STREAM, "--prefix", STREAM, "--reason", HOSTILE,
+        ],
+        &["hold", "ls"],
+    ];
+    for command in commands {
+        assert_shown_safely(&node.run(command).exits(0));
+    }
+}
+
+#[test]
 fn an_invalid_connection_string_is_rejected_without_its_password() {
     for server in [
         "admin:hunter2@localhost:2113",

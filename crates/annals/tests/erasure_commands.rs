@@ -1,0 +1,139 @@
+//! The commands that erase events and manage legal holds: previews, retries and exit codes.
+
+mod support;
+
+use serde_json::{Value, json};
+use support::{CommandOutput, Running, Serve, free_ports, wait_listening, wait_ready};
+
+const ID: &str = "0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10";
+
+/// Starts a node whose stream `customer-7` has three events.
+fn node_with_events() -> Running {
+    let node = Running::dev(1, &[]);
+    for number in 0..3 {
+        run(
+            &node,
+            &format!("stream append customer-7 --type Noted --data {number}"),
+        )
+        .exits(0);
+    }
+    node
+}
+
+fn run(node: &Running, command: &str) -> CommandOutput {
+    node.run(&command.split(' ').collect::<Vec<_>>())
+}
+
+fn visible_revisions(node: &Running) -> Vec<Value> {
+    let events = run(node, "stream read customer-7 -o json").exits(0).lines();
+    events
+        .iter()
+        .map(|event| event["revision"].clone())
+        .collect()
+}
+
+fn erasures(node: &Running) -> Vec<Value> {
+    run(node, "erasure ls -o json").exits(0).lines()
+}
+
+#[test]
+fn a_dry_run_shows_what_remains_and_changes_nothing() {
+    let node = node_with_events();
+    let event = run(&node, "event redact customer-7@1 --reason r --dry-run").exits(0);
+    assert!(event.out.contains("customer-7@1, type Noted"), "{event:?}");
+
+    let stream = run(
+        &node,
+        "stream erase customer-7 --reason r --dry-run --yes -o json",
+    );
+    assert_eq!(stream.exits(0).json()["eventCount"], 3);
+    assert_eq!(visible_revisions(&node), [0, 1, 2]);
+    assert!(erasures(&node).is_empty());
+}
+
+#[test]
+fn a_command_that_is_repeated_with_its_id_starts_one_erasure() {
+    let node = node_with_events();
+    let erase = format!("stream erase customer-7 --reason r --id {ID} --yes --wait -o json");
+    assert_eq!(run(&node, &erase).exits(0).json()["state"], "done");
+
+    // The repetition must not erase an event that was appended in between.
+    run(&node, "stream append customer-7 --type Returned").exits(0);
+    assert_eq!(run(&node, &erase).exits(0).json()["id"], ID);
+    assert_eq!(visible_revisions(&node), [3]);
+    assert_eq!(erasures(&node).len(), 1);
+
+    // The id cannot be used for another request.
+    run(
+        &node,
+        &format!("event redact customer-7@3 --reason r --id {ID} --yes"),
+    )
+    .exits(4);
+}
+
+#[test]
+fn a_manual_copy_has_an_exit_code_of_its_own() {
+    let node = node_with_events();
+    let directory = tempfile::tempdir().expect("a directory");
+    let backups = directory.path().join("backups");
+    node.run(&["backup", "create", "--to", &backups.to_string_lossy()])
+        .exits(0);
+
+    let redact = format!("event redact customer-7@1 --reason r --id {ID} --yes --wait -o json");
+    assert_eq!(run(&node, &redact).exits(6).json()["state"], "manual");
+    assert_eq!(visible_revisions(&node), [0, 2]);
+    let status = run(&node, &format!("erasure status {ID}")).exits(6);
+    assert!(status.out.contains("backup"), "{status:?}");
+}
+
+#[test]
+fn an_erasure_that_waits_for_a_node_is_pending_at_the_timeout() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let serve = |name: &str| Serve::new(free_ports(1), directory.path().join(name)).insecure();
+    let node = serve("voter").bootstrap_alone().set("voters_max=1").spawn();
+    wait_ready(node.port);
+    run(&node, "stream append customer-7 --type Noted").exits(0);
+
+    // The learner receives the event, and is down when it is erased.
+    let learner = serve("learner").spawn();
+    wait_listening(learner.port);
+    run(&node, &format!("cluster add 127.0.0.1:{}", learner.port)).exits(0);
+    wait_ready(learner.port);
+    drop(learner);
+
+    let redact = "event redact customer-7@0 --reason r --yes --wait --timeout 2s -o json";
+    assert_eq!(run(&node, redact).exits(5).json()["state"], "pending");
+}
+
+#[test]
+fn a_hold_rejects_an_erasure_until_it_is_lifted() {
+    let node = node_with_events();
+    run(&node, "hold place case-17 --prefix customer- --reason r").exits(0);
+    let info = run(&node, "stream info customer-7 -o json").exits(0).json();
+    assert_eq!(info["holds"], json!(["case-17"]));
+    assert!(
+        run(&node, "hold ls --stream order-1 -o json")
+            .exits(0)
+            .out
+            .is_empty()
+    );
+
+    let redact = "event redact customer-7@1 --reason r --yes --wait";
+    let rejected = run(&node, redact).exits(4);
+    assert!(rejected.err.contains("case-17"), "{rejected:?}");
+    assert_eq!(visible_revisions(&node), [0, 1, 2]);
+
+    run(&node, "hold lift case-17 --yes").exits(0);
+    run(&node, redact).exits(0);
+    assert_eq!(visible_revisions(&node), [0, 2]);
+}
+
+#[test]
+fn what_does_not_exist_is_not_found() {
+    let node = node_with_events();
+    run(&node, "event redact customer-7@3 --reason r --yes").exits(3);
+    run(&node, "stream erase customer-8 --reason r --yes").exits(3);
+    run(&node, &format!("erasure status {ID}")).exits(3);
+    run(&node, "hold lift case-17 --yes").exits(3);
+    run(&node, "erasure status 4711").exits(2);
+}
