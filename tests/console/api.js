@@ -2,10 +2,11 @@
 // The HTTP API. console.js runs this, once the shop is there.
 
 const assert = require("node:assert/strict");
+const { randomUUID } = require("node:crypto");
 const fs = require("node:fs");
 const readline = require("node:readline");
 const { test } = require("node:test");
-const { ADMIN, NODES, annals, append, caFile, call, open, session, shell } = require("./support");
+const { ADMIN, NODES, annals, append, caFile, call, open, session, shell, until } = require("./support");
 
 const event = (n) => ({ type: n % 2 ? "Odd" : "Even", data: { n } });
 const numbers = ({ json }) => json.events.map(({ data }) => data.n);
@@ -148,6 +149,60 @@ module.exports = (shop) => {
       ["streams/bad-1", {}, 404],
     ])
       assert.equal((await call(`/api/${path}`, options)).json.status, status, `${path} ${status}`);
+  });
+
+  test("API: an erasure has a preview, starts once with one id, and has a report", async () => {
+    await append("person-2", [0, 1, 2].map(event));
+    const json = { id: randomUUID(), reason: "ticket 3", events: ["person-2@1"] };
+    const preview = await call("/api/erasures", { json: { ...json, dryRun: true } });
+    assert.deepEqual([preview.status, preview.json.eventCount, preview.json.events[0].type], [200, 1, "Odd"]);
+    assert.deepEqual(numbers(await call("/api/streams/person-2")), [0, 1, 2]);
+
+    const path = `/api/erasures/${json.id}`;
+    for (const node of NODES) {
+      const started = await call("/api/erasures", { json, node });
+      assert.deepEqual([started.status, started.headers.location, started.json.requestedBy], [202, path, "admin"]);
+    }
+    assert.deepEqual(numbers(await call("/api/streams/person-2")), [0, 2]);
+    assert.equal((await call("/api/erasures")).json.erasures.filter(({ id }) => id === json.id).length, 1);
+    await until("no copy is pending", async () => ["done", "manual"].includes((await call(path)).json.state));
+
+    for (const [target, options, status] of [
+      ["/api/erasures", { json: { ...json, events: ["person-2@2"] } }, 409],
+      ["/api/erasures", { json: { reason: "r", events: ["person-2@9"] } }, 404],
+      ["/api/erasures", { json: { reason: "r", stream: "person-2", dry_run: true } }, 400],
+      ["/api/erasures?dryRun=true", { json: { reason: "r", stream: "person-2" } }, 400],
+      ["/api/erasures", { json: { reason: "r", stream: "person-2" }, headers: { "content-type": "text/plain" } }, 415],
+      [`/api/erasures/${randomUUID()}`, {}, 404],
+      [`${path}/retry`, { json: {} }, 202],
+    ])
+      assert.equal((await call(target, options)).status, status, `${target} ${JSON.stringify(options)}`);
+    assert.deepEqual(numbers(await call("/api/streams/person-2")), [0, 2]);
+  });
+
+  test("API: what a hold or an erasure forbids is a conflict, with its code", async () => {
+    const rejection = ({ status, json }) => [status, json.code];
+    const path = "/api/holds/case%2F18";
+    const hold = { prefix: "invoice-", reason: "tax law", immutable: true };
+    await append("invoice-1", event(0));
+    assert.equal((await call(path, { method: "PUT", json: hold })).status, 200);
+    assert.equal((await call(path, { method: "PUT", json: hold })).status, 200);
+    assert.equal((await call(path, { method: "PUT", json: { ...hold, immutable: false } })).status, 409);
+    assert.deepEqual((await call(path)).json, { ...hold, name: "case/18", stream: null });
+
+    const limit = () => append("$$invoice-1", { type: "$metadata", data: { $maxCount: 1 } });
+    const erase = (json) => call("/api/erasures", { json: { reason: "r", ...json } });
+    assert.deepEqual(rejection(await erase({ stream: "invoice-1" })), [409, "ANN-2016"]);
+    assert.deepEqual(rejection(await limit()), [409, "ANN-2016"]);
+    assert.equal((await call(path, { method: "DELETE" })).status, 200);
+    assert.equal((await call(path)).status, 404);
+
+    const { position } = (await limit()).json;
+    assert.deepEqual(rejection(await erase({ events: [position] })), [409, "ANN-2017"]);
+    await append("invoice-1", event(1));
+    assert.equal((await erase({ events: ["invoice-1@0"] })).status, 202);
+    const snapshot = { type: "s", data: {}, metadata: { $through: 1 } };
+    assert.deepEqual(rejection(await append("$snapshot-s@invoice-1", snapshot)), [409, "ANN-2018"]);
   });
 
   test("API: the commands of its page work, and it is described as checked in", async () => {

@@ -34,6 +34,8 @@ const PAGES = [
   ["node-log", "/operations/log", "listening", 403],
   ["configuration", "/operations/configuration", "flag --listen", 403],
   ["limits", "/operations/limits", "connections_max", 403],
+  ["erasures", "/erasures", "Legal holds", 403],
+  ["holds", "/holds", "Place a hold", 403],
   ["users", "/users", "Ann Example", 403],
   ["audit", "/audit", "users:create", 403],
   ["explain", "/explain/ANN-3008", "What to do", 200],
@@ -316,6 +318,43 @@ test("a stream is made, limited, truncated, deleted and ended", async () => {
   assert.equal((await call("/api/streams/note-1")).status, 404);
   await page.goto("/acts/tombstone?stream=note-1").then(() => act({ confirm }));
   assert.equal((await call("/api/streams/note-1")).status, 410);
+});
+
+test("a hold rejects a redaction, and after it is lifted an event and its stream are erased", async () => {
+  const events = [1, 2].map((data) => ({ type: "Noted", data }));
+  const { position } = (await append("person-1", events, { node: follower })).json;
+  await page.goto("/holds").then(() => link("Place a hold"));
+  await act({ fields: { name: "case-17", scope: "person-1", reason: HOSTILE }, preview: "no scavenge and no erasure" });
+  await sees("<img src=x").then(() => look("hold"));
+  await link("person-1").then(() => sees("under the legal hold"));
+  await page.goto(`/events/${position}`).then(() => link("Redact"));
+  await page.locator("[name=reason]").fill("ticket 1");
+  await button("Preview").then(() => sees("ANN-2016"));
+  await page.goto("/holds").then(() => link("Lift"));
+  await act({ preview: "The hold covers", confirm: { typed: "case-17" } });
+
+  // The report follows the job without a reload.
+  await page.goto(`/events/${position}`).then(() => link("Redact"));
+  await act({ fields: { reason: HOSTILE }, preview: "1 event", confirm: { typed: `${position}` } });
+  await page.locator("#erasure dd .badge", { hasText: /done|manual/ }).waitFor();
+  assert.equal(await page.locator("main img").count(), 0);
+  await look("erasure");
+  assert.equal((await call(`/api/events/${position}`)).status, 404);
+  await link("Retry").then(() => button("Preview"));
+  await act({ preview: "searches again" });
+
+  // An event that is appended after the preview is not erased unseen.
+  await page.goto("/streams/person-1").then(() => link("Erase"));
+  await page.locator("[name=reason]").fill("ticket 2");
+  await button("Preview").then(() => sees("What remains"));
+  await look("erase");
+  await append("person-1", { type: "Noted", data: 3 }, { node: follower });
+  await page.locator("[name=typed]").fill("person-1");
+  await button("Erase").then(() => sees("changed since the preview"));
+  await act({ confirm: { typed: "person-1" } });
+  assert.equal((await call("/api/streams/person-1")).status, 404);
+  await link("Erasures").then(() => sees("ticket 2"));
+  await look("erased");
 });
 
 test("forged forms are rejected, and a sign-in leads to no other site", async () => {
