@@ -21,6 +21,8 @@ pub(crate) const SHAPES: &[Shape] = &[
 ];
 
 const NOT_FOUND: &str = "5";
+/// Far above every limit of a field, but below that of the message, so that the fields are checked.
+const LONG_BYTES: usize = 60_000;
 const STREAM: &str = "kept-1";
 
 fn call(victim: &Victim, method: &str, message: &impl Message) -> Answer {
@@ -72,7 +74,7 @@ fn assert_nothing_was_erased(victim: &Victim) {
 
 fn invalid_erasures(victim: &Victim) {
     let valid = valid_request(victim);
-    let long = "x".repeat(1 << 20);
+    let long = "x".repeat(LONG_BYTES);
     let mut requests = Vec::new();
     for reason in ["", " ", &long] {
         requests.push(StartErasureRequest {
@@ -93,7 +95,7 @@ fn invalid_erasures(victim: &Victim) {
         request.events.push(invalid);
         requests.push(request);
     }
-    for count in [0, 65, 100_000] {
+    for count in [0, 65, 4_000] {
         requests.push(StartErasureRequest {
             events: vec![reference(0, STREAM, 0); count],
             ..valid.clone()
@@ -127,7 +129,7 @@ fn invalid_erasures(victim: &Victim) {
 
 fn invalid_ids(victim: &Victim) {
     let valid = valid_request(victim);
-    for id in ["", "x", "\0", "../1", &"0".repeat(1 << 20)] {
+    for id in ["", "x", "\0", "../1", &"0".repeat(LONG_BYTES)] {
         let id = id.to_owned();
         let get = GetErasureRequest { id: id.clone() };
         let retry = RetryErasureRequest {
@@ -156,7 +158,7 @@ fn invalid_ids(victim: &Victim) {
 }
 
 fn invalid_holds(victim: &Victim) {
-    let long = "x".repeat(1 << 20);
+    let long = "x".repeat(LONG_BYTES);
     let hold = |name: &str, scope: Option<Scope>, reason: &str| LegalHold {
         name: name.to_owned(),
         scope,

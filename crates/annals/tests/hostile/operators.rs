@@ -501,7 +501,15 @@ fn operators_services_do_nothing_for_who_does_not_say_who_it_is() {
     // An unknown field of 3 MiB: the message can be decoded.
     let mut large = vec![0x7a, 0x80, 0x80, 0xc0, 0x01];
     large.resize(large.len() + (3 << 20), 0);
+    // The same with 48 KiB, for the service that accepts no larger messages.
+    let mut medium = vec![0x7a, 0x80, 0x80, 0x03];
+    medium.resize(medium.len() + (48 << 10), 0);
     for method in OPERATORS {
+        let padded = if method.starts_with("annals.v1.Erasures/") {
+            &medium
+        } else {
+            &large
+        };
         // A wrong password of a real account is tried once, because the delay grows with each
         // attempt.
         let wrong = if method == OPERATORS[0] {
@@ -514,7 +522,7 @@ fn operators_services_do_nothing_for_who_does_not_say_who_it_is() {
                 call.with("authorization", who.as_bytes())
             });
             // An empty message is a valid request.
-            for message in [&[][..], &large] {
+            for message in [&[][..], padded] {
                 let answer = call.clone().raw(message).answer(port);
                 answer.is(&[UNAUTHENTICATED, "7"]);
             }
