@@ -11,8 +11,8 @@ use anyhow::{Result, bail};
 
 use crate::harness::{self, Harness, Job, Report, Shape};
 use crate::{
-    access, client_faults, corruption, directed, disks, minority, mix, power_loss, projections,
-    scavenge, upgrade,
+    access, client_faults, corruption, directed, disks, erasure, minority, mix, power_loss,
+    projections, scavenge, upgrade,
 };
 
 /// How much of a scenario to run.
@@ -193,6 +193,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         about: "streams deleted, truncated and restored under scavenges whose leader is killed, paused and partitioned",
     },
     Scenario {
+        name: "erasure",
+        classes: &[],
+        about: "events and streams erased while the leader is killed, and while a node is down past the purge",
+    },
+    Scenario {
         name: "interrupted",
         classes: &["F19"],
         about: "every kind of append is reset, half-closed, stalled or disconnected after each of its frames",
@@ -280,6 +285,7 @@ async fn run_to_its_end(job: Job, amount: Amount) -> Result<Report> {
         "pipelined" => client_faults::pipelined(job, faults).await,
         "minority" => minority::run(job, faults).await,
         "scavenge" => scavenge::run(job, amount).await,
+        "erasure" => erasure::run(job, amount).await,
         // Inject twice as many faults in the same time, because leader changes matter most for
         // groups.
         "groups" => {

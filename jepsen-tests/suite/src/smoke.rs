@@ -56,6 +56,7 @@ const PARTS: &[Part] = &[
     // A third of this is the first partition alone, in which the leader is isolated.
     part("minority", 3, 2, 90),
     part("projections-catch-up", 3, 1, 60),
+    part("erasure", 3, 4, 30),
 ];
 
 /// Runs all parts, or the scenarios with these names, or a share of each.

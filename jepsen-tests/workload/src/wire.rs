@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use annals_checker::history::NodeNumber;
 use annals_proto::annals::v1::cluster_client::ClusterClient;
+use annals_proto::annals::v1::erasures_client::ErasuresClient;
 use annals_proto::annals::v1::projections_client::ProjectionsClient as OwnProjectionsClient;
 use annals_proto::event_store::client::operations::operations_client::OperationsClient;
 use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;
@@ -100,6 +101,11 @@ impl Wire {
     /// The calls about projections that only Annals has.
     pub fn own_projections(&self) -> OwnProjectionsClient<Channel> {
         OwnProjectionsClient::new(self.channel.clone())
+    }
+
+    /// Erasures and legal holds.
+    pub fn erasures(&self) -> ErasuresClient<Channel> {
+        ErasuresClient::new(self.channel.clone())
     }
 
     /// The operators' calls.

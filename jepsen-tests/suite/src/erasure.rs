@@ -1,0 +1,131 @@
+//! Erases events and streams while the leader is killed, and while a node is down (P14).
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use annals_checker::erasure::{self, Record};
+use annals_checker::history::NodeNumber;
+use annals_testbed::nemesis::{self, Move, Target};
+use annals_workload::{ERASED_PREFIX, ErasureLoad, KEPT_PREFIX, start_erasures};
+use anyhow::{Context as _, Result, bail};
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+
+use crate::harness::{Harness, Job, Report, Shape};
+use crate::scenario::Amount;
+
+/// The minimum numbers of erasures, and of reads that had to reflect one, for a conclusive run.
+const ERASURES_MIN: usize = 4;
+const READS_MIN: usize = 20;
+
+/// The exit code of `annals verify --search` if it has found the string.
+const EXIT_FOUND: i32 = 4;
+
+pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
+    // With the default settings, only an erasure flushes the state and purges the log.
+    let mut harness = Harness::start(job, Shape::default()).await?;
+    let seed = harness.job.seed;
+    let load = start_erasures(harness.endpoints.clone(), harness.recorder.clone(), seed).await?;
+
+    if let Err(error) = inject_faults(&mut harness, &load, amount.faults).await {
+        harness.complain(format!("the faults did not complete: {error:#}"));
+    }
+    harness.heal().await;
+    let history = load.stop().await;
+
+    // Kill the nodes, so that a shutdown cannot remove what an erasure has left.
+    for node in harness.testbed.nodes() {
+        harness.testbed.kill(node).await?;
+    }
+    match history {
+        Ok(mut records) => {
+            for node in harness.testbed.nodes() {
+                let data = harness.testbed.spec(node).data;
+                records.push(search_files(&harness.job.binary, &data, node)?);
+            }
+            judge(&mut harness, &records)?;
+        }
+        Err(error) => harness.complain(format!("P14: the erasures did not complete: {error:#}")),
+    }
+    harness.conclude().await
+}
+
+async fn inject_faults(harness: &mut Harness, load: &ErasureLoad, kills: usize) -> Result<()> {
+    let mut rng = StdRng::seed_from_u64(harness.job.seed);
+    let start = tokio::time::Instant::now();
+    for _ in 0..kills {
+        if start.elapsed() > harness.job.duration {
+            break;
+        }
+        // The next erasure starts when a job has finished. The delay selects the step that is hit.
+        load.wait_for_jobs(1).await?;
+        tokio::time::sleep(Duration::from_millis(rng.random_range(0..200))).await;
+        let kill = Move::Kill {
+            target: Target::Leader,
+            down: Duration::from_millis(rng.random_range(0..1_000)),
+        };
+        harness.note(nemesis::perform(&harness.testbed, &kill, &harness.recorder.clock()).await);
+    }
+    harness.heal().await;
+    miss_erasures(harness, load).await
+}
+
+/// Keeps a follower down while events that it has are erased, and until those entries are purged from
+/// the log. Only a catch-up can then redact the events on that node.
+async fn miss_erasures(harness: &Harness, load: &ErasureLoad) -> Result<()> {
+    load.wait_for_jobs(1).await?;
+    let (_, followers) = harness.roles().await?;
+    let node = followers[0];
+    let start = harness.recorder.now();
+    harness.testbed.kill(node).await?;
+
+    // The first of these may have started before the kill. The others are of both kinds.
+    load.wait_for_jobs(3).await?;
+    let leader = harness.leader().await?;
+    let erased = harness.testbed.status(leader).await?.last_log_index;
+    let purged = harness.wait_purged_beyond(erased).await?;
+
+    harness.testbed.start_node(node).await?;
+    let detail = format!("two erasures had ended by {erased}, the leader had purged to {purged}");
+    harness.noted("F12", "outage-during-erasure", &[node], start, detail);
+    Ok(())
+}
+
+fn search_files(binary: &Path, data: &Path, node: NodeNumber) -> Result<Record> {
+    Ok(Record::Files {
+        node,
+        erased: search(binary, data, ERASED_PREFIX)?,
+        has_kept: search(binary, data, KEPT_PREFIX)?.is_some(),
+    })
+}
+
+/// Decodes the files of a stopped node. Returns the output of the search if one of them has the string.
+fn search(binary: &Path, data: &Path, text: &str) -> Result<Option<String>> {
+    let output = Command::new(binary)
+        .args(["verify", "--search", text, "--data"])
+        .arg(data)
+        .stdin(Stdio::null())
+        .output()
+        .context("annals verify cannot be started")?;
+    let printed = [output.stdout, output.stderr].concat();
+    let printed = String::from_utf8_lossy(&printed).replace('\n', " ");
+    match output.status.code() {
+        Some(0) => Ok(None),
+        Some(EXIT_FOUND) => Ok(Some(printed)),
+        Some(_) | None => bail!("annals verify --search: {}: {printed}", output.status),
+    }
+}
+
+fn judge(harness: &mut Harness, records: &[Record]) -> Result<()> {
+    harness.save_lines("erasures.jsonl", records)?;
+    let judgement = erasure::judge(records);
+    let erasures = judgement.erasures;
+    let reads = judgement.reads_after_erasure;
+    println!("  {erasures} erasures, {reads} reads after an erasure");
+    if erasures < ERASURES_MIN || reads < READS_MIN {
+        harness.complain("too few erasures or reads for a conclusive run");
+    }
+    harness.complain_of_some(judgement.violations);
+    Ok(())
+}
