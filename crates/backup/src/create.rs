@@ -146,7 +146,7 @@ pub async fn create(
 ///
 /// # Errors
 /// No leader. The backup is complete all the same.
-pub async fn report(client: &Client, manifest: &Manifest) -> Result<(), Error> {
+pub async fn report(client: &Client, place: &Place, manifest: &Manifest) -> Result<(), Error> {
     let report = ReportRequest {
         kind: manifest.kind.as_str().to_owned(),
         backup: manifest.id.clone(),
@@ -154,6 +154,10 @@ pub async fn report(client: &Client, manifest: &Manifest) -> Result<(), Error> {
         bytes: manifest.file_bytes,
         began: manifest.began_ticks(),
         ended: manifest.ended_ticks(),
+        after: Some(manifest.after),
+        location: place.location(),
+        started_at: manifest.started_at,
+        has_states: Some(!manifest.states.is_empty()),
     };
     client.backups().report(report).await?;
     Ok(())
@@ -201,7 +205,11 @@ async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<M
         if let Some(progress) = interrupted
             && has_all_files(place, progress).await?
         {
-            return Ok(progress.clone());
+            // An earlier release did not record where it started, so assume the earliest position.
+            return Ok(Manifest {
+                started_at: progress.started_at.or(Some(progress.after)),
+                ..progress.clone()
+            });
         }
     }
     let began = now();
@@ -236,6 +244,7 @@ async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<M
         record_bytes: 0,
         file_bytes: 0,
         reclaimed: None,
+        started_at: None,
         segments: Vec::new(),
         states: Vec::new(),
     })
@@ -324,6 +333,8 @@ impl BackupWriter<'_> {
                         return Err(Error::damaged("the received data", why));
                     }
                     announced_end = Some(begin.through);
+                    let started_at = self.manifest.started_at.unwrap_or(u64::MAX);
+                    self.manifest.started_at = Some(started_at.min(begin.through));
                     if !begin.registry.is_empty() {
                         state_writer = Some(StateWriter::new(
                             self.place,

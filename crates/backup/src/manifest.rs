@@ -75,6 +75,10 @@ pub struct Manifest {
     /// The reclaimed part of the log when the backup began. Events before `after` that were
     /// reclaimed since are still whole in the backups before this one.
     pub reclaimed: Option<Reclaimed>,
+    /// The end of the log when the backup first read from it. That is before `through` if it was
+    /// resumed. An event that was redacted later may be whole in it. Absent before release 0.3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<u64>,
     /// The files, in order.
     pub segments: Vec<Segment>,
     /// The files with the states of projections as of `through`, in order. There are none if the
@@ -258,6 +262,7 @@ pub(crate) mod tests {
             record_bytes: 30,
             file_bytes: 20,
             reclaimed: None,
+            started_at: Some(3),
             segments: vec![Segment {
                 file: "f".into(),
                 first: 1,

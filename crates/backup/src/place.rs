@@ -265,6 +265,18 @@ impl Place {
         }
     }
 
+    /// Returns the location in a form that does not depend on the working directory.
+    pub fn location(&self) -> String {
+        match &self.inner {
+            Inner::Directory(path) => match std::path::absolute(path) {
+                Ok(absolute) => absolute.display().to_string(),
+                Err(_) => self.text.clone(),
+            },
+            #[cfg(feature = "s3")]
+            Inner::Bucket(_) => self.text.clone(),
+        }
+    }
+
     /// Returns the full name of a file, for messages.
     pub fn name(&self, name: &str) -> String {
         format!("{}/{name}", self.text.trim_end_matches('/'))

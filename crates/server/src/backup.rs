@@ -33,7 +33,8 @@ const FULL: &str = "full";
 pub(crate) const KINDS: [&str; 2] = [FULL, "incremental"];
 
 /// A complete backup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Completed {
     /// One of [`KINDS`].
     pub(crate) kind: String,
@@ -47,6 +48,20 @@ pub(crate) struct Completed {
     pub(crate) began: u64,
     /// The time at which it ended, in ticks.
     pub(crate) ended: u64,
+    /// It has the events after this position. Tools before release 0.3 report neither this nor the
+    /// following fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) after: Option<u64>,
+    /// The directory or bucket that has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) location: Option<String>,
+    /// The end of the log when it first read from it. It may have the content of any event that was
+    /// redacted after this position.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) started_at: Option<u64>,
+    /// True if it has states of projections.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) has_states: Option<bool>,
 }
 
 impl Completed {
@@ -160,9 +175,7 @@ mod tests {
                 kind: kind.to_owned(),
                 backup: revision.to_string(),
                 through: revision,
-                bytes: 0,
-                began: 0,
-                ended: 0,
+                ..Completed::default()
             };
             Some(Reports {
                 backups: vec![backup],

@@ -415,7 +415,7 @@ async fn create(
         });
     });
     let manifest = manifest.await?;
-    if let Err(error) = create::report(&client, &manifest).await {
+    if let Err(error) = create::report(&client, place, &manifest).await {
         eprintln!(
             "warning: the backup is complete, but the cluster could not be notified: {error}"
         );

@@ -365,6 +365,7 @@ fn backups(victim: &Victim) {
             bytes: u64::MAX,
             began: u64::MAX,
             ended: 0,
+            ..ReportRequest::default()
         };
         to("annals.v1.Backup/Report")
             .message(&report)

@@ -32,6 +32,9 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 17 * 1024 * 1024;
 /// The longest id of a backup, in bytes.
 const ID_BYTES_MAX: usize = 200;
 
+/// The longest location of a backup, in bytes: a bucket with the longest key that S3 allows fits.
+const LOCATION_BYTES_MAX: usize = 2_048;
+
 /// The service.
 pub(crate) fn service(context: Arc<Context>) -> BackupServer<Service> {
     let permits = || Arc::new(Semaphore::new(AT_ONCE));
@@ -81,6 +84,10 @@ impl Backup for Service {
             bytes,
             began,
             ended,
+            after,
+            location,
+            started_at,
+            has_states,
         } = request.into_inner();
         if !KINDS.contains(&kind.as_str()) {
             return Err(Status::invalid_argument(
@@ -93,6 +100,11 @@ impl Backup for Service {
                 "a backup id must have 1 to {ID_BYTES_MAX} printable characters"
             )));
         }
+        if location.len() > LOCATION_BYTES_MAX || location.chars().any(char::is_control) {
+            return Err(Status::invalid_argument(format!(
+                "a backup location must have at most {LOCATION_BYTES_MAX} printable characters"
+            )));
+        }
         let completed = Completed {
             kind,
             backup,
@@ -100,6 +112,10 @@ impl Backup for Service {
             bytes,
             began,
             ended,
+            after,
+            location: Some(location).filter(|location| !location.is_empty()),
+            started_at,
+            has_states,
         };
         let position = self
             .record(&caller, &completed)
