@@ -1,6 +1,6 @@
 //! What holds and erasures forbid.
 
-use annals_system_streams::names;
+use annals_system_streams::{StreamKind, names};
 
 use super::{Holds, Protection, Rejection};
 use crate::decide::{Decision, Heads, Placed};
@@ -12,6 +12,37 @@ use crate::{Metadata, Outcome, Position, Revision, StreamName, cluster_version};
 ///
 /// An application that read the event before it was redacted may still be computing a snapshot from it.
 pub const SNAPSHOT_PAUSE_SECONDS: u64 = 600;
+
+/// The ends of the names of system streams that hold copies of events or states. The server does not
+/// depend on their latest event.
+const COPY_SUFFIXES: [&str; 3] = ["-parked", "-result", "-failed"];
+
+/// True if the server reads its state from the latest event of a stream, so that this event must not
+/// be redacted.
+pub fn has_server_state(stream: &str) -> bool {
+    let Some(kind) = annals_system_streams::kind_of(stream) else {
+        return false;
+    };
+    match kind {
+        StreamKind::Snapshot | StreamKind::Audit | StreamKind::Unlisted => false,
+        StreamKind::Group | StreamKind::Projection | StreamKind::Connector => {
+            !COPY_SUFFIXES.iter().any(|suffix| stream.ends_with(suffix))
+        }
+        StreamKind::Log
+        | StreamKind::Index
+        | StreamKind::View
+        | StreamKind::Settings
+        | StreamKind::Account
+        | StreamKind::Session
+        | StreamKind::Backup
+        | StreamKind::Cluster
+        | StreamKind::Redactions
+        | StreamKind::Erasure
+        | StreamKind::Holds
+        | StreamKind::ConnectorDefinitions
+        | StreamKind::Reserved => true,
+    }
+}
 
 /// True if the events of a stream are never reclaimed or redacted at [`super::MIN_CLUSTER_VERSION`],
 /// because a restore or a catch-up derives state from all of them.

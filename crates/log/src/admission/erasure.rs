@@ -7,7 +7,6 @@ use annals_core::erasure::{
     self, Change, EVENTS_MAX, Protection, REASON_BYTES_MAX, Rejection, Request,
     SNAPSHOT_PAUSE_SECONDS, Subject,
 };
-use annals_core::system_streams::{self, StreamKind};
 use annals_core::{Event, Metadata, Position, StreamName, Timestamp};
 use annals_store::{Record, Store};
 
@@ -15,10 +14,6 @@ use super::wait::Wait;
 use crate::blocking::blocking;
 use crate::failure::Failure;
 use crate::handle::Log;
-
-/// The ends of the names of system streams that hold copies of events or states. The server does not
-/// depend on their latest event.
-const COPY_SUFFIXES: [&str; 3] = ["-parked", "-result", "-failed"];
 
 /// Checks a command about an erasure or a hold.
 pub(super) async fn check_change(
@@ -92,29 +87,7 @@ fn check_count(positions: &[Position]) -> Result<(), Failure> {
 /// True if the record is the latest event of a system stream from which the server reads its state.
 /// An event that is not the latest now never will be, so `apply` need not check this again.
 fn is_in_use(store: &Store, record: &Record) -> Result<bool, Failure> {
-    let stream = record.stream();
-    let Some(kind) = system_streams::kind_of(stream) else {
-        return Ok(false);
-    };
-    let has_state = match kind {
-        StreamKind::Snapshot | StreamKind::Audit | StreamKind::Unlisted => false,
-        StreamKind::Group | StreamKind::Projection | StreamKind::Connector => {
-            !COPY_SUFFIXES.iter().any(|suffix| stream.ends_with(suffix))
-        }
-        StreamKind::Log
-        | StreamKind::Index
-        | StreamKind::View
-        | StreamKind::Settings
-        | StreamKind::Account
-        | StreamKind::Session
-        | StreamKind::Backup
-        | StreamKind::Cluster
-        | StreamKind::Redactions
-        | StreamKind::Erasure
-        | StreamKind::Holds
-        | StreamKind::ConnectorDefinitions
-        | StreamKind::Reserved => true,
-    };
+    let has_state = erasure::has_server_state(record.stream());
     Ok(has_state && store.head(&record.stream_name())?.last == Some(record.revision()))
 }
 
