@@ -4,6 +4,7 @@
 //! it is complete. The report becomes an event of `$backups`, so every node knows the time of the
 //! last backup, also after a restart.
 
+use annals_core::backup::Completed;
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision,
     StreamName, Timestamp,
@@ -11,12 +12,10 @@ use annals_core::{
 use annals_log::Failure;
 use annals_store::{Direction, PageLimit, Store};
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// The stream with the reports of complete backups.
 const STREAM: &str = annals_core::system_streams::names::BACKUPS;
-const COMPLETED: &str = "$backup-completed";
 
 /// One page of the search for the last backup of each kind.
 const PAGE: PageLimit = PageLimit {
@@ -32,45 +31,6 @@ const FULL: &str = "full";
 /// The kinds of backups.
 pub(crate) const KINDS: [&str; 2] = [FULL, "incremental"];
 
-/// A complete backup.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Completed {
-    /// One of [`KINDS`].
-    pub(crate) kind: String,
-    /// Its id.
-    pub(crate) backup: String,
-    /// The last position that it contains.
-    pub(crate) through: u64,
-    /// The bytes of its files.
-    pub(crate) bytes: u64,
-    /// The time at which it began, in ticks.
-    pub(crate) began: u64,
-    /// The time at which it ended, in ticks.
-    pub(crate) ended: u64,
-    /// It has the events after this position. Tools before release 0.3 report neither this nor the
-    /// following fields.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) after: Option<u64>,
-    /// The directory or bucket that has it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) location: Option<String>,
-    /// The end of the log when it first read from it. It may have the content of any event that was
-    /// redacted after this position.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) started_at: Option<u64>,
-    /// True if it has states of projections.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) has_states: Option<bool>,
-}
-
-impl Completed {
-    /// Returns the time at which it ended, in Unix seconds.
-    pub(crate) fn ended_seconds(&self) -> f64 {
-        self.ended as f64 / Timestamp::TICKS_PER_SECOND as f64
-    }
-}
-
 fn stream() -> StreamName {
     StreamName::new(STREAM).expect("our own names are valid")
 }
@@ -84,7 +44,7 @@ pub(crate) fn report(completed: &Completed) -> Result<Command, Failure> {
         .map_err(|error| Failure::broken("writing of a backup", &error))?;
     let event = Event::new(
         EventId::new(Uuid::new_v4()).expect("a random id is not nil"),
-        EventType::new(COMPLETED).expect("our own types are valid"),
+        EventType::new(Completed::TYPE).expect("our own types are valid"),
         Content::Json,
         Properties::Opaque,
         Bytes::new(),

@@ -7,6 +7,7 @@ mod records;
 use std::sync::Arc;
 use std::time::Instant;
 
+use annals_core::backup::Completed;
 use annals_core::{Outcome, UnexpectedOutcome};
 use annals_log::audit::Decision;
 use annals_log::{Author, Caller, Component, Failure};
@@ -18,7 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use self::import::ImportAnswers;
 use self::records::Records;
-use crate::backup::{self, Completed, KINDS};
+use crate::backup::{self, KINDS};
 use crate::consistency::reject_v1;
 use crate::context::Context;
 

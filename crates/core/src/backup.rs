@@ -1,0 +1,47 @@
+//! The events of `$backups`, which record complete backups. No rule reads them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Timestamp;
+
+/// A complete backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Completed {
+    /// `full` or `incremental`.
+    pub kind: String,
+    /// Its id.
+    pub backup: String,
+    /// The last position that it contains.
+    pub through: u64,
+    /// The bytes of its files.
+    pub bytes: u64,
+    /// The time at which it began, in ticks.
+    pub began: u64,
+    /// The time at which it ended, in ticks.
+    pub ended: u64,
+    /// It has the events after this position. Tools before release 0.3 report neither this nor the
+    /// following fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<u64>,
+    /// The directory or bucket that has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
+    /// The end of the log when it first read from it. It may have the content of any event that was
+    /// redacted after this position.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<u64>,
+    /// True if it has states of projections.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub has_states: Option<bool>,
+}
+
+impl Completed {
+    /// The type of the event.
+    pub const TYPE: &str = "$backup-completed";
+
+    /// Returns the time at which it ended, in Unix seconds.
+    pub fn ended_seconds(&self) -> f64 {
+        self.ended as f64 / Timestamp::TICKS_PER_SECOND as f64
+    }
+}
