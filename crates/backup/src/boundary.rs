@@ -5,14 +5,13 @@
 
 use std::collections::VecDeque;
 
-use annals_core::{Cut, Position, Timestamp};
+use annals_core::{Cut, Position};
 use annals_store::{WriteEdge, WriteMark};
 
 use crate::error::Error;
-use crate::manifest::{Manifest, parse_hash};
+use crate::manifest::Manifest;
 use crate::place::Place;
-use crate::segment::{self, Reached};
-use crate::verify::fetch;
+use crate::segment;
 
 /// Returns the nearest boundaries around a position that is, or may be, inside a write. `None` if
 /// it is a boundary. Reads the file with the position, and its neighbours as far as the write
@@ -112,41 +111,22 @@ async fn edges(
     manifest: &Manifest,
     index: usize,
 ) -> Result<VecDeque<WriteEdge>, Error> {
-    let (position, hash) = match index
-        .checked_sub(1)
-        .map(|previous| &manifest.segments[previous])
-    {
-        Some(previous) => (Position::new(previous.last), parse_hash(&previous.hash)?),
-        None => manifest.begins()?,
-    };
-    // The time of the record before takes no part in the verification.
-    let from = Reached {
-        position,
-        hash,
-        created: Timestamp::default(),
-    };
-    let segment = manifest.segments[index].clone();
-    let file = fetch(place, manifest, &segment).await?;
-    let read = tokio::task::spawn_blocking(move || {
-        let mut edges = VecDeque::new();
-        segment::read(&segment, &file, from, |record, _| {
-            edges.push_back(WriteEdge::of(&record));
-            Ok(())
-        })?;
-        Ok(edges)
-    });
-    read.await.map_err(|_| Error::Cancelled)?
+    let edge_of = |record, _| Some(WriteEdge::of(&record));
+    let edges = segment::pick_from(place, manifest, index, edge_of).await?;
+    Ok(edges.into())
 }
 
 #[cfg(test)]
 mod tests {
     use annals_core::decide::Placed;
-    use annals_core::{Content, Event, EventId, EventType, Properties, Revision, StreamName};
+    use annals_core::{
+        Content, Event, EventId, EventType, Properties, Revision, StreamName, Timestamp,
+    };
     use annals_store::{Marks, Record};
     use bytes::{Bytes, BytesMut};
 
     use super::*;
-    use crate::segment::Builder;
+    use crate::segment::{Builder, Reached};
 
     fn record(position: u64, write: WriteMark, ticks: u64) -> Bytes {
         let id = EventId::new(uuid::Uuid::from_u128(position.into())).expect("not nil");

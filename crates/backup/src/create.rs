@@ -147,17 +147,18 @@ pub async fn create(
 /// # Errors
 /// No leader. The backup is complete all the same.
 pub async fn report(client: &Client, place: &Place, manifest: &Manifest) -> Result<(), Error> {
+    let completed = manifest.to_report(place);
     let report = ReportRequest {
-        kind: manifest.kind.as_str().to_owned(),
-        backup: manifest.id.clone(),
-        through: manifest.through,
-        bytes: manifest.file_bytes,
-        began: manifest.began_ticks(),
-        ended: manifest.ended_ticks(),
-        after: Some(manifest.after),
-        location: place.location(),
-        started_at: manifest.started_at,
-        has_states: Some(!manifest.states.is_empty()),
+        kind: completed.kind,
+        backup: completed.backup,
+        through: completed.through,
+        bytes: completed.bytes,
+        began: completed.began,
+        ended: completed.ended,
+        after: completed.after,
+        location: completed.location.unwrap_or_default(),
+        started_at: completed.started_at,
+        has_states: completed.has_states,
     };
     client.backups().report(report).await?;
     Ok(())

@@ -3,12 +3,14 @@
 //! `manifest.json` holds the manifest and its SHA-256, so truncation and changes are detected.
 //! While a backup is in progress, `progress.json` has the same format and lists the completed part.
 
+use annals_core::backup::Completed;
 use annals_core::{Position, Timestamp, rfc3339};
 use annals_store::ChainHash;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::error::Error;
+use crate::place::Place;
 use crate::segment::sha256;
 
 /// The version of manifests and segments that is written, and the latest that is read.
@@ -130,6 +132,19 @@ pub struct Segment {
     pub hash: String,
     /// When its last event was created, in ticks.
     pub created: u64,
+    /// Its last records about erasures and legal holds. Absent before release 0.3, so that such a
+    /// file has to be read to find them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_of: Option<LastPositions>,
+}
+
+/// The positions of the last records of some kinds in a file. 0 means that it has none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastPositions {
+    /// The last request, redaction or progress of an erasure.
+    pub erasure: u64,
+    /// The last change of the legal holds.
+    pub hold: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -140,7 +155,10 @@ struct Sealed {
 
 impl Manifest {
     /// The bytes of its file.
-    pub(crate) fn encode(&self) -> Result<Vec<u8>, Error> {
+    ///
+    /// # Errors
+    /// It cannot be written as JSON.
+    pub fn encode(&self) -> Result<Vec<u8>, Error> {
         let invalid = |error: serde_json::Error| Error::Invalid(error.to_string());
         let text = serde_json::to_string_pretty(self).map_err(invalid)?;
         let sealed = Sealed {
@@ -220,6 +238,42 @@ impl Manifest {
         Ok((Position::new(self.after), parse_hash(&self.after_hash)?))
     }
 
+    /// Returns its last records about erasures and legal holds, as far as its files name them.
+    pub fn last_of(&self) -> LastPositions {
+        let mut last = LastPositions::default();
+        for of_file in self.segments.iter().filter_map(|segment| segment.last_of) {
+            last.erasure = last.erasure.max(of_file.erasure);
+            last.hold = last.hold.max(of_file.hold);
+        }
+        last
+    }
+
+    /// True if it records an erasure that it, or a backup that it continues, may be older than. The
+    /// files can then have the erased content.
+    pub fn may_precede_own_erasure(&self) -> bool {
+        let oldest_read = match self.kind {
+            Kind::Full => self.started_at.unwrap_or(0),
+            Kind::Incremental => self.after,
+        };
+        self.last_of().erasure > oldest_read
+    }
+
+    /// Returns its report for `$backups`. `place` is its location.
+    pub(crate) fn to_report(&self, place: &Place) -> Completed {
+        Completed {
+            kind: self.kind.as_str().to_owned(),
+            backup: self.id.clone(),
+            through: self.through,
+            bytes: self.file_bytes,
+            began: self.began_ticks(),
+            ended: self.ended_ticks(),
+            after: Some(self.after),
+            location: Some(place.location()),
+            started_at: self.started_at,
+            has_states: Some(!self.states.is_empty()),
+        }
+    }
+
     /// When it ended, in ticks.
     pub fn ended_ticks(&self) -> u64 {
         rfc3339::parse(&self.ended).map_or(0, Timestamp::ticks)
@@ -272,6 +326,7 @@ pub(crate) mod tests {
                 sha256: sha256(b""),
                 hash: ChainHash::START.to_string(),
                 created: 9,
+                last_of: Some(LastPositions::default()),
             }],
             states: Vec::new(),
         }

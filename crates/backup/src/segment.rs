@@ -6,12 +6,16 @@
 
 use std::io::{self, Read, Write};
 
+use annals_core::system_streams::{StreamKind, kind_of, names};
 use annals_core::{Position, Timestamp};
-use annals_store::{ChainHash, Record};
+use annals_store::ChainHash;
+pub use annals_store::Record;
 use bytes::Bytes;
 
 use crate::error::Error;
-use crate::manifest::Segment;
+use crate::manifest::{LastPositions, Manifest, Segment, parse_hash};
+use crate::place::Place;
+use crate::verify::fetch;
 
 const MAGIC: [u8; 8] = *b"ANNBAK\0\x01";
 
@@ -72,6 +76,7 @@ pub struct Builder {
     first: Position,
     reached: Reached,
     record_bytes: u64,
+    last_of: LastPositions,
     encoder: zstd::Encoder<'static, Vec<u8>>,
 }
 
@@ -92,6 +97,7 @@ impl Builder {
             first: reached.position.next(),
             reached,
             record_bytes: 0,
+            last_of: LastPositions::default(),
             encoder,
         })
     }
@@ -132,6 +138,15 @@ impl Builder {
         written.map_err(|error| Error::place("compress", "a segment", error))?;
         self.record_bytes += u64::from(length);
         self.reached = reached;
+        match kind_of(record.stream()) {
+            Some(StreamKind::Holds) => self.last_of.hold = position.get(),
+            Some(StreamKind::Redactions | StreamKind::Erasure)
+                if record.stream() != names::SCRUBS =>
+            {
+                self.last_of.erasure = position.get();
+            }
+            Some(_) | None => {}
+        }
         Ok(())
     }
 
@@ -158,6 +173,7 @@ impl Builder {
             sha256: sha256(&file),
             hash: self.reached.hash.to_string(),
             created: self.reached.created.ticks(),
+            last_of: Some(self.last_of),
         };
         Ok(Some((segment, file.into())))
     }
@@ -237,6 +253,43 @@ pub fn read(
         });
     }
     Ok(reached)
+}
+
+/// Fetches and verifies the file with this index among [`Manifest::segments`], and returns what
+/// `pick` makes of its records.
+///
+/// # Errors
+/// The file cannot be read, or is damaged.
+pub(crate) async fn pick_from<T: Send + 'static>(
+    place: &Place,
+    manifest: &Manifest,
+    index: usize,
+    mut pick: impl FnMut(Record, Reached) -> Option<T> + Send + 'static,
+) -> Result<Vec<T>, Error> {
+    let (position, hash) = match index.checked_sub(1) {
+        Some(previous) => {
+            let previous = &manifest.segments[previous];
+            (Position::new(previous.last), parse_hash(&previous.hash)?)
+        }
+        None => manifest.begins()?,
+    };
+    // The time of the record before takes no part in the verification.
+    let from = Reached {
+        position,
+        hash,
+        created: Timestamp::default(),
+    };
+    let segment = manifest.segments[index].clone();
+    let file = fetch(place, manifest, &segment).await?;
+    let reading = tokio::task::spawn_blocking(move || {
+        let mut picked = Vec::new();
+        read(&segment, &file, from, |record, reached| {
+            picked.extend(pick(record, reached));
+            Ok(())
+        })?;
+        Ok(picked)
+    });
+    reading.await.map_err(|_| Error::Cancelled)?
 }
 
 /// The SHA-256 of these bytes, in 64 hexadecimal digits.
