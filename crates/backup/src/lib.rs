@@ -27,6 +27,7 @@ pub mod manifest;
 mod moved;
 pub mod place;
 pub mod restore;
+pub mod search;
 pub mod segment;
 mod states;
 pub mod verify;

@@ -88,7 +88,7 @@ impl Place {
     }
 
     /// The names of all folders here, sorted.
-    async fn list(&self) -> Result<Vec<String>, Error> {
+    pub(crate) async fn list(&self) -> Result<Vec<String>, Error> {
         let mut names = match &self.inner {
             Inner::Directory(path) => {
                 list_directory(path).map_err(|error| Error::place("list", self.name(""), error))?
@@ -102,6 +102,21 @@ impl Place {
                 self.text
             )));
         }
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// Returns the names of all entries of a folder, sorted.
+    ///
+    /// # Errors
+    /// The place cannot be read.
+    pub(crate) async fn files(&self, folder: &str) -> Result<Vec<String>, Error> {
+        let mut names = match &self.inner {
+            Inner::Directory(path) => list_entries(&path.join(folder))
+                .map_err(|error| Error::place("list", self.name(folder), error))?,
+            #[cfg(feature = "s3")]
+            Inner::Bucket(bucket) => bucket.files(folder).await?,
+        };
         names.sort_unstable();
         Ok(names)
     }
@@ -333,6 +348,14 @@ fn list_directory(path: &Path) -> io::Result<Vec<String>> {
         {
             names.push(name);
         }
+    }
+    Ok(names)
+}
+
+fn list_entries(path: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(path)? {
+        names.push(entry?.file_name().to_string_lossy().into_owned());
     }
     Ok(names)
 }

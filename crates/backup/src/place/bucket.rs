@@ -62,6 +62,19 @@ impl Bucket {
             .collect())
     }
 
+    pub(super) async fn files(&self, folder: &str) -> Result<Vec<String>, Error> {
+        let listed = self
+            .store
+            .list_with_delimiter(Some(&self.path(folder)))
+            .await;
+        let listed = listed.map_err(|error| self.failed("list", folder, error))?;
+        let files = listed.objects.iter().map(|object| &object.location);
+        Ok(files
+            .chain(&listed.common_prefixes)
+            .filter_map(|path| Some(path.filename()?.to_owned()))
+            .collect())
+    }
+
     pub(super) async fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let put = self.store.put(&self.path(name), bytes.into()).await;
         put.map(|_| ())
