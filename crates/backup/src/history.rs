@@ -6,7 +6,9 @@ use std::time::Duration;
 use annals_client::{
     Client, Cursor, Direction, Filter, Item, ReadOptions, Reading, Recorded, Source,
 };
-use annals_core::{Timestamp, snapshot};
+use annals_core::erasure::Holds;
+use annals_core::system_streams::{StreamKind, kind_of, names};
+use annals_core::{Timestamp, metadata, snapshot};
 
 use crate::error::Error;
 
@@ -21,53 +23,72 @@ pub const TOMBSTONE_TYPE: &str = "$streamDeleted";
 /// The type of a stream's metadata.
 pub const METADATA_TYPE: &str = "$metadata";
 
-/// A selection of events.
+/// A selection of events: those that match any of `streams`, `prefixes` and `correlations`, or all
+/// if these are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventSelection {
-    /// Only this stream.
-    pub stream: Option<String>,
-    /// Only streams whose names start with one of these; all where there is none.
+    /// The streams with these names.
+    pub streams: Vec<String>,
+    /// The streams whose names start with one of these.
     pub prefixes: Vec<String>,
+    /// The events with one of these correlation ids, in any stream.
+    pub correlations: Vec<String>,
     /// Also what belongs to the server itself: streams that start with `$`.
     pub system: bool,
 }
 
 impl EventSelection {
-    /// True if events of a stream are selected. The metadata and the snapshots of a stream go with
+    /// True if all events of a stream are selected. The metadata and the snapshots of a stream go with
     /// it: a snapshot can be all that is left of truncated events.
     pub fn includes(&self, stream: &str) -> bool {
         let described = stream.strip_prefix("$$").unwrap_or(stream);
         if snapshot_parts(described).is_some_and(|(_, covered)| self.includes(covered)) {
             return true;
         }
+        if !self.admits(stream) {
+            return false;
+        }
+        let selects_all =
+            self.streams.is_empty() && self.prefixes.is_empty() && self.correlations.is_empty();
+        let is_named = |name: &String| described == name || stream == name;
+        let is_prefix = |prefix: &String| described.starts_with(prefix.as_str());
+        selects_all || self.streams.iter().any(is_named) || self.prefixes.iter().any(is_prefix)
+    }
+
+    /// True if an event is selected, by its stream or by its correlation id.
+    fn includes_event(&self, event: &Recorded) -> bool {
+        if self.includes(&event.stream) {
+            return true;
+        }
+        if self.correlations.is_empty() || !self.admits(&event.stream) {
+            return false;
+        }
+        let correlation = metadata::correlation_id(&event.metadata)
+            .or_else(|| metadata::correlation_number(&event.metadata));
+        correlation.is_some_and(|correlation| self.correlations.contains(&correlation))
+    }
+
+    /// False for the system streams of which no event is selected.
+    fn admits(&self, stream: &str) -> bool {
+        let described = stream.strip_prefix("$$").unwrap_or(stream);
         // Each cluster has its own copy of these streams, and clients cannot write them.
         let is_of_cluster = [
             annals_core::cluster_version::STREAM,
             annals_core::projection::REGISTRY,
         ]
         .contains(&described);
-        if is_of_cluster || (described.starts_with('$') && !self.system) {
-            return false;
-        }
-        if let Some(only) = &self.stream {
-            return described == only || stream == only;
-        }
-        self.prefixes.is_empty()
-            || self
-                .prefixes
-                .iter()
-                .any(|prefix| described.starts_with(prefix.as_str()))
+        !is_of_cluster && (self.system || !described.starts_with('$'))
     }
 
-    /// The filter for the server, so that it sends less; `None` if no stream is named.
+    /// The filter for the server, so that it sends less; `None` if any stream can have selected events.
     fn filter(&self) -> Option<Filter> {
         let mut wanted: Vec<&str> = self
-            .stream
+            .streams
             .iter()
             .chain(&self.prefixes)
             .map(String::as_str)
             .collect();
-        if wanted.is_empty() {
+        if wanted.is_empty() || !self.correlations.is_empty() {
             return None;
         }
         wanted.push(snapshot::PREFIX);
@@ -120,7 +141,7 @@ impl Reader {
                 Ok(Some(event)) => {
                     self.after = Some(event.position);
                     self.failures = 0;
-                    if self.selection.includes(&event.stream) {
+                    if self.selection.includes_event(&event) {
                         return Ok(Some(event));
                     }
                     continue;
@@ -167,6 +188,70 @@ impl Reader {
                 None => return Ok(None),
             }
         }
+    }
+}
+
+/// True for the streams that record erasures and legal holds, and for their metadata. They refer to
+/// the positions and the nodes of their own cluster, and no import may write them.
+pub fn records_erasures(stream: &str) -> bool {
+    let described = stream.strip_prefix("$$").unwrap_or(stream);
+    matches!(
+        kind_of(described),
+        Some(StreamKind::Redactions | StreamKind::Erasure | StreamKind::Holds)
+    )
+}
+
+/// Returns the names of the legal holds that are in force after an event, if it is one of `$holds`.
+pub fn holds_after(stream: &str, data: &[u8]) -> Option<Vec<String>> {
+    if stream != names::HOLDS {
+        return None;
+    }
+    let holds = Holds::parse(data).holds;
+    Some(holds.into_iter().map(|hold| hold.name).collect())
+}
+
+/// Returns the names of the legal holds that are in force on a server.
+///
+/// # Errors
+/// The server cannot be reached, or the caller is not an administrator.
+pub async fn holds_in_force(client: &Client) -> Result<Vec<String>, Error> {
+    let latest = latest_event(client, names::HOLDS).await?;
+    let holds = latest.and_then(|event| holds_after(&event.stream, &event.data));
+    Ok(holds.unwrap_or_default())
+}
+
+/// Returns the position of a server's latest redaction, if it has one.
+///
+/// # Errors
+/// The server cannot be reached, or the caller may not read `$redactions`.
+pub async fn last_redaction(client: &Client) -> Result<Option<u64>, Error> {
+    let latest = latest_event(client, names::REDACTIONS).await?;
+    Ok(latest.map(|event| event.position))
+}
+
+async fn latest_event(client: &Client, stream: &str) -> Result<Option<Recorded>, Error> {
+    let options = ReadOptions {
+        source: Source::Stream {
+            name: stream.to_owned(),
+            from: Cursor::End,
+            resolve_links: false,
+        },
+        direction: Direction::Backwards,
+        count: 1,
+    };
+    let read = async {
+        let mut reading = client.read(options).await?;
+        while let Some(item) = reading.next().await? {
+            if let Item::Event(resolved) = item {
+                return Ok(resolved.event);
+            }
+        }
+        Ok(None)
+    };
+    match read.await {
+        Ok(event) => Ok(event),
+        Err(annals_client::Error::StreamNotFound(_)) => Ok(None),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -220,7 +305,7 @@ mod tests {
             assert_eq!(some.includes(stream), wanted, "{stream}");
         }
         let one = EventSelection {
-            stream: Some("a".into()),
+            streams: vec!["a".into()],
             ..EventSelection::default()
         };
         assert!(one.includes("a") && one.includes("$$a") && !one.includes("ab"));

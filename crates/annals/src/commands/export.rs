@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 
-use annals_backup::history::{EventSelection, Reader};
+use annals_backup::history::{self, EventSelection, Reader};
 use annals_backup::line::{self, PortableEvent, Rolling};
 use annals_client::printable;
 use annals_client::{Client, Place};
@@ -28,12 +28,16 @@ dataBase64 and metadataBase64. System streams, whose names start with $, are omi
 --system is given. Stream metadata is exported with its stream. The event count, last position
 and hash go to standard error.
 
+With --stream, --prefix or --correlation, only the events that match at least one of them are
+exported. Deleted, truncated and expired events are included until a scavenge removes them.
+
 To resume an interrupted export, pass the position of the last line to --after-position; --to
 then appends to the file. --since and --until reject a position inside an append.
 
 Examples:
   annals export --to events.ndjson
   annals export --prefix order- --after-position 120000 | gzip > orders.ndjson.gz
+  annals export --stream customer-42 --prefix order-42- --correlation checkout-1 --to person.ndjson
   annals export --since 2026-01-01T00:00:00Z --until 2026-02-01T00:00:00Z --to january.ndjson")]
 pub(crate) struct Arguments {
     #[command(flatten)]
@@ -43,13 +47,17 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
 
-    /// Export only this stream.
-    #[arg(long, value_name = "NAME", conflicts_with = "prefix")]
-    stream: Option<String>,
+    /// Export this stream. May be repeated.
+    #[arg(long, value_name = "NAME")]
+    stream: Vec<String>,
 
-    /// Export only streams whose names start with this prefix. May be repeated.
+    /// Export the streams whose names start with this prefix. May be repeated.
     #[arg(long, value_name = "PREFIX")]
     prefix: Vec<String>,
+
+    /// Export the events with this $correlationId, from any stream. May be repeated.
+    #[arg(long, value_name = "ID")]
+    correlation: Vec<String>,
 
     /// Include system streams, such as those that store accounts.
     #[arg(long)]
@@ -82,12 +90,20 @@ pub(crate) struct Exported {
     /// Position up to which scavenges may have removed events from the exported range, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     scavenged: Option<u64>,
+    /// Position up to which erasures may have removed events from the exported range, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    erased: Option<u64>,
+    /// Names of the legal holds in force, if there are any. An import does not place them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(default)]
+    holds: Vec<String>,
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let client = arguments.connection.client()?;
     let selection = EventSelection {
-        stream: arguments.stream,
+        streams: arguments.stream,
+        correlations: arguments.correlation,
         prefixes: arguments.prefix,
         system: arguments.system,
     };
@@ -130,6 +146,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let scavenged = located
         .and_then(|located| located.scavenged)
         .filter(|through| *through > after.unwrap_or(0));
+
+    // The same for erasures and legal holds. A caller that may not read them gets no warning.
+    let last_redaction = history::last_redaction(&client).await.unwrap_or_default();
+    let erased = last_redaction.filter(|through| *through > after.unwrap_or(0));
+    let holds = history::holds_in_force(&client).await.unwrap_or_default();
 
     // Write the events. A read error is returned only after the summary has been printed.
     let mut reader = Reader::new(client.clone(), selection, after);
@@ -178,6 +199,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 position: last,
                 hash: hash.to_string(),
                 scavenged,
+                erased,
+                holds,
             };
             eprintln!(
                 "{}",
@@ -188,10 +211,27 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             if let Some(through) = scavenged {
                 warn_scavenged(through);
             }
+            if let Some(through) = erased {
+                eprintln!(
+                    "warning: the history may be incomplete: an erasure has removed events before position {through}"
+                );
+            }
+            warn_about_holds(&holds);
             eprintln!("exported {events} events, to position {last}, hash {hash}");
         }
     }
     Ok(result?)
+}
+
+/// Warns that the legal holds with these names do not follow their events into another cluster.
+pub(super) fn warn_about_holds(holds: &[String]) {
+    if let Some(example) = holds.first() {
+        eprintln!(
+            "warning: the source has {} legal holds, such as {example:?}. An import does not place them: use `annals \
+             hold place` in the target before a scavenge runs there",
+            holds.len()
+        );
+    }
 }
 
 /// Returns the position of a bound of the export.

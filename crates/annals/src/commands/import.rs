@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use annals_backup::admission::Renames;
 use annals_backup::gaps::GapFinder;
-use annals_backup::history::{EventSelection, Reader};
+use annals_backup::history::{self, EventSelection, Reader};
 use annals_backup::import::{Import, Incoming, Placing, Report};
 use annals_backup::line::{self, LINE_BYTES_MAX, PortableEvent};
 use annals_backup::{Error, Moved, Timestamp, rfc3339};
@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use crate::Connection;
+use crate::commands::export::warn_about_holds;
 use crate::commands::last_position;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format};
@@ -57,7 +58,8 @@ events have been written. The error names its line. Use --rename to rename a str
 --skip-rejected to write such lines to a file unchanged and continue.
 
 System streams, whose names start with $, are omitted unless --system is given. Stream metadata
-is imported with its stream, and $tb is adjusted if the stream's revisions change.
+is imported with its stream, and $tb is adjusted if the stream's revisions change. Erasures and
+legal holds are never imported.
 
 Examples:
   annals import --file events.ndjson
@@ -210,10 +212,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Some(path) => Some(Arc::new(Mutex::new(Skipped::open(path, resumed)?))),
         None => None,
     };
+    let holds = SourceHolds::default();
     let validator = EventValidator {
         renames: Renames::parse(&arguments.rename)?,
         skipped: skipped.clone(),
         skips_silently: false,
+        holds: Arc::clone(&holds),
     };
     let SourceEvents { incoming, end } = read_source(&arguments, state.after, validator).await?;
     let mut import = Import::new(&target, placing, state.moved.clone(), gaps);
@@ -274,6 +278,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             import.incomplete_streams().len()
         );
     }
+    warn_about_holds(&lock(&holds));
 
     let report = result?;
     let skipped = skipped.map_or(0, |skipped| skipped.events);
@@ -308,9 +313,9 @@ async fn read_source(
     validator: EventValidator,
 ) -> Result<SourceEvents, Failure> {
     let selection = EventSelection {
-        stream: None,
         prefixes: arguments.prefix.clone(),
         system: arguments.system,
+        ..EventSelection::default()
     };
     let (sender, incoming) = mpsc::channel(BUFFER_EVENTS);
     let mut end = None;
@@ -318,6 +323,9 @@ async fn read_source(
         (Some(url), _) => {
             let client = Client::from_connection_string(url).map_err(Failure::usage)?;
             end = last_position(&client).await;
+            // Only an administrator may read the holds.
+            let holds = history::holds_in_force(&client).await.unwrap_or_default();
+            *lock(&validator.holds) = holds;
             let after = Some(after).filter(|after| *after > 0);
             tokio::spawn(send_history(
                 Reader::new(client, selection, after),
@@ -355,6 +363,7 @@ async fn preview(
         renames: Renames::parse(&arguments.rename)?,
         skipped: None,
         skips_silently,
+        holds: SourceHolds::default(),
     };
     let SourceEvents { mut incoming, end } = read_source(arguments, after, validator).await?;
     let unit = if arguments.from.is_some() {
@@ -477,6 +486,9 @@ fn count_lines(path: &Path) -> Option<u64> {
     Some(lines)
 }
 
+/// The names of the legal holds that are in force in the source, as far as it has been read.
+type SourceHolds = Arc<Mutex<Vec<String>>>;
+
 /// Renames and validates each event before it is sent.
 struct EventValidator {
     renames: Renames,
@@ -484,6 +496,7 @@ struct EventValidator {
     skipped: Option<Arc<Mutex<Skipped>>>,
     /// True during the preview of an import that will skip and report invalid events.
     skips_silently: bool,
+    holds: SourceHolds,
 }
 
 impl EventValidator {
@@ -495,6 +508,12 @@ impl EventValidator {
         place: &str,
         line: impl FnOnce() -> Result<Vec<u8>, Error>,
     ) -> Result<Option<PortableEvent>, Error> {
+        if event
+            .as_ref()
+            .is_ok_and(|event| history::records_erasures(&event.stream))
+        {
+            return Ok(None);
+        }
         let error = match event.and_then(|event| self.renames.admit(&event)) {
             Ok(event) => return Ok(Some(event)),
             Err(_) if self.skips_silently => return Ok(None),
@@ -557,8 +576,8 @@ impl Skipped {
 }
 
 /// Ignores poisoning, because a panic aborts the process anyway.
-fn lock(skipped: &Mutex<Skipped>) -> MutexGuard<'_, Skipped> {
-    skipped.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn send_history(
@@ -610,6 +629,11 @@ fn send_lines(
                 let text = std::str::from_utf8(&line)
                     .map_err(|_| Error::Invalid("it is not UTF-8".into()));
                 let event = text.and_then(line::decode);
+                if let Ok(event) = &event
+                    && let Some(holds) = history::holds_after(&event.stream, &event.data)
+                {
+                    *lock(&validator.holds) = holds;
+                }
                 if event
                     .as_ref()
                     .is_ok_and(|event| !selection.includes(&event.stream))
