@@ -25,6 +25,9 @@ pub enum Error {
         "{0}. The cluster would have no record that its history is incomplete; use --allow-incomplete to import anyway"
     )]
     Incomplete(String),
+    /// A restore cannot apply the erasures of a backup. The string has the reason and the remedy.
+    #[error("cannot apply the erasures: {0}")]
+    Erasures(String),
     /// The requested backup or position does not exist.
     #[error("{0}")]
     NotFound(String),

@@ -11,13 +11,15 @@
 //! a backup to its log: no event is missing, changed or reordered.
 //!
 //! Reading order: [`manifest`], [`segment`], [`place`]; then the operations [`create`], [`verify`]
-//! and [`restore`]. Export and import of single events are in [`history`], [`line`], [`admission`],
+//! and [`restore`], which applies later [`erasures`].
+//! Export and import of single events are in [`history`], [`line`], [`admission`],
 //! [`gaps`] and [`import`].
 #![forbid(unsafe_code)]
 
 pub mod admission;
 mod boundary;
 pub mod create;
+pub mod erasures;
 mod error;
 pub mod gaps;
 pub mod history;

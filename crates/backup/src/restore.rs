@@ -11,6 +11,8 @@
 //! earlier full backup, if it is of the same cluster and its chain hash matches the restored
 //! records.
 //!
+//! Erased content is not restored, even if the files have it ([`crate::erasures`]).
+//!
 //! The chain hash is computed twice from the same bytes: here, to compare it with the manifests,
 //! and by the new state. The file in which the restore ends is read to its end, so that a hash in
 //! the middle of it is verified too.
@@ -18,12 +20,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use annals_core::projection::Id;
 use annals_core::{Position, Timestamp};
 use annals_raft::restore::{Restoration, Restored};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use crate::boundary;
+use crate::erasures::{Applied, LaterErasures, Plan};
 use crate::error::Error;
 use crate::manifest::{Manifest, Segment};
 use crate::place::Place;
@@ -46,7 +50,7 @@ pub enum Until {
 }
 
 impl Until {
-    fn includes(self, reached: Reached) -> bool {
+    pub(crate) fn includes(self, reached: Reached) -> bool {
         match self {
             Until::End => true,
             Until::Position(last) => reached.position <= last,
@@ -72,6 +76,8 @@ pub struct RestoreReport {
     pub recomputed: Vec<Recomputed>,
     /// The number of restored events that a scavenge had removed before they were backed up.
     pub reclaimed: u64,
+    /// The erasures and legal holds that were applied.
+    pub erasures: Applied,
 }
 
 /// A projection that has to fold events a second time, because no backup has its states as of the
@@ -82,6 +88,8 @@ pub struct Recomputed {
     pub name: String,
     /// It has saved states up to this position, and folds the events after it.
     pub after: Position,
+    /// True if a backup has its states, but they may have erased content.
+    pub is_for_erasure: bool,
 }
 
 /// Restores a chain of backups into an empty directory, for a node at this `host:port`. `on_progress` is
@@ -96,6 +104,7 @@ pub async fn restore(
     data: &Path,
     address: &str,
     until: Until,
+    later: &LaterErasures,
     mut on_progress: impl FnMut(u64),
 ) -> Result<RestoreReport, Error> {
     // Validate the requested end before anything is written.
@@ -105,6 +114,7 @@ pub async fn restore(
     {
         return Err(Error::Invalid(cut.to_string()));
     }
+    let plan = Plan::prepare(place, lineage, until, later).await?;
     let id = lineage
         .last()
         .map(|manifest| manifest.id.clone())
@@ -129,7 +139,7 @@ pub async fn restore(
     let (files, waiting) = mpsc::channel::<(Segment, Bytes)>(1);
     let (positions, mut progress) = mpsc::channel(16);
     let working = tokio::task::spawn_blocking(move || {
-        ingest_files(restoration, waiting, until, &backup_ends, &positions)
+        ingest_files(restoration, plan, waiting, until, &backup_ends, &positions)
     });
     let sending = async {
         for manifest in lineage {
@@ -152,6 +162,7 @@ pub async fn restore(
     let (sent, (), worked) = tokio::join!(sending, reporting, working);
     let Taken {
         restoration,
+        plan,
         reached,
         is_clock_held,
         reclaimed,
@@ -187,9 +198,9 @@ pub async fn restore(
             manifest.ended_ticks(),
         )
     });
-    let restoration = match newest {
-        Some(manifest) => restore_states(place, manifest, restoration).await?,
-        None => restoration,
+    let (restoration, discarded) = match newest {
+        Some(manifest) => restore_states(place, manifest, restoration, &plan).await?,
+        None => (restoration, Vec::new()),
     };
     let mut recomputed = Vec::new();
     for projection in restoration.projections().iter() {
@@ -197,10 +208,21 @@ pub async fn restore(
             recomputed.push(Recomputed {
                 name: projection.name.to_string(),
                 after: projection.live.checkpoint.position,
+                is_for_erasure: discarded.contains(&projection.id),
             });
         }
     }
-    let restored = restoration.finish(address).await?;
+
+    // Record the erasures in the new log, and complete the directory.
+    let address = address.to_owned();
+    let recording = tokio::task::spawn_blocking(move || {
+        let mut state = restoration.into_state(&address)?;
+        let erasures = plan.record(&mut state)?;
+        Ok::<_, Error>((state, erasures))
+    });
+    let (state, erasures) = recording.await.map_err(|_| Error::Cancelled)??;
+    let restored = state.finish().await?;
+
     let backups = lineage.iter().map(|manifest| manifest.id.clone()).collect();
     let may_exceed_time = is_clock_held && matches!(until, Until::Time(_));
     Ok(RestoreReport {
@@ -210,31 +232,40 @@ pub async fn restore(
         may_exceed_time,
         recomputed,
         reclaimed,
+        erasures,
     })
 }
 
-/// Restores the states of a backup that does not reach beyond the restored records.
+/// Restores the states of a backup that does not reach beyond the restored records. Also returns the
+/// projections whose states were left out, because they may have erased content.
 async fn restore_states(
     place: &Place,
     manifest: &Manifest,
     mut restoration: Restoration,
-) -> Result<Restoration, Error> {
+    plan: &Plan,
+) -> Result<(Restoration, Vec<Id>), Error> {
     assert!(
         manifest.through <= restoration.position().get(),
         "the states of backup {} are too new",
         manifest.id
     );
+    let saved_at = Position::new(manifest.through);
+    let mut discarded = Vec::new();
     for index in 0..manifest.states.len() {
         let saved = states::read(place, manifest, index).await?;
         if let Some(registry) = &saved.registry {
-            restoration.restore_registry(registry, Position::new(manifest.through));
+            discarded = plan.tainted_projections(registry, saved_at);
+            restoration.restore_registry(registry, saved_at, &discarded);
         }
+        let discarded = discarded.clone();
         let ingested = tokio::task::spawn_blocking(move || {
-            restoration.restore_views(saved.views).map(|()| restoration)
+            restoration
+                .restore_views(saved.views, &discarded)
+                .map(|()| restoration)
         });
         restoration = ingested.await.map_err(|_| Error::Cancelled)??;
     }
-    Ok(restoration)
+    Ok((restoration, discarded))
 }
 
 /// Rejects what can be rejected before anything is written.
@@ -254,11 +285,13 @@ fn check(lineage: &[Manifest], until: Until) -> Result<(), Error> {
 /// The records that a restore has ingested.
 struct Taken {
     restoration: Restoration,
+    /// The erasures, with the events that they have met among the records.
+    plan: Plan,
     /// Their end.
     reached: Reached,
     /// True if the last one is an event of the server that has the time of the event before it.
     is_clock_held: bool,
-    /// The number of stubs among them.
+    /// The number of stubs among them that no erasure explains.
     reclaimed: u64,
     /// The chain hashes at those of their positions at which a backup with states ends.
     hashes: BTreeMap<u64, String>,
@@ -267,6 +300,7 @@ struct Taken {
 /// Ingests the files in order, up to the requested end.
 fn ingest_files(
     mut restoration: Restoration,
+    mut plan: Plan,
     mut files: mpsc::Receiver<(Segment, Bytes)>,
     until: Until,
     backup_ends: &BTreeSet<u64>,
@@ -285,7 +319,14 @@ fn ingest_files(
                 return Ok(());
             }
             is_clock_held = record.marks().is_clock_held && record.stream().starts_with('$');
-            reclaimed += u64::from(record.is_reclaimed());
+
+            // Erased content is replaced here, so that it never reaches a file of the new node.
+            let record = if plan.erases(&record) {
+                record.to_stub()
+            } else {
+                reclaimed += u64::from(record.is_reclaimed());
+                record
+            };
             taken = reached;
             if backup_ends.contains(&reached.position.get()) {
                 hashes.insert(reached.position.get(), reached.hash.to_string());
@@ -309,6 +350,7 @@ fn ingest_files(
     }
     Ok(Taken {
         restoration,
+        plan,
         reached: taken,
         is_clock_held,
         reclaimed,

@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use annals_core::projection::{Registry, RegistryReplay};
+use annals_core::projection::{Id, Registry, RegistryReplay};
 use annals_core::{Position, Revision, Scavenge, StreamName};
 use bytes::Bytes;
 
@@ -382,19 +382,25 @@ impl CatchUp {
 
     /// Makes the projections of a restored log continue from a backup, whose registry is as of the
     /// position `saved_at`. Call it after the last record, and before [`CatchUp::restore_views`].
+    /// The `discarded` projections start without views instead.
     ///
     /// # Panics
     /// If `saved_at` is after the last record.
-    pub fn restore_registry(&mut self, saved: &Registry, saved_at: Position) {
-        self.restored = Some(self.replay.registry_from(saved, saved_at));
+    pub fn restore_registry(&mut self, saved: &Registry, saved_at: Position, discarded: &[Id]) {
+        let resumed = self.replay.registry_from(saved, saved_at);
+        self.restored = Some(self.replay.discard_views(&resumed, discarded));
     }
 
     /// Adds views that were saved with that registry. Those of generations that the restored log
-    /// does not have are left out.
+    /// does not have are left out, and so are those of the same `discarded` projections.
     ///
     /// # Errors
     /// After any error, the catch-up must be dropped.
-    pub fn restore_views(&mut self, mut saved: Vec<(Bytes, Bytes)>) -> Result<(), CatchUpError> {
+    pub fn restore_views(
+        &mut self,
+        mut saved: Vec<(Bytes, Bytes)>,
+        discarded: &[Id],
+    ) -> Result<(), CatchUpError> {
         for (key, value) in &saved {
             views::verify_stored(key, value).map_err(CatchUpError::View)?;
         }
@@ -405,9 +411,10 @@ impl CatchUp {
             else {
                 return false;
             };
-            registry
-                .get(id)
-                .is_some_and(|projection| projection.generation(number).is_some())
+            !discarded.contains(&id)
+                && registry
+                    .get(id)
+                    .is_some_and(|projection| projection.generation(number).is_some())
         });
         let mut effects = Effects::new(&self.state);
         effects.put_stored_views(&saved)?;

@@ -283,21 +283,7 @@ impl<'s> Effects<'s> {
             return;
         }
         let position = record.position();
-
-        // A stub must depend only on its record, because a node that catches up makes it at another
-        // point in the log than the others. Write marks and snapshots both start with cluster version 2.
-        let may_be_snapshot = record.marks().write != WriteMark::Unknown;
-        let through = if may_be_snapshot {
-            record.snapshot_through()
-        } else {
-            None
-        };
-        let stub = record.stub(
-            correlation_of(record)
-                .as_deref()
-                .filter(|id| is_valid_index_name(id)),
-            through,
-        );
+        let stub = stub_of(record);
         self.batch.put_cf(
             &self.columns.records,
             keys::number(position.get()),
@@ -616,6 +602,24 @@ impl Lists {
             watches.wake(&key);
         }
     }
+}
+
+/// Returns the stub that remains of a record.
+pub(crate) fn stub_of(record: &Record) -> Record {
+    // A stub must depend only on its record, because a node that catches up makes it at another
+    // point in the log than the others. Write marks and snapshots both start with cluster version 2.
+    let may_be_snapshot = record.marks().write != WriteMark::Unknown;
+    let through = if may_be_snapshot {
+        record.snapshot_through()
+    } else {
+        None
+    };
+    record.stub(
+        correlation_of(record)
+            .as_deref()
+            .filter(|id| is_valid_index_name(id)),
+        through,
+    )
 }
 
 fn take_list(totals: &mut Totals) -> ListId {

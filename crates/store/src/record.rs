@@ -293,6 +293,12 @@ impl Record {
         Record(out.freeze())
     }
 
+    /// Returns the stub that a scavenge or a redaction leaves of it.
+    #[must_use]
+    pub fn to_stub(&self) -> Record {
+        crate::effects::stub_of(self)
+    }
+
     /// True if this is the stub of an event that was reclaimed. Readers skip it.
     pub fn is_reclaimed(&self) -> bool {
         is_stub(&self.0)

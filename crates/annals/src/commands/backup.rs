@@ -1,8 +1,12 @@
 //! `annals backup`: creates, lists, verifies and restores backups.
 
+mod erasures;
+mod search;
+
 use std::path::PathBuf;
 
 use annals_backup::create::{self, BackupOptions};
+use annals_backup::erasures::LaterErasures;
 use annals_backup::place::BackupState;
 use annals_backup::restore::{self, Recomputed, RestoreReport, Until};
 use annals_backup::{Error, Kind, Manifest, Place, Position, rfc3339, verify};
@@ -10,6 +14,8 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use uuid::Uuid;
 
+use self::erasures::{AppliedErasures, ErasureFlags};
+use self::search::BackupSearch;
 use crate::Connection;
 use crate::commands::At;
 use crate::failure::{Code, Failure};
@@ -66,8 +72,13 @@ Checks the hash of every file, the checksums of every event, and that no positio
 Also recomputes the cluster's chain hash, starting from the first event of the full backup,
 and compares it at the end of every file. Exits with code 4 if verification fails.
 
+With --search, also decodes every file and lists those that contain the text, for example to
+confirm an erasure. It searches all backups in the location, including incomplete ones, unless
+--backup names one. The exit code is 4 if a file has the text, and 1 if one cannot be decoded.
+
 Examples:
   annals backup verify --from /var/backups/annals
+  annals backup verify --from /var/backups/annals --search ada@example.com
   annals backup verify --from s3://backups/annals --backup 20260101T030000Z-full-a1b2c3")]
     Verify {
         /// Directory or s3://BUCKET/PREFIX that contains the backup.
@@ -76,6 +87,9 @@ Examples:
         /// Id of the backup. Default: the latest complete backup.
         #[arg(long, value_name = "ID")]
         backup: Option<String>,
+        /// Also search the decoded content of every file for this text.
+        #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        search: Option<String>,
     },
     /// Restore a backup into the data directory of a new cluster.
     #[command(after_help = "\
@@ -84,8 +98,14 @@ and add other nodes as usual. The new cluster has its own identity, so its nodes
 the old cluster never accept each other as peers. For point-in-time recovery, use --to-time
 or --to-position.
 
+A backup keeps events that were erased after it was taken. The restore applies all erasures and
+legal holds that the backup itself records, also those after --to-time or --to-position. If a
+newer backup in the location has more, pass --erasures-from or --ignore-later-erasures.
+
 Examples:
   annals backup restore --from /var/backups/annals --data /var/lib/annals
+  annals backup restore --from /var/backups/annals --data /var/lib/annals \\
+      --backup 20260101T030000Z-full-a1b2c3 --erasures-from 20260108T030000Z-full-d4e5f6
   annals backup restore --from s3://backups/annals --data /var/lib/annals \\
       --to-time 2026-01-01T12:00:00Z --node-address annals-0.example:2113")]
     Restore {
@@ -107,6 +127,8 @@ Examples:
         /// Address at which clients and peers will reach the node.
         #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:2113")]
         node_address: String,
+        #[command(flatten)]
+        erasures: ErasureFlags,
     },
 }
 
@@ -204,8 +226,11 @@ pub(crate) struct Verified {
     files: u64,
     /// Size of these files in bytes.
     file_bytes: u64,
-    /// Number of events that a scavenge had removed. Only their positions remain.
+    /// Number of events that a scavenge or an erasure had removed. Only their positions remain.
     reclaimed: u64,
+    /// Result of --search.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    search: Option<BackupSearch>,
 }
 
 /// A data directory that was created from a backup.
@@ -232,6 +257,8 @@ pub(crate) struct Restored {
     recomputed: Vec<String>,
     /// Number of events that were scavenged before the backup. Only their positions remain.
     reclaimed: u64,
+    /// Later erasures and legal holds that were applied. Their events follow `position`.
+    applied: AppliedErasures,
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
@@ -258,8 +285,18 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             create(&arguments.connection, &Place::open(&to)?, options, format).await
         }
         Command::Ls { from } => list(&Place::open(&from)?, format).await,
-        Command::Verify { from, backup } => {
-            verify_backup(&Place::open(&from)?, backup.as_deref(), format).await
+        Command::Verify {
+            from,
+            backup,
+            search,
+        } => {
+            verify_backup(
+                &Place::open(&from)?,
+                backup.as_deref(),
+                search.as_deref(),
+                format,
+            )
+            .await
         }
         Command::Restore {
             from,
@@ -268,11 +305,16 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             to_position,
             to_time,
             node_address,
+            erasures,
         } => {
             let until = restore_limit(to_position, to_time.as_deref())?;
             check_node_address(&node_address)?;
             let place = Place::open(&from)?;
-            restore_backup(&place, backup.as_deref(), data, node_address, until, format).await
+
+            // An incremental backup needs all its ancestors, back to the full backup.
+            let lineage = place.lineage(backup.as_deref()).await?;
+            let later = erasures.choose(&place, &lineage).await?;
+            restore_backup(&place, &lineage, data, node_address, until, &later, format).await
         }
     }
 }
@@ -307,14 +349,13 @@ fn check_node_address(address: &str) -> Result<(), Failure> {
 /// Restores a backup into `data` and prints the result.
 async fn restore_backup(
     place: &Place,
-    backup: Option<&str>,
+    lineage: &[Manifest],
     data: PathBuf,
     node_address: String,
     until: Until,
+    later: &LaterErasures,
     format: Format,
 ) -> Result<(), Failure> {
-    // An incremental backup needs all its ancestors, back to the full backup.
-    let lineage = place.lineage(backup).await?;
     let end = lineage.last().map_or(0, |manifest| manifest.through);
 
     let mut progress = Progress::new();
@@ -323,9 +364,18 @@ async fn restore_backup(
             progress_text("restored", position, end, seconds)
         })
     };
-    let report =
-        restore::restore(place, &lineage, &data, &node_address, until, on_progress).await?;
+    let report = restore::restore(
+        place,
+        lineage,
+        &data,
+        &node_address,
+        until,
+        later,
+        on_progress,
+    )
+    .await?;
     warn_about_differences(&report, end);
+    erasures::warn_about_copies(&report.erasures);
 
     // Print the identity of the new cluster and how to start it.
     let cluster = report.restored.cluster;
@@ -354,6 +404,7 @@ async fn restore_backup(
             backups: report.backups,
             recomputed,
             reclaimed: report.reclaimed,
+            applied: report.erasures.into(),
         })?;
         return Ok(());
     }
@@ -364,6 +415,7 @@ async fn restore_backup(
         "events   {position}, the last written at {last_created}"
     ))?;
     output::line(&format!("hash     {hash}, matches the backup"))?;
+    erasures::print(&report.erasures, later)?;
     output::line(&format!(
         "start    annals serve --data {} --node-address {node_address}",
         data.display()
@@ -387,12 +439,24 @@ fn warn_about_differences(report: &RestoreReport, end: u64) {
             report.reclaimed, report.reached.position
         );
     }
-    for Recomputed { name, after } in &report.recomputed {
+    for Recomputed {
+        name,
+        after,
+        is_for_erasure,
+    } in &report.recomputed
+    {
+        let cause = if *is_for_erasure {
+            "those in the backup may contain erased data".to_owned()
+        } else {
+            format!(
+                "no backup has them as of position {}",
+                report.reached.position
+            )
+        };
         eprintln!(
             "warning: the states of the projection {name} are recomputed from the events after position {after}, because \
-             no backup has them as of position {}. If any of those events are deleted, truncated or expired, the \
-             states will not reflect them: `annals projection show {name}` reports that once the node is running",
-            report.reached.position
+             {cause}. If any of those events are deleted, truncated or expired, the \
+             states will not reflect them: `annals projection show {name}` reports that once the node is running"
         );
     }
 }
@@ -418,6 +482,12 @@ async fn create(
     if let Err(error) = create::report(&client, place, &manifest).await {
         eprintln!(
             "warning: the backup is complete, but the cluster could not be notified: {error}"
+        );
+    }
+    if manifest.may_precede_own_erasure() {
+        eprintln!(
+            "note: this backup records an erasure, but it continues files that were written earlier and may still \
+             contain the erased data. To remove the data, take a new full backup and delete the older ones"
         );
     }
     match format {
@@ -534,7 +604,12 @@ impl From<&Manifest> for BackupSummary {
     }
 }
 
-async fn verify_backup(place: &Place, backup: Option<&str>, format: Format) -> Result<(), Failure> {
+async fn verify_backup(
+    place: &Place,
+    backup: Option<&str>,
+    text: Option<&str>,
+    format: Format,
+) -> Result<(), Failure> {
     let lineage = place.lineage(backup).await?;
     let mut progress = Progress::new();
     let end = lineage.last().map_or(0, |manifest| manifest.through);
@@ -544,15 +619,26 @@ async fn verify_backup(place: &Place, backup: Option<&str>, format: Format) -> R
         })
     };
     let verified = verify::verify(place, &lineage, on_progress).await?;
+
+    let mut search = None;
+    if let Some(text) = text {
+        let ids = backup.map(|_| verified.backups.clone());
+        let findings = annals_backup::search::search(place, ids, text.as_bytes()).await?;
+        search = Some(BackupSearch::from(findings));
+    }
+    let verdict = search.as_ref().map_or(Ok(()), BackupSearch::verdict);
+
     if format == Format::Json {
-        return Ok(output::json(&Verified {
+        output::json(&Verified {
             backups: verified.backups,
             position: verified.reached.position.get(),
             hash: verified.reached.hash.to_string(),
             files: verified.files,
             file_bytes: verified.file_bytes,
             reclaimed: verified.reclaimed,
-        })?);
+            search,
+        })?;
+        return verdict;
     }
     output::line(&format!("backups  {}", verified.backups.join(", ")))?;
     output::line(&format!(
@@ -564,6 +650,10 @@ async fn verify_backup(place: &Place, backup: Option<&str>, format: Format) -> R
         verified.files, verified.file_bytes
     ))?;
     output::line(&format!("hash     {}", verified.reached.hash))?;
+    if let Some(search) = &search {
+        search.print()?;
+    }
+    verdict?;
     Ok(output::line("no problems found")?)
 }
 
@@ -582,6 +672,7 @@ impl From<Error> for Failure {
             Error::Damaged { .. }
             | Error::Record { .. }
             | Error::Diverged { .. }
+            | Error::Erasures(_)
             | Error::Incomplete(_) => Code::Conflict,
             Error::Cluster(error) => Code::of(error),
             Error::Place { .. } | Error::Restore(_) | Error::Cancelled => Code::Failed,

@@ -13,7 +13,7 @@
 use bytes::Bytes;
 
 use super::change::DELETED;
-use super::{Generation, Projection, REGISTRY, Registry, RunStatus, cause_of};
+use super::{Generation, Id, Projection, REGISTRY, Registry, RunStatus, cause_of};
 use crate::decide::own_id;
 use crate::{EventId, Position};
 
@@ -101,6 +101,21 @@ impl RegistryReplay {
             .iter()
             .map(|replayed| self.resume(replayed, saved, saved_at));
         Registry::new(self.last_id, resumed)
+    }
+
+    /// Returns the registry of the restored log in which some projections start without views,
+    /// because their saved ones may have erased content. They do not emit again.
+    pub fn discard_views(&self, restored: &Registry, discarded: &[Id]) -> Registry {
+        let mut projections = Vec::with_capacity(restored.len());
+        for projection in restored.iter() {
+            let mut projection = Projection::clone(projection);
+            if discarded.contains(&projection.id) {
+                projection = without_views(projection);
+                projection.live.recomputed_through = Some(self.end);
+            }
+            projections.push(projection);
+        }
+        Registry::new(restored.last_id(), projections)
     }
 
     /// Returns a projection that continues from its saved views, as far as they are of use.

@@ -6,6 +6,9 @@
 //! later; and its own identity. Nothing is inherited from the original cluster, so its nodes and
 //! this one never mistake each other for peers.
 //!
+//! Before the directory is completed, the restore can apply commands of its own ([`RestoredState`]).
+//! Each is one more entry that the placeholder stands for.
+//!
 //! The directory contains the file `restoring` from the start until everything is durable. No node
 //! starts on it meanwhile, and another attempt starts from scratch.
 
@@ -14,9 +17,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use annals_core::Position;
-use annals_core::projection::Registry;
+use annals_core::projection::{Id, Registry};
+use annals_core::{Batch, Command, Outcome, Position, Timestamp};
 use annals_store::{CatchUp, CatchUpError, ChainHash, Mark, Options, Store};
 use bytes::Bytes;
 use openraft::storage::RaftLogStorage;
@@ -35,7 +39,7 @@ const MARKER: &str = "restoring";
 /// The only node of the new cluster.
 const NODE: u64 = 1;
 
-/// The placeholder entry that stands for the restored history.
+/// The entry that stands for the restored records, and that names the only member.
 const BEFORE: LogIdForm = LogIdForm {
     term: 1,
     node: NODE,
@@ -102,12 +106,26 @@ pub struct Restoration {
     _lock: File,
 }
 
+/// A state that has all restored records and views, and to which commands can be applied. If it is
+/// dropped, the directory stays marked as unfinished.
+#[derive(Debug)]
+pub struct RestoredState {
+    data: PathBuf,
+    store: Store,
+    identity: Identity,
+    membership: StoredMembership,
+    /// The last entry that the state has applied.
+    applied: LogId,
+    restored: Restored,
+    _lock: File,
+}
+
 /// The result of a completed restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
     /// The new cluster.
     pub cluster: Uuid,
-    /// The position of the latest restored event.
+    /// The position of the latest restored event. Those of [`RestoredState::apply`] follow it.
     pub position: Position,
     /// The chain hash at that position.
     pub chain_hash: ChainHash,
@@ -175,17 +193,23 @@ impl Restoration {
     }
 
     /// Makes projections resume from the registry of a backup that ends at `saved_at`. Call it
-    /// after the last record, which must not be before that position.
-    pub fn restore_registry(&mut self, saved: &Registry, saved_at: Position) {
-        self.catch_up.restore_registry(saved, saved_at);
+    /// after the last record, which must not be before that position. The `discarded` projections
+    /// start without views instead.
+    pub fn restore_registry(&mut self, saved: &Registry, saved_at: Position, discarded: &[Id]) {
+        self.catch_up.restore_registry(saved, saved_at, discarded);
     }
 
-    /// Ingests views that were saved with that registry, in their stored encoding. Blocks.
+    /// Ingests views that were saved with that registry, in their stored encoding, except those of
+    /// the same `discarded` projections. Blocks.
     ///
     /// # Errors
     /// [`RestoreError`]: this attempt has failed and cannot continue.
-    pub fn restore_views(&mut self, saved: Vec<(Bytes, Bytes)>) -> Result<(), RestoreError> {
-        Ok(self.catch_up.restore_views(saved)?)
+    pub fn restore_views(
+        &mut self,
+        saved: Vec<(Bytes, Bytes)>,
+        discarded: &[Id],
+    ) -> Result<(), RestoreError> {
+        Ok(self.catch_up.restore_views(saved, discarded)?)
     }
 
     /// The projections that the new cluster starts with.
@@ -193,44 +217,96 @@ impl Restoration {
         self.catch_up.restored_registry()
     }
 
-    /// Completes the directory for a node at this `host:port`, the only member of a new cluster.
-    /// Everything is durable on return.
+    /// Ends the ingestion, for a node at this `host:port`, the only member of a new cluster. Blocks.
     ///
     /// # Errors
-    /// [`RestoreError`].
-    pub async fn finish(self, address: &str) -> Result<Restored, RestoreError> {
+    /// [`RestoreError`]: this attempt has failed and cannot continue.
+    pub fn into_state(self, address: &str) -> Result<RestoredState, RestoreError> {
         let Restoration {
             data,
             store,
             catch_up,
             _lock,
         } = self;
-        let io = |source| RestoreError::Io {
-            path: data.clone(),
-            source,
-        };
         let identity = Identity {
             cluster: Uuid::new_v4(),
             node: NODE,
             incarnation: Uuid::new_v4(),
             lineage: Lineage::default(),
         };
+        let membership = membership(identity, address).map_err(|source| RestoreError::Io {
+            path: data.clone(),
+            source,
+        })?;
+        let restored = Restored {
+            cluster: identity.cluster,
+            position: catch_up.position(),
+            chain_hash: catch_up.chain(),
+        };
 
-        // Finish the state, with a mark at the placeholder entry.
-        let before = LogId::from(BEFORE);
-        let membership = membership(identity, address).map_err(io)?;
-        let opaque = codec::encode_mark(&before, &EncodedMembership::from(&membership));
-        let position = catch_up.position();
-        let chain_hash = catch_up.chain();
-        let finished = store.clone();
-        let closing = store;
+        let applied = LogId::from(BEFORE);
+        catch_up.finish_alone(mark_at(applied, &membership))?;
+        Ok(RestoredState {
+            data,
+            store,
+            identity,
+            membership,
+            applied,
+            restored,
+            _lock,
+        })
+    }
+}
+
+impl RestoredState {
+    /// The store, for reads.
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Applies a command at the current time, as the leader of the new cluster would. No admission
+    /// gate checks it. Blocks.
+    ///
+    /// # Errors
+    /// [`RestoreError`]: this attempt has failed and cannot continue.
+    pub fn apply(&mut self, command: Command) -> Result<Outcome, RestoreError> {
+        self.applied = LogId::from(LogIdForm {
+            index: self.applied.index() + 1,
+            ..BEFORE
+        });
+        let batch = Batch {
+            stamped: Timestamp::from(SystemTime::now()),
+            commands: vec![command],
+        };
+        let mark = mark_at(self.applied, &self.membership);
+        let mut outcomes = self.store.apply(mark, Some(batch))?;
+        Ok(outcomes.pop().expect("each command has an outcome"))
+    }
+
+    /// Completes the directory. Everything is durable on return.
+    ///
+    /// # Errors
+    /// [`RestoreError`].
+    pub async fn finish(self) -> Result<Restored, RestoreError> {
+        let RestoredState {
+            data,
+            store,
+            identity,
+            membership,
+            applied,
+            restored,
+            _lock,
+        } = self;
+        let io = |source| RestoreError::Io {
+            path: data.clone(),
+            source,
+        };
+
+        // Make the state durable.
         let durable = tokio::task::spawn_blocking(move || {
-            catch_up.finish_alone(Mark {
-                index: before.index(),
-                opaque,
-            })?;
-            let durable = finished.durable()?;
-            closing.close()?;
+            store.flush()?;
+            let durable = store.durable()?;
+            store.close()?;
             Ok::<_, RestoreError>(durable)
         });
         let durable = durable
@@ -238,10 +314,15 @@ impl Restoration {
             .map_err(|error| io(io::Error::other(error)))??;
         let durable =
             durable.ok_or_else(|| io(io::Error::other("the restored state is missing")))?;
+        assert_eq!(
+            durable.mark.index,
+            applied.index(),
+            "every command is durable"
+        );
 
-        // Create an empty log that continues after that entry, and a snapshot that includes it.
+        // Create an empty log that continues after the last entry, and a snapshot that includes it.
         let meta = SnapshotMeta {
-            last_log_id: Some(before),
+            last_log_id: Some(applied),
             last_membership: membership,
         };
         let snapshot = codec::encode_snapshot(&meta, durable.position.get(), &durable.residue);
@@ -252,7 +333,7 @@ impl Restoration {
             .await
             .map_err(io)?;
         log.save_snapshot(snapshot).await.map_err(io)?;
-        log.purge(before).await.map_err(io)?;
+        log.purge(applied).await.map_err(io)?;
         log.close().await;
 
         // Everything else is durable. Write the identity, and remove the marker last.
@@ -260,11 +341,15 @@ impl Restoration {
         fs::remove_file(data.join(MARKER))
             .and_then(|()| File::open(&data)?.sync_all())
             .map_err(io)?;
-        Ok(Restored {
-            cluster: identity.cluster,
-            position,
-            chain_hash,
-        })
+        Ok(restored)
+    }
+}
+
+/// Returns the mark of a state that has applied an entry.
+fn mark_at(entry: LogId, membership: &StoredMembership) -> Mark {
+    Mark {
+        index: entry.index(),
+        opaque: codec::encode_mark(&entry, &EncodedMembership::from(membership)),
     }
 }
 

@@ -1,0 +1,165 @@
+//! The flags and the output of `annals backup restore` that concern erasures and legal holds.
+
+use std::io;
+
+use annals_backup::erasures::{self, Applied, LaterErasures};
+use annals_backup::{Manifest, Place};
+use schemars::JsonSchema;
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::failure::Failure;
+use crate::output;
+
+/// Flags that choose the later erasures to apply.
+#[derive(clap::Args)]
+pub(crate) struct ErasureFlags {
+    /// Apply the erasures and legal holds that this newer backup records: its id, LOCATION/ID, or
+    /// a location for the latest backup in it.
+    #[arg(long, value_name = "NEWER_BACKUP")]
+    erasures_from: Option<String>,
+    /// Do not apply erasures and legal holds from after the last restored event, or from after the
+    /// backup of --erasures-from. The node will serve the erased data.
+    #[arg(long)]
+    ignore_later_erasures: bool,
+}
+
+/// Later erasures and legal holds that a restore has applied.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct AppliedErasures {
+    /// The erasures.
+    erasures: Vec<AppliedErasure>,
+    /// Ids of the erasures whose job had not finished. Derived copies remain until it has.
+    unfinished: Vec<Uuid>,
+    /// True if the erasures may not list derived copies that the old cluster had scavenged. Such
+    /// copies remain until the jobs have run again.
+    may_miss_scavenged_copies: bool,
+    /// Names of the legal holds that were lifted.
+    lifted_holds: Vec<String>,
+    /// Names of the legal holds that were placed.
+    placed_holds: Vec<String>,
+    /// Cluster version to which the log was raised; null if that was not necessary.
+    raised_cluster_version: Option<u16>,
+}
+
+/// An erasure that a restore has applied.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct AppliedErasure {
+    /// Id of the erasure, as in the old cluster.
+    id: Uuid,
+    /// Number of events that were redacted, including derived copies.
+    events: u64,
+    /// The stream that was deleted; null if none was.
+    deleted_stream: Option<String>,
+}
+
+impl ErasureFlags {
+    /// Returns the erasures that a restore of `lineage` applies.
+    ///
+    /// # Errors
+    /// The location has a backup with more, and the flags do not say what to do (exit code 2).
+    pub(super) async fn choose(
+        &self,
+        place: &Place,
+        lineage: &[Manifest],
+    ) -> Result<LaterErasures, Failure> {
+        let later = match &self.erasures_from {
+            Some(name) => LaterErasures::of_backup(place, name).await?,
+            None if self.ignore_later_erasures => LaterErasures::Ignored,
+            None => LaterErasures::OfSameBackup,
+        };
+        if self.ignore_later_erasures {
+            eprintln!(
+                "warning: later erasures and legal holds are not applied, so the node may serve erased data"
+            );
+            return Ok(later);
+        }
+
+        let source = match &later {
+            LaterErasures::OfNewerBackup { lineage, .. } => lineage,
+            LaterErasures::OfSameBackup | LaterErasures::Ignored => lineage,
+        };
+        let newest = source.last().expect("a lineage has a backup");
+        let unapplied = erasures::find_unapplied(place, newest).await?;
+        if let Some(id) = unapplied.same_cluster {
+            return Err(Failure::usage(format!(
+                "backup {id} records erasures or legal holds that came after backup {}: apply them with \
+                 --erasures-from {id}, or pass --ignore-later-erasures to restore the erased data",
+                newest.id
+            )));
+        }
+        if let Some(id) = unapplied.other_cluster {
+            eprintln!(
+                "warning: the later backup {id} of another cluster records erasures. If that cluster was restored or \
+                 recovered from this one, restore with --erasures-from {id}"
+            );
+        }
+        Ok(later)
+    }
+}
+
+impl From<Applied> for AppliedErasures {
+    fn from(applied: Applied) -> Self {
+        let erasures = applied.erasures.into_iter().map(|erasure| AppliedErasure {
+            id: erasure.id,
+            events: erasure.events,
+            deleted_stream: erasure.deleted_stream,
+        });
+        AppliedErasures {
+            erasures: erasures.collect(),
+            unfinished: applied.unfinished,
+            may_miss_scavenged_copies: applied.may_miss_scavenged_copies,
+            lifted_holds: applied.lifted_holds,
+            placed_holds: applied.placed_holds,
+            raised_cluster_version: applied.raised_version,
+        }
+    }
+}
+
+/// Prints what a restore has added to the log.
+pub(super) fn print(applied: &Applied, later: &LaterErasures) -> io::Result<()> {
+    if let Some(version) = applied.raised_version {
+        output::line(&format!(
+            "version  raised to cluster version {version}, which erasures and legal holds need"
+        ))?;
+    }
+    for name in &applied.lifted_holds {
+        output::line(&format!("hold     {name:?} lifted, as in the old cluster"))?;
+    }
+    for erasure in &applied.erasures {
+        let mut line = format!(
+            "erasure  {}: {} events redacted",
+            erasure.id, erasure.events
+        );
+        if let Some(stream) = &erasure.deleted_stream {
+            line.push_str(&format!(", stream {stream:?} deleted"));
+        }
+        output::line(&line)?;
+    }
+    if applied.erasures.is_empty() && matches!(later, LaterErasures::OfNewerBackup { .. }) {
+        output::line("erasure  none of the later ones affects the restored events")?;
+    }
+    for name in &applied.placed_holds {
+        output::line(&format!("hold     {name:?} placed, as in the old cluster"))?;
+    }
+    Ok(())
+}
+
+/// Warns of copies of erased content that the restored node has until a job removes them.
+pub(super) fn warn_about_copies(applied: &Applied) {
+    for id in &applied.unfinished {
+        eprintln!(
+            "warning: the job of erasure {id} had not finished. The node can serve copies of the erased data until it \
+             has: run `annals erasure status {id} --wait` before you admit clients"
+        );
+    }
+    if applied.may_miss_scavenged_copies {
+        eprintln!(
+            "warning: the old cluster ran a scavenge after the full backup, so its erasures may not list every copy \
+             that the backup has, such as old parked events. The node removes those when it starts: run `annals \
+             erasure status ID --wait` for each erasure before you admit clients"
+        );
+    }
+}

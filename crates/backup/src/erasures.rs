@@ -1,0 +1,145 @@
+//! Erasures in a restore.
+//!
+//! A backup never changes, so it keeps the content of events that are erased later. A restore reads
+//! the erasures from the most recent log that it is given (`ledger`), keeps their content out of the
+//! new directory (`plan`), and records them in the new log (`record`). The job of each erasure then
+//! runs in the restored cluster.
+//!
+//! # Invariants
+//! - An erased event is replaced with its stub before it is ingested, so no file ever has its content.
+//! - Saved states of a projection are left out if they may have erased content. The exception is a
+//!   restore that ends where they were saved and that knows nothing of later events: it continues the
+//!   old cluster exactly, including its unfinished jobs.
+//! - Erasures are taken only from a log with the same chain hash, so positions name the same events.
+//! - The records of the backup are not changed. What the restore records follows them.
+//!
+//! # Limitations
+//! Apart from snapshots and the events of an erased stream, a restore knows only the copies that the
+//! job has listed. The job cannot list a copy that a scavenge had made unrecognisable. If an older
+//! backup has such a copy, the job removes it when it runs in the restored cluster
+//! ([`Applied::may_miss_scavenged_copies`]).
+
+mod ledger;
+mod plan;
+mod record;
+
+use uuid::Uuid;
+
+pub(crate) use self::plan::Plan;
+use crate::error::Error;
+use crate::manifest::Manifest;
+use crate::place::Place;
+
+/// The source of the erasures and legal holds that came after the end of a restore.
+#[derive(Debug)]
+pub enum LaterErasures {
+    /// Those that the restored backup itself records after that position.
+    OfSameBackup,
+    /// Those of a newer backup of the same log. The restore fails unless it can remove every copy
+    /// that their jobs remove.
+    OfNewerBackup {
+        /// Its location.
+        place: Place,
+        /// The backup and its ancestors, the full one first.
+        lineage: Vec<Manifest>,
+    },
+    /// None. Events that were erased later have their content again, if the backup has it.
+    Ignored,
+}
+
+impl LaterErasures {
+    /// Finds a newer backup by its id in `place`, by `LOCATION/ID`, or as the latest one in a location.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`] if there is no such backup, or a location cannot be read.
+    pub async fn of_backup(place: &Place, name: &str) -> Result<LaterErasures, Error> {
+        let name = name.trim_end_matches('/');
+        let (place, id) = if place.complete().await?.iter().any(|own| own.id == name) {
+            (Place::open(&place.location())?, Some(name))
+        } else if !Place::open(name)?.complete().await?.is_empty() {
+            (Place::open(name)?, None)
+        } else {
+            match name.rsplit_once('/') {
+                Some((location, id)) if !location.ends_with('/') => {
+                    (Place::open(location)?, Some(id))
+                }
+                Some(_) | None => {
+                    return Err(Error::NotFound(format!(
+                        "{name} is neither a complete backup in {} nor a location with one",
+                        place.name("")
+                    )));
+                }
+            }
+        };
+        let lineage = place.lineage(id).await?;
+        Ok(LaterErasures::OfNewerBackup { place, lineage })
+    }
+}
+
+/// Backups with erasures or legal holds that a restore would not apply.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Unapplied {
+    /// The id of the latest backup of the same cluster, if any has later ones.
+    pub same_cluster: Option<String>,
+    /// The id of the latest backup of another cluster that has erasures and was taken later. That
+    /// cluster may have been restored or recovered from this one.
+    pub other_cluster: Option<String>,
+}
+
+/// Looks in a location for erasures and legal holds after the end of `newest`. Reads only manifests.
+///
+/// # Errors
+/// The location cannot be read.
+pub async fn find_unapplied(place: &Place, newest: &Manifest) -> Result<Unapplied, Error> {
+    let (same_cluster, other_clusters): (Vec<_>, Vec<_>) = place
+        .complete()
+        .await?
+        .into_iter()
+        .partition(|manifest| manifest.cluster == newest.cluster);
+
+    let mut unapplied = Unapplied::default();
+    let has_later_records = same_cluster.iter().any(|manifest| {
+        let last = manifest.last_of();
+        last.erasure.max(last.hold) > newest.through
+    });
+    if has_later_records {
+        let latest = same_cluster.iter().max_by_key(|manifest| manifest.through);
+        unapplied.same_cluster = latest.map(|manifest| manifest.id.clone());
+    }
+    unapplied.other_cluster = other_clusters
+        .iter()
+        .filter(|other| other.ended_ticks() > newest.ended_ticks() && other.last_of().erasure > 0)
+        .max_by_key(|other| other.ended_ticks())
+        .map(|other| other.id.clone());
+    Ok(unapplied)
+}
+
+/// What a restore has done about erasures and legal holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Applied {
+    /// The erasures that it has recorded or extended in the new log, in their original order.
+    pub erasures: Vec<AppliedErasure>,
+    /// The erasures of restored events whose job had not finished in the backup. Derived copies can
+    /// be served until the job has finished in the new cluster.
+    pub unfinished: Vec<Uuid>,
+    /// The names of the holds that it has lifted, because the old cluster had lifted them.
+    pub lifted_holds: Vec<String>,
+    /// The names of the holds that it has placed, because the old cluster had placed them.
+    pub placed_holds: Vec<String>,
+    /// The cluster version to which it had to raise the new log.
+    pub raised_version: Option<u16>,
+    /// True if the old cluster ran a scavenge after a part of the restored log was backed up, so that
+    /// the erasures may not list every derived copy in it.
+    pub may_miss_scavenged_copies: bool,
+}
+
+/// An erasure that a restore has applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AppliedErasure {
+    /// Its id, which is the same in both clusters.
+    pub id: Uuid,
+    /// The number of events that the restore has redacted for it, including derived copies.
+    pub events: u64,
+    /// The stream that the restore has deleted for it.
+    pub deleted_stream: Option<String>,
+}

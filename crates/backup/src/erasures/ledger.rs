@@ -1,0 +1,198 @@
+//! The erasures and legal holds that a backup records.
+//!
+//! Only the files that have such records are read ([`crate::manifest::Segment::last_of`]). Memory
+//! holds some tens of bytes for each redacted event, and the name of each stream that has one.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use annals_core::Revision;
+use annals_core::decide::own_id;
+use annals_core::erasure::{self, CopyKind, CopyState, Holds, Progress, Started};
+use annals_core::system_streams::names;
+use annals_store::Record;
+use uuid::Uuid;
+
+use crate::error::Error;
+use crate::manifest::{LastPositions, Manifest};
+use crate::place::Place;
+use crate::segment;
+
+/// The erasures and legal holds of a log, as of some position.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    /// In the order in which they were requested.
+    pub(super) erasures: Vec<Erasure>,
+    /// The holds that are in force.
+    pub(super) holds: Holds,
+    /// The position of the last change of the holds; 0 if there was none.
+    pub(super) holds_changed_at: u64,
+    /// The index of each erasure in `erasures`.
+    indexes: HashMap<Uuid, usize>,
+    /// Redactions whose request has not come yet. The first one precedes it.
+    early: HashMap<Uuid, Redactions>,
+    /// The previous record, if it is the first of an erasure's stream.
+    request: Option<Record>,
+}
+
+/// One erasure, with everything that its job has recorded.
+#[derive(Debug)]
+pub(super) struct Erasure {
+    pub(super) started: Started,
+    /// The position of the request.
+    pub(super) requested_at: u64,
+    /// The author of the request, if it was authenticated.
+    pub(super) requested_by: Option<String>,
+    pub(super) redactions: Redactions,
+    /// The position since which the job is finished; `None` while it is not.
+    pub(super) finished_at: Option<u64>,
+    /// The projections whose states the job has ever reported on.
+    pub(super) projections: BTreeSet<String>,
+    /// True if its last report leaves the states of unnamed projections open.
+    pub(super) may_affect_all_projections: bool,
+}
+
+/// The events that an erasure has redacted.
+#[derive(Debug, Default)]
+pub(super) struct Redactions {
+    /// For the position of each event, the position of its first redaction.
+    pub(super) events: BTreeMap<u64, u64>,
+    /// The streams of these events.
+    pub(super) streams: HashMap<String, StreamRedactions>,
+}
+
+/// The redactions of one erasure in one stream.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct StreamRedactions {
+    /// The lowest revision that was redacted.
+    pub(super) first_revision: u64,
+    /// The position of the last redaction.
+    pub(super) last_at: u64,
+}
+
+impl Ledger {
+    /// Reads the ledger as of the position `through` from a backup and its ancestors.
+    ///
+    /// # Errors
+    /// A file cannot be read, or is damaged.
+    pub(super) async fn read(
+        place: &Place,
+        lineage: &[Manifest],
+        through: u64,
+    ) -> Result<Ledger, Error> {
+        let mut ledger = Ledger::default();
+        for manifest in lineage {
+            for (index, file) in manifest.segments.iter().enumerate() {
+                if file.first > through || file.last_of == Some(LastPositions::default()) {
+                    continue;
+                }
+                let pick = move |record: Record, _| {
+                    let is_wanted =
+                        record.position().get() <= through && is_of_ledger(record.stream());
+                    is_wanted.then_some(record)
+                };
+                for record in segment::pick_from(place, manifest, index, pick).await? {
+                    ledger.add(record)?;
+                }
+            }
+        }
+        Ok(ledger)
+    }
+
+    fn add(&mut self, record: Record) -> Result<(), Error> {
+        let position = record.position();
+        let request = self.request.take();
+        if let Some(redacted) = record.redaction() {
+            let redactions = match self.indexes.get(&redacted.erasure) {
+                Some(index) => &mut self.erasures[*index].redactions,
+                None => self.early.entry(redacted.erasure).or_default(),
+            };
+            for event in redacted.events {
+                redactions
+                    .events
+                    .entry(event.position)
+                    .or_insert(position.get());
+                let first = StreamRedactions {
+                    first_revision: event.revision,
+                    last_at: position.get(),
+                };
+                let of_stream = redactions.streams.entry(event.stream).or_insert(first);
+                of_stream.first_revision = of_stream.first_revision.min(event.revision);
+                of_stream.last_at = position.get();
+            }
+        } else if record.stream() == names::HOLDS {
+            self.holds = Holds::parse(record.data_slice());
+            self.holds_changed_at = position.get();
+        } else if record.stream() == names::ERASURES {
+            // Only `apply` writes this id. That distinguishes a request from an event that an
+            // administrator wrote before the streams were reserved.
+            if let Some(request) = request
+                && record.id() == own_id(names::ERASURES, position)
+            {
+                self.add_request(&request)?;
+            }
+        } else if record.revision() == Revision::FIRST {
+            self.request = Some(record);
+        } else {
+            self.add_progress(&record);
+        }
+        Ok(())
+    }
+
+    fn add_request(&mut self, record: &Record) -> Result<(), Error> {
+        let position = record.position();
+        let started: Started = serde_json::from_slice(record.data_slice()).map_err(|error| {
+            Error::Erasures(format!(
+                "the request at position {position} cannot be read: {error}"
+            ))
+        })?;
+        if erasure::stream_of(started.id).as_str() != record.stream() {
+            return Err(Error::Erasures(format!(
+                "the request at position {position} is not in the stream of its erasure"
+            )));
+        }
+        self.indexes.insert(started.id, self.erasures.len());
+        self.erasures.push(Erasure {
+            redactions: self.early.remove(&started.id).unwrap_or_default(),
+            started,
+            requested_at: position.get(),
+            requested_by: record.created_by().map(str::to_owned),
+            finished_at: None,
+            projections: BTreeSet::new(),
+            may_affect_all_projections: false,
+        });
+        Ok(())
+    }
+
+    fn add_progress(&mut self, record: &Record) {
+        let id = record.stream().strip_prefix(names::ERASURE);
+        let id = id.and_then(|id| Uuid::parse_str(id).ok());
+        let Some(index) = id.and_then(|id| self.indexes.get(&id)) else {
+            return;
+        };
+        let erasure = &mut self.erasures[*index];
+
+        // Progress that cannot be read counts as unfinished, which is the safe assumption.
+        let progress: Progress = serde_json::from_slice(record.data_slice()).unwrap_or_default();
+        if progress.is_finished {
+            erasure.finished_at.get_or_insert(record.position().get());
+        } else {
+            erasure.finished_at = None;
+        }
+        erasure.may_affect_all_projections = false;
+        for copy in progress.copies {
+            if copy.kind != CopyKind::ProjectionStates {
+                continue;
+            }
+            if copy.name.is_empty() {
+                erasure.may_affect_all_projections |= copy.state != CopyState::Done;
+            } else {
+                erasure.projections.insert(copy.name);
+            }
+        }
+    }
+}
+
+fn is_of_ledger(stream: &str) -> bool {
+    [names::REDACTIONS, names::ERASURES, names::HOLDS].contains(&stream)
+        || stream.starts_with(names::ERASURE)
+}

@@ -1,0 +1,368 @@
+//! Decides which records and which saved states of a restore have erased content.
+
+use std::collections::HashMap;
+
+use annals_core::Position;
+use annals_core::backup::Completed;
+use annals_core::erasure::has_server_state;
+use annals_core::projection::{Id, Projection, Registry};
+use annals_core::system_streams::{StreamKind, kind_of};
+use annals_store::{Author, Record};
+
+use super::LaterErasures;
+use super::ledger::{Erasure, Ledger};
+use crate::error::Error;
+use crate::history::snapshot_parts;
+use crate::manifest::Manifest;
+use crate::place::Place;
+use crate::restore::Until;
+use crate::{segment, states};
+
+/// The metadata key with which an application marks an event as a copy of others.
+const DERIVED_FROM: &[u8] = b"$derivedFrom";
+
+/// The types of the toolkit's views and snapshots. Earlier releases wrote them without that key.
+const TOOLKIT_COPY_TYPES: [&str; 2] = ["es.View", "es.Snapshot"];
+
+/// The erasures that a restore applies, and the events that they have met so far.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(super) ledger: Ledger,
+    /// The position of the last restored record.
+    pub(super) end: u64,
+    /// True if the ledger ends with the restored log, so that there is nothing to add to that log.
+    pub(super) is_continuation: bool,
+    /// True if the old cluster ran a scavenge between the full backup and the end of the ledger.
+    pub(super) was_scavenged_since: bool,
+    /// For each erasure of the ledger, the ascending positions of its events in the restored log.
+    pub(super) erased: Vec<Vec<u64>>,
+    /// The old cluster's backups that the restored log cannot have a report of, because they reach
+    /// at least as far as it does.
+    pub(super) unreported_backups: Vec<Completed>,
+    /// The projections at the end of the backup from which the ledger comes.
+    newest_projections: Registry,
+    /// The erasures that list each position, as indexes into the ledger.
+    by_position: HashMap<u64, Vec<usize>>,
+    /// The erasures that concern each stream, likewise.
+    by_stream: HashMap<String, Vec<usize>>,
+}
+
+impl Plan {
+    /// Reads the erasures for a restore of `lineage`, which must not be empty. Writes nothing.
+    ///
+    /// # Errors
+    /// [`Error::Erasures`] if those of a newer backup cannot be applied, or a backup cannot be read.
+    pub(crate) async fn prepare(
+        place: &Place,
+        lineage: &[Manifest],
+        until: Until,
+        later: &LaterErasures,
+    ) -> Result<Plan, Error> {
+        let restored = lineage.last().expect("a restore has a backup");
+        let end = end_of(place, lineage, until).await?;
+
+        // Choose the log from which the erasures come.
+        let (source_place, source) = match later {
+            LaterErasures::OfNewerBackup { place, lineage } => {
+                check_same_log(restored, place, lineage).await?;
+                (place, &lineage[..])
+            }
+            LaterErasures::OfSameBackup | LaterErasures::Ignored => (place, lineage),
+        };
+        let newest = source.last().expect("a lineage has a backup");
+        let through = match later {
+            LaterErasures::Ignored => end,
+            LaterErasures::OfSameBackup | LaterErasures::OfNewerBackup { .. } => newest.through,
+        };
+        let is_strict = matches!(later, LaterErasures::OfNewerBackup { .. });
+
+        let ledger = Ledger::read(source_place, source, through).await?;
+        let mut newest_projections = Registry::default();
+        if !ledger.erasures.is_empty() && !newest.states.is_empty() {
+            match states::read(source_place, newest, 0).await {
+                Ok(saved) => newest_projections = saved.registry.unwrap_or_default(),
+                // Every projection then counts as changed. A restore that needs these states fails
+                // when it reads them.
+                Err(Error::Damaged { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let mut unreported_backups = Vec::new();
+        if !ledger.erasures.is_empty() {
+            for manifest in place.complete().await? {
+                if manifest.cluster == restored.cluster && manifest.through >= end {
+                    unreported_backups.push(manifest.to_report(place));
+                }
+            }
+        }
+
+        let mut plan = Plan {
+            unreported_backups,
+            erased: vec![Vec::new(); ledger.erasures.len()],
+            ledger,
+            end,
+            is_continuation: through == end && !is_strict,
+            was_scavenged_since: newest.reclaimed != lineage[0].reclaimed,
+            newest_projections,
+            by_position: HashMap::new(),
+            by_stream: HashMap::new(),
+        };
+        plan.build_indexes();
+
+        if is_strict {
+            plan.check_unfinished(place, lineage, newest).await?;
+        }
+        Ok(plan)
+    }
+
+    fn build_indexes(&mut self) {
+        for (index, erasure) in self.ledger.erasures.iter().enumerate() {
+            for (position, _) in erasure.redactions.events.range(..=self.end) {
+                self.by_position.entry(*position).or_default().push(index);
+            }
+            // The job of the old cluster simply continues, and finds what it has not listed yet.
+            if self.is_continuation {
+                continue;
+            }
+            for stream in erasure
+                .redactions
+                .streams
+                .keys()
+                .chain(&erasure.started.stream)
+            {
+                self.by_stream
+                    .entry(stream.clone())
+                    .or_default()
+                    .push(index);
+            }
+        }
+    }
+
+    /// Returns true if a record must be restored as a stub, and notes it for its erasures. Call it
+    /// once for each restored record, in order.
+    pub(crate) fn erases(&mut self, record: &Record) -> bool {
+        let erasures = self.erasures_of(record);
+        for index in &erasures {
+            self.erased[*index].push(record.position().get());
+        }
+        !erasures.is_empty()
+    }
+
+    /// Returns the indexes of the erasures that remove a record.
+    fn erasures_of(&self, record: &Record) -> Vec<usize> {
+        let listing = self.by_position.get(&record.position().get());
+        let mut found = listing.cloned().unwrap_or_default();
+
+        // The job does not list what it has not reached, what a scavenge had removed, or what a
+        // legal hold preserves. Only the last must stay.
+        let stream = record.stream();
+        let subject = snapshot_parts(stream).map_or(stream, |(_, covered)| covered);
+        for index in self.by_stream.get(subject).into_iter().flatten() {
+            if !found.contains(index)
+                && implies(&self.ledger.erasures[*index], record)
+                && self.ledger.holds.covering(subject).is_none()
+            {
+                found.push(*index);
+            }
+        }
+        found
+    }
+
+    /// Returns the projections whose states, saved at a position, may have erased content. Call it
+    /// after the last record.
+    pub(crate) fn tainted_projections(&self, saved: &Registry, saved_at: Position) -> Vec<Id> {
+        let saved_at = saved_at.get();
+        if self.is_continuation && saved_at == self.end {
+            return Vec::new();
+        }
+
+        // These erasures came too late for the states: those may have been folded from their events.
+        let mut late = Vec::new();
+        for (erasure, positions) in self.ledger.erasures.iter().zip(&self.erased) {
+            let has_earlier_event = positions.first().is_some_and(|first| *first <= saved_at);
+            let was_finished = erasure.finished_at.is_some_and(|at| at <= saved_at);
+            if has_earlier_event && !was_finished {
+                late.push(erasure);
+            }
+        }
+
+        let mut tainted = Vec::new();
+        for projection in saved.iter() {
+            // The job's report says nothing about a script or a generation that it has not seen.
+            let newest = self.newest_projections.get(projection.id);
+            let is_unchanged = newest.is_some_and(|newest| has_same_builds(projection, newest));
+            let is_tainted = late.iter().any(|erasure| {
+                !is_unchanged
+                    || erasure.finished_at.is_none()
+                    || erasure.may_affect_all_projections
+                    || erasure.projections.contains(projection.name.as_str())
+            });
+            if is_tainted {
+                tainted.push(projection.id);
+            }
+        }
+        tainted
+    }
+
+    /// Rejects an unfinished erasure if the restored log has an event of it, and also an event that
+    /// may be a copy which its job has not found yet. `newest` is the backup that records it.
+    async fn check_unfinished(
+        &self,
+        place: &Place,
+        lineage: &[Manifest],
+        newest: &Manifest,
+    ) -> Result<(), Error> {
+        let is_unfinished = |index: &usize| self.ledger.erasures[*index].finished_at.is_none();
+        if !(0..self.ledger.erasures.len()).any(|index| is_unfinished(&index)) {
+            return Ok(());
+        }
+
+        let mut first_erased = None;
+        let mut last_copy: Option<Record> = None;
+        for manifest in lineage {
+            for (index, file) in manifest.segments.iter().enumerate() {
+                if file.first > self.end {
+                    return Ok(());
+                }
+                let end = self.end;
+                let pick =
+                    move |record: Record, _| (record.position().get() <= end).then_some(record);
+                for record in segment::pick_from(place, manifest, index, pick).await? {
+                    let erasures = self.erasures_of(&record);
+                    if erasures.is_empty() && may_be_copy(&record) {
+                        last_copy = Some(record);
+                    } else if first_erased.is_none() {
+                        let unfinished = erasures.into_iter().find(is_unfinished);
+                        first_erased = unfinished.map(|index| (index, record.created()));
+                    }
+
+                    // Compare times, because a copy can precede its event within one append.
+                    if let Some((index, created)) = first_erased
+                        && let Some(copy) = &last_copy
+                        && copy.created() >= created
+                    {
+                        return Err(Error::Erasures(format!(
+                            "the job of erasure {} had not finished in backup {}, and the event at position {} may \
+                             be a copy that it had not found yet. Use a backup that was taken after the job finished. \
+                             If there is none, restore {1}, let the job finish there, and back that cluster up",
+                            self.ledger.erasures[index].started.id,
+                            newest.id,
+                            copy.position()
+                        )));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// True if an erasure removes a record whether or not it lists it: the record is an event of the
+/// erased stream, or a snapshot that may have been computed from an erased event.
+fn implies(erasure: &Erasure, record: &Record) -> bool {
+    let position = record.position().get();
+    let erased_stream = erasure.started.stream.as_deref();
+    let Some((_, covered)) = snapshot_parts(record.stream()) else {
+        return erased_stream == Some(record.stream())
+            && Some(record.revision().get()) <= erasure.started.last_revision;
+    };
+    let Some(through) = record.snapshot_through() else {
+        return false;
+    };
+    if erased_stream == Some(covered) && position < erasure.requested_at {
+        return true;
+    }
+    let redacted = erasure.redactions.streams.get(covered);
+    redacted.is_some_and(|redacted| {
+        position < redacted.last_at && through.get() >= redacted.first_revision
+    })
+}
+
+/// True if a record is of a kind in which the job of an erasure looks for copies. Snapshots are not
+/// included, because [`implies`] finds them.
+fn may_be_copy(record: &Record) -> bool {
+    if record.is_reclaimed() || record.is_of_metastream() {
+        return false;
+    }
+    let stream = record.stream();
+    let is_of_consumer = matches!(
+        kind_of(stream),
+        Some(StreamKind::Group | StreamKind::Projection | StreamKind::Connector)
+    );
+    let mut metadata = record.metadata_slice().windows(DERIVED_FROM.len());
+    record.marks().author == Author::Projection
+        || (is_of_consumer && !has_server_state(stream))
+        || TOOLKIT_COPY_TYPES.contains(&record.event_type())
+        || metadata.any(|window| window == DERIVED_FROM)
+}
+
+/// True if two entries of a projection have the same generations with the same scripts.
+fn has_same_builds(earlier: &Projection, later: &Projection) -> bool {
+    let builds = |projection: &Projection| {
+        let rebuild = projection.rebuild.as_ref();
+        let rebuild = rebuild.map(|rebuild| rebuild.generation.number);
+        (projection.definition, projection.live.number, rebuild)
+    };
+    builds(earlier) == builds(later)
+}
+
+/// Returns the position of the last record that a restore will ingest.
+async fn end_of(place: &Place, lineage: &[Manifest], until: Until) -> Result<u64, Error> {
+    if let Until::Position(position) = until {
+        return Ok(position.get());
+    }
+    let mut end = 0;
+    for manifest in lineage {
+        for (index, file) in manifest.segments.iter().enumerate() {
+            if matches!(until, Until::Time(time) if file.created > time.ticks()) {
+                let pick = move |_, reached| until.includes(reached).then_some(());
+                let included = segment::pick_from(place, manifest, index, pick).await?;
+                return Ok(end + included.len() as u64);
+            }
+            end = file.last;
+        }
+    }
+    Ok(end)
+}
+
+/// Checks that the log of a newer backup starts with the whole log of the restored one.
+async fn check_same_log(
+    restored: &Manifest,
+    place: &Place,
+    newer: &[Manifest],
+) -> Result<(), Error> {
+    let newest = newer.last().expect("a lineage has a backup");
+    let position = restored.through;
+    if newest.through < position {
+        return Err(Error::Erasures(format!(
+            "backup {} ends at position {}, so it is not newer than backup {}, which ends at {position}",
+            newest.id, newest.through, restored.id
+        )));
+    }
+
+    for manifest in newer {
+        let index = manifest
+            .segments
+            .partition_point(|file| file.last < position);
+        if index == manifest.segments.len() {
+            continue;
+        }
+        let pick = move |_, reached: segment::Reached| {
+            (reached.position.get() == position).then_some(reached.hash)
+        };
+        let Some(hash) = segment::pick_from(place, manifest, index, pick)
+            .await?
+            .pop()
+        else {
+            break;
+        };
+        if hash.to_string() == restored.through_hash {
+            return Ok(());
+        }
+        break;
+    }
+    Err(Error::Erasures(format!(
+        "backup {} is of another log than backup {}: their chain hashes differ at position {position}",
+        newest.id, restored.id
+    )))
+}

@@ -1,0 +1,296 @@
+//! Records later erasures and legal holds in a restored log.
+//!
+//! It applies the commands that an administrator and the job would propose, so the same rules decide
+//! them. The events that they redact are stubs already.
+
+use annals_core::backup::Completed;
+use annals_core::erasure::{
+    self, Answer, Change, EVENTS_MAX, Hold, MIN_CLUSTER_VERSION, Progress, Request, Subject,
+};
+use annals_core::system_streams::names;
+use annals_core::{
+    Append, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Outcome, Position,
+    Principal, Properties, StreamName,
+};
+use annals_raft::restore::{RestoreError, RestoredState};
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::ledger::Erasure;
+use super::{Applied, AppliedErasure, Plan};
+use crate::error::Error;
+
+impl Plan {
+    /// Adds to a restored log what the ledger has after its end. Blocks.
+    ///
+    /// # Errors
+    /// [`Error::Erasures`] if the restored log does not allow an erasure, or the disk fails.
+    pub(crate) fn record(self, state: &mut RestoredState) -> Result<Applied, Error> {
+        assert_eq!(
+            state.store().tail().get(),
+            self.end,
+            "the plan is for this log"
+        );
+        let mut recorder = Recorder {
+            state,
+            applied: Applied::default(),
+        };
+
+        // A backup that started before this position may have content of an erasure whose job runs.
+        let mut clean_from = 0;
+        for (erasure, erased) in self.ledger.erasures.iter().zip(&self.erased) {
+            if erased.is_empty() {
+                continue;
+            }
+            if erasure.finished_at.is_none() {
+                recorder.applied.unfinished.push(erasure.started.id);
+                clean_from = u64::MAX;
+            }
+
+            // Leave out the events whose redaction the restored log has.
+            let mut unrecorded = Vec::new();
+            for position in erased {
+                let redacted_at = erasure.redactions.events.get(position);
+                if redacted_at.is_none_or(|at| *at > self.end) {
+                    unrecorded.push(Position::new(*position));
+                }
+            }
+            if unrecorded.is_empty() {
+                continue;
+            }
+            recorder.clear_obstacles(erasure, &unrecorded)?;
+            recorder.erase(erasure, &unrecorded, self.end)?;
+            recorder.applied.may_miss_scavenged_copies = self.was_scavenged_since;
+            clean_from = clean_from.max(erasure.finished_at.unwrap_or(u64::MAX));
+        }
+
+        // The reports of the erasures must list the backups that still have the content.
+        for backup in &self.unreported_backups {
+            if backup.started_at.unwrap_or(0) < clean_from {
+                recorder.report_backup(backup, self.end)?;
+            }
+        }
+
+        // The holds come last, because one that was placed after an erasure did not prevent it.
+        if self.ledger.holds_changed_at > self.end || !recorder.applied.lifted_holds.is_empty() {
+            for hold in &self.ledger.holds.holds {
+                recorder.place_hold(hold)?;
+            }
+        }
+        Ok(recorder.applied)
+    }
+}
+
+/// Applies commands to a restored state, and keeps the report about them.
+struct Recorder<'a> {
+    state: &'a mut RestoredState,
+    applied: Applied,
+}
+
+impl Recorder<'_> {
+    /// Lifts the holds that cover these events. The old cluster redacted the events, so it must have
+    /// lifted the holds before.
+    fn clear_obstacles(&mut self, erasure: &Erasure, positions: &[Position]) -> Result<(), Error> {
+        let store = self.state.store().clone();
+        let mut holds = store.holds().map_err(unreadable)?.holds;
+        for &position in positions {
+            let stub = store.stored_record(position).map_err(unreadable)?;
+            let stub = stub.expect("the position was ingested");
+            assert!(
+                stub.is_reclaimed(),
+                "event {position} was ingested as a stub"
+            );
+
+            // A later event had replaced this one in the old cluster, but here it is current.
+            if erasure::has_server_state(stub.stream()) {
+                let head = store.head(&stub.stream_name()).map_err(unreadable)?;
+                if head.last == Some(stub.revision()) {
+                    return Err(Error::Erasures(format!(
+                        "erasure {} removes the event at position {position}, which is the latest of stream {:?} in \
+                         the restored log. The server depends on it: restore a later position",
+                        erasure.started.id,
+                        stub.stream()
+                    )));
+                }
+            }
+
+            while let Some(index) = holds.iter().position(|hold| hold.covers(stub.stream())) {
+                self.lift_hold(holds.remove(index).name)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records an erasure of these ascending positions, in a log that was restored up to `end`.
+    fn erase(&mut self, erasure: &Erasure, positions: &[Position], end: u64) -> Result<(), Error> {
+        let id = erasure.started.id;
+        let mut report = AppliedErasure {
+            id,
+            events: positions.len() as u64,
+            deleted_stream: None,
+        };
+        let mut remaining = positions.to_vec();
+
+        if erasure.requested_at <= end {
+            self.reopen(id)?;
+        } else {
+            let subject = self.subject_of(erasure, positions)?;
+            match &subject {
+                Subject::Events(named) => remaining.retain(|position| !named.contains(position)),
+                Subject::Stream { stream, .. } => report.deleted_stream = Some(stream.to_string()),
+            }
+            let request = Request {
+                id,
+                subject,
+                reason: erasure.started.reason.clone(),
+                rebuild: erasure.started.rebuild,
+            };
+            self.change(Change::Start(request), erasure.requested_by.as_deref())?;
+        }
+
+        for chunk in remaining.chunks(EVENTS_MAX) {
+            let redaction = Change::Redact {
+                erasure: id,
+                positions: chunk.to_vec(),
+            };
+            self.change(redaction, None)?;
+        }
+        self.applied.erasures.push(report);
+        Ok(())
+    }
+
+    /// Returns the part of an erasure's subject that the restored log has.
+    fn subject_of(&self, erasure: &Erasure, positions: &[Position]) -> Result<Subject, Error> {
+        if let Some(name) = &erasure.started.stream {
+            let stream = StreamName::new(name.clone())
+                .map_err(|invalid| Error::Erasures(invalid.to_string()))?;
+            let head = self.state.store().head(&stream).map_err(unreadable)?;
+            if head.last.is_some() {
+                let tombstone = erasure.started.tombstone;
+                return Ok(Subject::Stream { stream, tombstone });
+            }
+        }
+
+        let mut named = positions.to_vec();
+        named.retain(|position| erasure.started.positions.contains(&position.get()));
+        if named.is_empty() {
+            // The log has only events that the job removed as well, such as earlier results.
+            named.extend(positions.iter().take(EVENTS_MAX));
+        }
+        Ok(Subject::Events(named))
+    }
+
+    /// Makes the job of an erasure in the restored log run again, if it has finished there.
+    fn reopen(&mut self, id: Uuid) -> Result<(), Error> {
+        let store = self.state.store();
+        let stream = erasure::stream_of(id);
+        let last = store.head(&stream).map_err(unreadable)?.last;
+        let last = last.expect("the request was ingested");
+        let latest = store.record_at(&stream, last).map_err(unreadable)?;
+        let latest = latest.and_then(|record| serde_json::from_slice(record.data_slice()).ok());
+        let Some(finished) = latest.filter(|progress: &Progress| progress.is_finished) else {
+            return Ok(());
+        };
+
+        let progress = Progress {
+            rebuild: finished.rebuild,
+            ..Progress::default()
+        };
+        self.append(stream, Progress::TYPE, progress.to_json())
+    }
+
+    /// Records a backup of the old cluster, in a log that was restored up to `end`.
+    fn report_backup(&mut self, backup: &Completed, end: u64) -> Result<(), Error> {
+        // Later positions mean nothing in this log, where the backup precedes every new event.
+        let backup = Completed {
+            started_at: Some(backup.started_at.unwrap_or(0).min(end)),
+            ..backup.clone()
+        };
+        let stream = StreamName::new(names::BACKUPS).expect("our own names are valid");
+        let data = serde_json::to_vec(&backup).expect("a plain struct is always JSON");
+        self.append(stream, Completed::TYPE, data.into())
+    }
+
+    fn append(
+        &mut self,
+        stream: StreamName,
+        event_type: &'static str,
+        data: Bytes,
+    ) -> Result<(), Error> {
+        let event = Event::new(
+            EventId::new(Uuid::new_v4()).expect("a random id is not nil"),
+            EventType::new(event_type).expect("our own types are valid"),
+            Content::Json,
+            Properties::Opaque,
+            Bytes::new(),
+            data,
+        );
+        let append = Append::single(stream, Expected::Any, vec![event]);
+        match self.state.apply(Command::Append(append))? {
+            Outcome::Appended(_) => Ok(()),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    fn lift_hold(&mut self, name: String) -> Result<(), Error> {
+        self.change(Change::LiftHold(name.clone()), None)?;
+        self.applied.lifted_holds.push(name);
+        Ok(())
+    }
+
+    /// Places a hold unless it is in force. It replaces an earlier one with its name.
+    fn place_hold(&mut self, hold: &Hold) -> Result<(), Error> {
+        let holds = self.state.store().holds().map_err(unreadable)?;
+        match holds.named(&hold.name) {
+            Some(existing) if existing == hold => return Ok(()),
+            Some(_) => self.lift_hold(hold.name.clone())?,
+            None => {}
+        }
+        self.change(Change::PlaceHold(hold.clone()), None)?;
+        self.applied.placed_holds.push(hold.name.clone());
+        Ok(())
+    }
+
+    /// Applies a change, with the author that it had in the old cluster.
+    fn change(&mut self, change: Change, author: Option<&str>) -> Result<(), Error> {
+        self.raise_cluster_version()?;
+        let mut command = Command::from(change);
+        if let Some(author) = author {
+            command = Command::For {
+                principal: Principal::vouched(author),
+                seed: None,
+                command: Box::new(command),
+            };
+        }
+        match self.state.apply(command)? {
+            Outcome::Erasure(Answer::Applied(_)) => Ok(()),
+            Outcome::Erasure(Answer::Rejected(rejection)) => Err(Error::Erasures(format!(
+                "the restored log rejects one: {rejection}"
+            ))),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Raises an older log to the version that has erasures. Its only member runs this release.
+    fn raise_cluster_version(&mut self) -> Result<(), Error> {
+        let mut version = self.state.store().registers().cluster_version();
+        while version < MIN_CLUSTER_VERSION {
+            version = version.next();
+            let raise = Housekeeping::RaiseClusterVersion { to: version };
+            let outcome = self.state.apply(raise.into())?;
+            if outcome != Outcome::ClusterVersion(version) {
+                return Err(unexpected(&outcome));
+            }
+            self.applied.raised_version = Some(version.get());
+        }
+        Ok(())
+    }
+}
+
+fn unreadable(error: annals_store::Error) -> Error {
+    RestoreError::from(error).into()
+}
+
+fn unexpected(outcome: &Outcome) -> Error {
+    Error::Erasures(format!("a command had the unexpected outcome {outcome:?}"))
+}
