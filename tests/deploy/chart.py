@@ -174,6 +174,7 @@ class Rejections(unittest.TestCase):
             ("restore.enabled=true,bootstrap=false", [], "Set restore.source"),
             (f"{RESTORE},restore.toTime=2026-01-01T12:00:00Z,restore.toPosition=0", [], "only one of restore"),
             ("restore.toPosition=7", [], "old target"),
+            ("restore.ignoreLaterErasures=true", [], "bring back erased data"),
             (NO_TLS, running, "needs a full stop"),
             ("", install(NO_TLS), "needs a full stop"),
             ("tls.clusterName=other", running, "needs a full stop"),

@@ -302,6 +302,10 @@ restore:
   # the restore is over.
   toTime: ""
   toPosition: ""
+  # If backupId is older than an erasure or a legal hold, name a newer backup whose erasures and
+  # holds are applied, or choose to restore the erased data. Clear both when the restore is over.
+  erasuresFrom: ""
+  ignoreLaterErasures: false
   resources:
     requests: { cpu: 250m, memory: 1Gi }
     limits: { memory: 1Gi }

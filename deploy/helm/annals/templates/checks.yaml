@@ -149,6 +149,8 @@ tests/deploy/chart.py has a test for each message.
   {{- end }}
 {{- else if or $restore.backupId $restore.toTime (include "annals.text" $restore.toPosition) }}
   {{- fail "Clear restore.backupId, restore.toTime and restore.toPosition while restore.enabled is false, for example with --set restore.toTime=\"\". A later restore would otherwise stop at this old target." }}
+{{- else if or $restore.erasuresFrom $restore.ignoreLaterErasures }}
+  {{- fail "Clear restore.erasuresFrom and restore.ignoreLaterErasures while restore.enabled is false. A later restore could otherwise bring back erased data." }}
 {{- end }}
 
 {{- /* --- SQL --- */}}

@@ -57,11 +57,14 @@ spec:
             - /var/lib/annals/data
             - --node-address
             - {{ $fullname }}-0.{{ $fullname }}-headless.$(POD_NAMESPACE).svc:2113
-            {{- range $flag, $value := dict "backup" $settings.backupId "to-time" $settings.toTime "to-position" $settings.toPosition }}
+            {{- range $flag, $value := dict "backup" $settings.backupId "to-time" $settings.toTime "to-position" $settings.toPosition "erasures-from" $settings.erasuresFrom }}
             {{- /* The comparison is of text, so that position 0 is not taken for "not set". */}}
             {{- with include "annals.text" $value }}
             - {{ printf "--%s=%s" $flag . | quote }}
             {{- end }}
+            {{- end }}
+            {{- if $settings.ignoreLaterErasures }}
+            - --ignore-later-erasures
             {{- end }}
           {{- with $settings.existingSecret | default .Values.backup.existingSecret }}
           envFrom:
