@@ -22,9 +22,9 @@ lost nodes instead (annals cluster remove). Stop all surviving nodes and choose 
 the highest last log entry.
 
 The node keeps all its events and becomes the only member of a cluster with a new id. Entries
-that only the lost nodes had are lost, even if they were acknowledged. The other nodes of the
-old cluster are rejected from then on: empty their data directories and add them again
-(annals cluster add).
+that only the lost nodes had are lost, even if they were acknowledged. That includes erasures
+and legal holds: repeat the recent ones. The other nodes of the old cluster are rejected from
+then on: empty their data directories and add them again (annals cluster add).
 
 Examples:
   annals node recover --data /var/lib/annals --unsafe-new-membership node-1.example:2113
