@@ -424,7 +424,7 @@ fn http(world: &World) -> Result<()> {
     Ok(())
 }
 
-fn parse_states(partitions: Vec<PartitionState>) -> Result<States> {
+pub(crate) fn parse_states(partitions: Vec<PartitionState>) -> Result<States> {
     let mut states = States::new();
     for partition in partitions {
         let json: Value = serde_json::from_slice(&partition.state)?;

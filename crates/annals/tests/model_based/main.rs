@@ -162,11 +162,12 @@ fn a_node_agrees_with_the_model_after_any_sequence_of_operations() {
     }
 }
 
-/// Sequences that failed once. They run whatever the seed generates.
+/// Sequences that failed once, or that few seeds generate. They run whatever the seed generates.
 mod regressions {
     use super::Operation::{
-        Append, CreateProjection, Delete, ExportImport, Link, Restore, RestoreIntoAppend, Scavenge,
-        Snapshot, Truncate,
+        Append, Backup, CreateProjection, Delete, EraseStream, ExportImport, LiftHold, Link,
+        PlaceHold, Redact, Restart, Restore, RestoreIntoAppend, RestoreToStep, Retry, Scavenge,
+        Snapshot, Tombstone, Truncate,
     };
     use super::{Expect, Operation, Projection, run_case};
 
@@ -236,5 +237,63 @@ mod regressions {
     #[test]
     fn a_category_reports_a_deletion_after_the_stream_was_recreated_and_scavenged() {
         assert_agrees(&[Delete { stream: CART }, FOUR_EVENTS, Scavenge]);
+    }
+
+    #[test]
+    fn a_redaction_reaches_links_snapshots_and_emitted_events_and_survives_every_copy_of_the_log() {
+        let mut operations = Projection::ALL.map(CreateProjection).to_vec();
+        let redact = |back, rebuild| Redact {
+            stream: CART,
+            back,
+            rebuild,
+        };
+        operations.extend([
+            FOUR_EVENTS,
+            Link {
+                list: "list-a",
+                target: CART,
+                back: 1,
+            },
+            Snapshot {
+                stream: CART,
+                back: 0,
+            },
+            Backup,
+            redact(1, false),
+            Retry { back: 1 },
+            Snapshot {
+                stream: CART,
+                back: 0,
+            },
+            Restart { kill: true },
+            Restore,
+            redact(2, true),
+            RestoreToStep { back: 1 },
+            ExportImport,
+        ]);
+        assert_agrees(&operations);
+    }
+
+    #[test]
+    fn a_hold_keeps_the_events_of_a_tombstoned_stream_until_it_is_lifted_and_they_are_erased() {
+        let erase = EraseStream {
+            stream: CART,
+            tombstone: false,
+            rebuild: false,
+        };
+        assert_agrees(&[
+            CreateProjection(Projection::Carts),
+            PlaceHold {
+                scope: "cart-",
+                immutable: false,
+            },
+            Tombstone { stream: CART },
+            erase.clone(),
+            Restore,
+            Scavenge,
+            LiftHold { back: 0 },
+            erase,
+            RestoreToStep { back: 1 },
+        ]);
     }
 }

@@ -6,10 +6,13 @@
 //! It has the events of applications, their metadata and their snapshots. It knows their order, but not
 //! their positions, because a node writes system events between them.
 
+mod erasure;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+pub(crate) use self::erasure::{Erasure, Hold, Subject};
 use crate::projections::{Folded, Projection};
 
 /// The revision of a tombstone, and the `$tb` of a soft-deleted stream.
@@ -49,8 +52,10 @@ pub(crate) struct Event {
     pub(crate) draft: Draft,
     /// True if it was created years ago, so that any `$maxAge` of the test hides it.
     pub(crate) is_old: bool,
-    /// True once a scavenge has removed it.
+    /// True once a scavenge or an erasure has removed it.
     pub(crate) is_reclaimed: bool,
+    /// For an emitted event: the index in the log of the event that caused it.
+    pub(crate) cause: Option<usize>,
 }
 
 impl Event {
@@ -83,7 +88,7 @@ pub(crate) struct Part {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Accepted,
-    /// A wrong expected revision, or a deleted stream.
+    /// A wrong expected revision, a deleted stream, a legal hold, or a snapshot after an erasure.
     Rejected,
 }
 
@@ -91,6 +96,10 @@ pub(crate) enum Outcome {
 pub(crate) struct Model {
     pub(crate) log: Vec<Event>,
     pub(crate) projections: BTreeMap<Projection, Folded>,
+    /// The accepted erasures, oldest first.
+    pub(crate) erasures: Vec<Erasure>,
+    /// The legal holds that are in force, oldest first.
+    pub(crate) holds: Vec<Hold>,
 }
 
 /// The stream that a metastream describes or that a snapshot stream covers; otherwise the stream itself.
@@ -170,7 +179,7 @@ impl Model {
 
     /// True if readers of its stream see an event.
     pub(crate) fn is_visible(&self, event: &Event) -> bool {
-        !event.is_reclaimed && !self.is_hidden(event)
+        !event.is_reclaimed && !self.is_hidden(event) && !self.is_stale_snapshot(&event.stream)
     }
 
     /// The event that readers get for this one if they resolve links.
@@ -194,6 +203,7 @@ impl Model {
             draft,
             is_old: false,
             is_reclaimed: false,
+            cause: None,
         });
     }
 
@@ -206,6 +216,7 @@ impl Model {
         for part in parts {
             let last = self.next_revision(&part.stream).checked_sub(1);
             if self.is_tombstoned(&part.stream)
+                || self.is_stale_snapshot(&part.stream)
                 || (part.expected.is_some() && part.expected != last)
             {
                 return Outcome::Rejected;
@@ -241,7 +252,7 @@ impl Model {
     }
 
     pub(crate) fn set_metadata(&mut self, stream: &str, mut metadata: Value) -> Outcome {
-        if self.is_tombstoned(stream) {
+        if self.is_tombstoned(stream) || self.forbids_metadata(stream, &metadata) {
             return Outcome::Rejected;
         }
         let was_deleted = self.is_soft_deleted(stream);
@@ -255,15 +266,16 @@ impl Model {
 
     pub(crate) fn delete(&mut self, stream: &str) -> Outcome {
         let exists = self.next_revision(stream) > 0 || !self.metadata(stream).is_null();
-        if !exists || self.is_tombstoned(stream) {
+        let metadata = json!({ "$tb": DELETED });
+        if !exists || self.is_tombstoned(stream) || self.forbids_metadata(stream, &metadata) {
             return Outcome::Rejected;
         }
-        self.push_metadata(stream, json!({ "$tb": DELETED }));
+        self.push_metadata(stream, metadata);
         Outcome::Accepted
     }
 
     pub(crate) fn tombstone(&mut self, stream: &str) -> Outcome {
-        if self.is_tombstoned(stream) {
+        if self.is_tombstoned(stream) || self.is_immutable(stream) {
             return Outcome::Rejected;
         }
         let draft = Draft::new("$streamDeleted", Value::Null);
@@ -273,6 +285,7 @@ impl Model {
             draft,
             is_old: false,
             is_reclaimed: false,
+            cause: None,
         });
         Outcome::Accepted
     }
@@ -280,17 +293,19 @@ impl Model {
     pub(crate) fn scavenge(&mut self) {
         let before = self.clone();
         for event in &mut self.log {
-            event.is_reclaimed |= event.revision != DELETED && before.is_hidden(event);
+            let is_kept = event.revision == DELETED || before.is_held(&event.stream);
+            event.is_reclaimed |= !is_kept && before.is_hidden(event);
         }
     }
 
-    /// The result of an export and an import into an empty node. Reclaimed events and projections stay
-    /// behind. Revisions count from 0 again, and `$tb` and `$through` still mean the same events.
+    /// The result of an export and an import into an empty node. Reclaimed events, projections, erasures
+    /// and holds stay behind. Revisions count from 0 again, and `$tb` and `$through` still mean the same events.
     pub(crate) fn exported_and_imported(&self) -> Model {
         let exported = |stream| self.events(stream).filter(|event| !event.is_reclaimed);
         let mut imported = Model::default();
         for event in self.log.iter().filter(|event| !event.is_reclaimed) {
             let mut event = event.clone();
+            event.cause = None;
             let owner = self
                 .log
                 .iter()
@@ -326,11 +341,17 @@ impl Model {
     }
 
     /// The result of restoring a backup of this model to the point at which the model was `earlier`.
-    /// Events that were reclaimed since then do not come back.
+    /// Events that were reclaimed since then do not come back, and later erasures are applied again.
     pub(crate) fn restored_to(&self, earlier: &Model) -> Model {
-        Model {
+        assert_eq!(self.holds, earlier.holds, "no hold has changed since");
+        let mut restored = Model {
             log: self.log[..earlier.log.len()].to_vec(),
-            projections: earlier.projections.clone(),
+            ..earlier.clone()
+        };
+        for erasure in &self.erasures[earlier.erasures.len()..] {
+            // It is rejected if the restored log has none of its events.
+            restored.erase(erasure.clone());
         }
+        restored
     }
 }

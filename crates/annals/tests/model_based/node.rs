@@ -221,7 +221,9 @@ fn answer(result: Result<Vec<Row>, Error>) -> Result<Answer> {
             let stream = event.stream.strip_prefix("$$").unwrap_or(&event.stream);
             !stream.starts_with('$') || stream.starts_with(SNAPSHOT_PREFIX)
         }
-        Some(link) if row.link.is_none() => !link.stream.starts_with("$scavenges"),
+        Some(link) if row.link.is_none() => {
+            !link.stream.starts_with("$scavenges") && link.stream != "$erasures"
+        }
         Some(_) | None => true,
     };
     match result {

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::strategy::Union;
 
-use crate::projections::Projection;
+use crate::projections::{INVOICES, Projection};
 
 /// The streams of the category `cart`. They are few, so that operations meet on the same stream.
 pub(crate) const CARTS: [&str; 2] = ["cart-1", "cart-2"];
@@ -83,6 +83,26 @@ pub(crate) enum Operation {
     EditProjection(Projection),
     /// Installs a script with another factor, and computes the states again.
     RebuildProjection(Projection),
+    /// Redacts the event `back` places before the end of a stream, which may be hidden or reclaimed.
+    Redact {
+        stream: Stream,
+        back: u64,
+        rebuild: bool,
+    },
+    EraseStream {
+        stream: Stream,
+        tombstone: bool,
+        rebuild: bool,
+    },
+    /// Places a legal hold. A scope that ends with `-` is a prefix, and any other one is a stream.
+    PlaceHold {
+        scope: &'static str,
+        immutable: bool,
+    },
+    /// Lifts the hold `back` places before the latest one.
+    LiftHold {
+        back: usize,
+    },
     Scavenge,
     /// Takes a backup, so that the next one is incremental.
     Backup,
@@ -158,6 +178,24 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
         (cart(), 0..4_u64).prop_map(|(stream, back)| Operation::Snapshot { stream, back });
     let racing =
         (cart(), 1..4_u64).prop_map(|(stream, back)| Operation::RacingSnapshots { stream, back });
+    let redact = (any_stream(), 0..4_u64, any::<bool>()).prop_map(|(stream, back, rebuild)| {
+        Operation::Redact {
+            stream,
+            back,
+            rebuild,
+        }
+    });
+    let erase = (any_stream(), proptest::bool::weighted(0.2), any::<bool>()).prop_map(
+        |(stream, tombstone, rebuild)| Operation::EraseStream {
+            stream,
+            tombstone,
+            rebuild,
+        },
+    );
+    let scope = select(vec![CARTS[0], CARTS[1], "cart-", "list-", INVOICES]);
+    let place_hold = (scope, any::<bool>())
+        .prop_map(|(scope, immutable)| Operation::PlaceHold { scope, immutable });
+    let lift_hold = (0..2_usize).prop_map(|back| Operation::LiftHold { back });
     vec![
         ("append", 14, append.boxed()),
         ("append-many", 4, append_many.boxed()),
@@ -196,6 +234,10 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
             3,
             projection().prop_map(Operation::RebuildProjection).boxed(),
         ),
+        ("redact", 5, redact.boxed()),
+        ("erase-stream", 2, erase.boxed()),
+        ("place-hold", 2, place_hold.boxed()),
+        ("lift-hold", 4, lift_hold.boxed()),
         ("scavenge", 5, Just(Operation::Scavenge).boxed()),
         ("backup", 1, Just(Operation::Backup).boxed()),
         ("restore", 3, Just(Operation::Restore).boxed()),

@@ -1,6 +1,6 @@
 //! The projections of the test: each as a script for the node, and as a fold for the model.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -55,6 +55,8 @@ pub(crate) struct Folded {
     /// The version of the script: it multiplies each amount by this.
     pub(crate) factor: u64,
     pub(crate) states: States,
+    /// For each partition: the ids of the events whose amounts are in its state, and of the links to them.
+    pub(crate) sources: BTreeMap<String, BTreeSet<u64>>,
     /// The number of events of the log that it has processed.
     processed: usize,
 }
@@ -64,6 +66,7 @@ impl Folded {
         Folded {
             factor,
             states: States::new(),
+            sources: BTreeMap::new(),
             processed: 0,
         }
     }
@@ -126,13 +129,14 @@ impl Projection {
         (selected.draft.event_type == "Added").then_some((partition, selected))
     }
 
-    /// Folds the events that it has not processed yet. Returns the events that it emits for them.
-    fn advance(self, model: &Model, folded: &mut Folded) -> Vec<Draft> {
+    /// Folds the events that it has not processed yet. Returns the events that it emits, each with the
+    /// index of its cause in the log.
+    fn advance(self, model: &Model, folded: &mut Folded) -> Vec<(usize, Draft)> {
         let mut emitted = Vec::new();
-        for event in model.log[folded.processed..]
-            .iter()
-            .filter(|event| !event.is_reclaimed)
-        {
+        for (index, event) in model.log.iter().enumerate().skip(folded.processed) {
+            if event.is_reclaimed {
+                continue;
+            }
             if self == Projection::Carts
                 && let Some(cart) = event
                     .deleted_stream()
@@ -143,6 +147,8 @@ impl Projection {
             let Some((partition, selected)) = self.select(model, event) else {
                 continue;
             };
+            let sources = folded.sources.entry(partition.to_owned()).or_default();
+            sources.extend([event.draft.id, selected.draft.id]);
             let state = folded.states.entry(partition.to_owned()).or_default();
             state.count += 1;
             state.sum += folded.factor
@@ -150,7 +156,8 @@ impl Projection {
                     .as_u64()
                     .expect("each has an amount");
             if self == Projection::Invoices {
-                emitted.push(Draft::new("Issued", json!({ "number": state.count })));
+                let issued = Draft::new("Issued", json!({ "number": state.count }));
+                emitted.push((index, issued));
             }
         }
         folded.processed = model.log.len();
@@ -170,8 +177,9 @@ impl Model {
     pub(crate) fn run_projections(&mut self) {
         let mut projections = std::mem::take(&mut self.projections);
         for (projection, folded) in &mut projections {
-            for draft in projection.advance(self, folded) {
+            for (cause, draft) in projection.advance(self, folded) {
                 self.push(INVOICES, draft);
+                self.log.last_mut().expect("just pushed").cause = Some(cause);
             }
         }
         self.projections = projections;

@@ -145,8 +145,9 @@ impl Model {
             .iter()
             .filter(|event| event.stream == stream)
             .collect();
+        let are_hidden = events.iter().all(|event| self.is_hidden(event));
         let has_ended =
-            stream.starts_with(SNAPSHOT_PREFIX) && events.iter().all(|event| self.is_hidden(event));
+            stream.starts_with(SNAPSHOT_PREFIX) && (are_hidden || self.is_stale_snapshot(stream));
         if events.is_empty() || self.is_soft_deleted(stream) || has_ended {
             return Answer::NotFound;
         }
@@ -222,7 +223,7 @@ impl Model {
     pub(crate) fn load(&self, stream: &str) -> Answer {
         let snapshot = self
             .furthest_snapshot(stream)
-            .filter(|snapshot| !snapshot.is_reclaimed);
+            .filter(|snapshot| !snapshot.is_reclaimed && !self.is_stale_snapshot(&snapshot.stream));
         self.read_stream(stream, Links::Plain).map(|rows| {
             let Some(snapshot) = snapshot else { return };
             let is_last_covered =

@@ -4,6 +4,8 @@
 //! - Between two steps every projection has processed every event. So the order of the log and the events
 //!   that a projection saw do not depend on the speed of the machine.
 
+mod erasure;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -13,7 +15,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::model::{Draft, LINK, Model, Outcome, Part, SNAPSHOT_PREFIX};
+use crate::model::{Draft, LINK, Model, Outcome, Part, SNAPSHOT_PREFIX, Subject};
 use crate::node::{Node, event_id, eventually, outcome, run, until_caught_up};
 use crate::operations::{CARTS, Expect, NOTES, Operation};
 use crate::projections::{Folded, Projection};
@@ -173,6 +175,25 @@ impl World {
             Operation::CreateProjection(projection) => self.create_projection(projection).await?,
             Operation::EditProjection(projection) => self.edit_projection(projection).await?,
             Operation::RebuildProjection(projection) => self.rebuild_projection(projection)?,
+            Operation::Redact {
+                stream,
+                back,
+                rebuild,
+            } => {
+                let revision = self.model.next_revision(stream).saturating_sub(back + 1);
+                self.erase(stream, Subject::Event { revision }, rebuild)
+                    .await?;
+            }
+            Operation::EraseStream {
+                stream,
+                tombstone,
+                rebuild,
+            } => {
+                self.erase(stream, Subject::Stream { tombstone }, rebuild)
+                    .await?
+            }
+            Operation::PlaceHold { scope, immutable } => self.place_hold(scope, immutable).await?,
+            Operation::LiftHold { back } => self.lift_hold(back).await?,
             Operation::Scavenge => self.scavenge().await?,
             Operation::Backup => drop(self.backup()?),
             Operation::Restore => self.restore().await?,
@@ -184,8 +205,8 @@ impl World {
         self.finish_step().await
     }
 
-    /// Waits until the projections have processed the whole log, and records the step.
-    async fn finish_step(&mut self) -> Result<()> {
+    /// Lets the projections of the model and of the node process the whole log.
+    async fn run_projections(&mut self) -> Result<()> {
         self.model.run_projections();
         let names: Vec<String> = self
             .model
@@ -203,6 +224,12 @@ impl World {
                 .await
                 .context("waiting for the projections")?;
         }
+        Ok(())
+    }
+
+    /// Waits until the projections have processed the whole log, and records the step.
+    async fn finish_step(&mut self) -> Result<()> {
+        self.run_projections().await?;
         self.steps.push(Step {
             tail: self.node.tail().await?,
             model: self.model.clone(),
@@ -461,7 +488,8 @@ impl World {
     async fn restore(&mut self) -> Result<()> {
         let (ran, data, port) = self.run_restore(None)?;
         ensure!(ran.code == 0, "the restore failed: {ran:#?}");
-        self.move_to(&data, port).await
+        self.move_to(&data, port).await?;
+        self.wait_for_erasures().await
     }
 
     async fn restore_to_step(&mut self, back: usize) -> Result<()> {
@@ -495,7 +523,8 @@ impl World {
                     .insert(projection, projection.recompute(&self.model, folded.factor));
             }
         }
-        self.move_to(&data, port).await
+        self.move_to(&data, port).await?;
+        self.wait_for_erasures().await
     }
 
     fn restore_into_append(&mut self, back: usize) -> Result<()> {
