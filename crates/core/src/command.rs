@@ -154,14 +154,16 @@ const FOR_SALTED: u8 = 6;
 const IMPORT: u8 = 48;
 const IMPORT_KEEPING_TIMES: u8 = 49;
 const PROJECT: u8 = 81;
+/// A step that is a correction. Its own tag exempts it from the disk reserve.
+const CORRECT: u8 = 82;
 
 /// The encodings of the proofs that are not the revision of an account. No revision is that high.
 const ANONYMOUS: u64 = u64::MAX;
 const VOUCHED_BY_NODE: u64 = u64::MAX - 1;
 
 impl Command {
-    /// True if an encoded command is a [`Housekeeping`] command. These are accepted even when the
-    /// disk is nearly full.
+    /// True if an encoded command is a [`Housekeeping`] command, or a correction of a projection's
+    /// states. These are accepted even when the disk is nearly full.
     pub fn is_housekeeping(encoded: &[u8]) -> bool {
         let clients = [
             APPEND,
@@ -175,6 +177,10 @@ impl Command {
         ];
         let command = match encoded.split_first() {
             Some((&FOR, wrapped)) => skip_principal(wrapped).unwrap_or_default(),
+            Some((&FOR_SALTED, salted)) => salted
+                .get(size_of::<SaltSeed>()..)
+                .and_then(skip_principal)
+                .unwrap_or_default(),
             Some(_) | None => encoded,
         };
         command.first().is_some_and(|tag| !clients.contains(tag))
@@ -196,7 +202,8 @@ impl Command {
                         || matches!(kind, Some(StreamKind::Audit | StreamKind::Erasure))
                 })
             }),
-            Command::Import(_) | Command::Project(_) => false,
+            Command::Import(_) => false,
+            Command::Project(step) => step.is_correction,
             Command::For { command, .. } => command.can_free_space(),
             Command::Delete { .. } | Command::Tombstone { .. } | Command::Housekeeping(_) => true,
         }
@@ -293,7 +300,7 @@ impl Command {
                 }
             }
             Command::Project(step) => {
-                out.put_u8(PROJECT);
+                out.put_u8(if step.is_correction { CORRECT } else { PROJECT });
                 step.put(out);
             }
             Command::Housekeeping(command) => command.put(out),
@@ -418,6 +425,10 @@ impl Command {
             IMPORT => Command::Import(read_import(input, false)?),
             IMPORT_KEEPING_TIMES => Command::Import(read_import(input, true)?),
             PROJECT => Command::Project(Box::new(Step::read(input)?)),
+            CORRECT => Command::Project(Box::new(Step {
+                is_correction: true,
+                ..Step::read(input)?
+            })),
             other => Command::Housekeeping(Housekeeping::read(other, input)?),
         })
     }

@@ -26,13 +26,16 @@
 //!   ([`RegistryReplay`]).
 //! - A generation may have a [`Schema`]. Its columns can be changed, but not its indexes. A step
 //!   carries the index keys of its views.
+//! - An erasure *fences* a projection, which supersedes all steps in flight, and replaces views
+//!   through a *correction*: a step that is applied whatever the projection's status is.
 //! - No decision depends on a view.
 //! - All of this starts with the cluster version
-//!   [`crate::cluster_version::ClusterVersion::SECOND`], and schemas with the third.
+//!   [`crate::cluster_version::ClusterVersion::SECOND`], and schemas and erasures with the third.
 
 mod change;
 mod emitted;
 mod failed;
+mod fault;
 pub mod inline;
 mod name;
 mod registry;
@@ -46,7 +49,7 @@ use std::sync::Arc;
 use bytes::{BufMut, BytesMut};
 
 pub(crate) use self::change::decide_change;
-pub use self::change::{Change, Ending, UPDATED};
+pub use self::change::{Change, DELETED, Ending, UPDATED};
 pub use self::emitted::{cause_of, emitted_id};
 pub use self::failed::{FAILED_PARTITIONS_MAX, FailedPartition};
 pub use self::inline::Inline;

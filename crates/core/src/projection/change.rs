@@ -13,6 +13,7 @@ use super::{
 };
 use crate::cluster_version::ClusterVersion;
 use crate::decide::{Decision, Heads, Placing, own_event, rejection, violation};
+use crate::erasure;
 use crate::event::Content;
 use crate::head::State;
 use crate::{Expected, Outcome, Position, Revision, StreamName};
@@ -21,7 +22,8 @@ const CREATED: &str = "$ProjectionCreated";
 /// The type of the events that hold the definitions of a projection.
 pub const UPDATED: &str = "$ProjectionUpdated";
 const CHANGED: &str = "$ProjectionChanged";
-pub(super) const DELETED: &str = "$ProjectionDeleted";
+/// The type of the events that record the deletion of a projection.
+pub const DELETED: &str = "$ProjectionDeleted";
 
 /// A change of the registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,6 +143,23 @@ pub enum Change {
         /// The reason to stop.
         ending: Ending,
     },
+    /// Increment its version, on behalf of an erasure. No step that a runner has computed before can
+    /// be applied afterwards, and the runner discards what it has loaded.
+    Fence {
+        /// The projection.
+        projection: Id,
+    },
+    /// Replace the reason why a generation is faulted, because it may quote erased content.
+    ReplaceReason {
+        /// The projection.
+        projection: Id,
+        /// The version at which it is faulted. Nothing is done if it has another one.
+        version: u32,
+        /// The number of the generation.
+        generation: u32,
+        /// The new reason.
+        reason: Reason,
+    },
 }
 
 /// The reason why a runner stops a projection.
@@ -169,8 +188,16 @@ impl Change {
             | Change::Retry { name, .. }
             | Change::Skip { name, .. } => Some(name),
             Change::IfDefined { change, .. } => change.name(),
-            Change::Assign(_) | Change::End { .. } => None,
+            Change::Assign(_)
+            | Change::End { .. }
+            | Change::Fence { .. }
+            | Change::ReplaceReason { .. } => None,
         }
+    }
+
+    /// True for the changes that only an erasure makes. They change nothing that a restore needs.
+    fn is_for_erasure(&self) -> bool {
+        matches!(self, Change::Fence { .. } | Change::ReplaceReason { .. })
     }
 
     fn definition(&self) -> Option<&Bytes> {
@@ -187,6 +214,10 @@ impl Change {
 pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Decision, H::Error> {
     let unchanged = |answer| Ok(Decision::of(Outcome::Projection(answer)));
     if heads.registers().cluster_version() < ClusterVersion::SECOND {
+        return unchanged(Answer::ClusterVersionTooLow);
+    }
+    let has_erasures = heads.registers().cluster_version() >= erasure::MIN_CLUSTER_VERSION;
+    if change.is_for_erasure() && !has_erasures {
         return unchanged(Answer::ClusterVersionTooLow);
     }
     if let Change::Assign(nodes) = change {
@@ -242,7 +273,10 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
     };
 
     // Compute the new registry entry.
-    let before = if let Change::End { projection, .. } = change {
+    let before = if let Change::End { projection, .. }
+    | Change::Fence { projection }
+    | Change::ReplaceReason { projection, .. } = change
+    {
         registry.get(*projection)
     } else {
         change.name().and_then(|name| registry.named(name.as_str()))
@@ -283,8 +317,16 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
         let name = next.name.as_bytes().clone();
         write(&mut place, heads, ALL, DELETED, name)?;
     }
-    let event_type = if is_deleted { DELETED } else { CHANGED };
-    write(&mut place, heads, REGISTRY, event_type, next.encode())?;
+    if !change.is_for_erasure() {
+        let event_type = if is_deleted { DELETED } else { CHANGED };
+        // These events are permanent, and a script's error can quote an event that is erased later.
+        let entry = if has_erasures {
+            next.without_reasons().encode()
+        } else {
+            next.encode()
+        };
+        write(&mut place, heads, REGISTRY, event_type, entry)?;
+    }
 
     // Remove the views of every generation that the projection no longer has.
     let mut removed = Vec::new();
@@ -407,6 +449,7 @@ fn changed(
         Change::Switch { version, .. }
         | Change::Retry { version, .. }
         | Change::Skip { version, .. }
+        | Change::ReplaceReason { version, .. }
             if *version != before.version =>
         {
             return superseded();
@@ -435,7 +478,13 @@ fn changed(
             next.rebuild = None;
             next.status = RunStatus::Running;
         }
-        Change::Retry { .. } => {}
+        Change::Retry { .. } | Change::Fence { .. } => {}
+        Change::ReplaceReason {
+            generation, reason, ..
+        } => match next.fault_mut(*generation) {
+            Some(fault) => *fault = reason.clone(),
+            None => return superseded(),
+        },
         Change::Skip { .. } if !before.is_faulted() || before.live.checkpoint.position >= tail => {
             return superseded();
         }

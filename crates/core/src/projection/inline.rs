@@ -188,6 +188,11 @@ impl Inline {
         self.category.as_deref()
     }
 
+    /// True if each stream has a partition of its own, as with `foreachStream()`.
+    pub fn is_keyed_by_stream(&self) -> bool {
+        self.key == Some(Pointer::Stream)
+    }
+
     /// The types of the events that it folds.
     pub fn event_types(&self) -> impl Iterator<Item = &str> {
         self.handlers.keys().map(String::as_str)

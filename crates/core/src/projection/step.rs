@@ -11,11 +11,12 @@ use super::registry::{
 };
 use super::{
     Answer, Checkpoint, Digest, Effects, FailedPartition, Folded, Generation, Id, Inline,
-    KeyChange, Name, Partition, failed, inline,
+    KeyChange, Name, Partition, Projection, failed, inline,
 };
 use crate::cluster_version::ClusterVersion;
 use crate::command::{put_bytes, put_event, put_len, read_event, read_stream};
 use crate::decide::{Decision, Heads, Placed, Placing, own_id, rejection, state_of, violation};
+use crate::erasure;
 use crate::event::{Content, Event, EventType};
 use crate::head::State;
 use crate::wire::{DecodeError, Input};
@@ -82,6 +83,9 @@ pub struct Step {
     /// The first event of the source that the runner has passed without folding it, because it is
     /// gone.
     pub first_missing: Option<Position>,
+    /// True if an erasure replaces views that were folded from redacted events. Such a step keeps the
+    /// checkpoint, and is also applied to a generation that does not run.
+    pub is_correction: bool,
 }
 
 /// A stream in which a projection keeps notes.
@@ -174,6 +178,7 @@ impl Step {
             truncated: Vec::new(),
             attach: None,
             first_missing: None,
+            is_correction: false,
         }
     }
 
@@ -456,7 +461,7 @@ pub(crate) fn decide_step<H: Heads>(heads: &H, step: &Step) -> Result<Decision, 
     let before = generation.checkpoint;
     let follows = before.position == step.after && projection.version == step.version;
     let is_in_range = step.after <= step.through && step.through <= heads.tail();
-    if !follows || !is_in_range || !projection.takes_steps(step.generation) {
+    if !follows || !is_in_range || !accepts(heads, projection, step) {
         return superseded(Some(before));
     }
 
@@ -521,15 +526,32 @@ pub(crate) fn decide_step<H: Heads>(heads: &H, step: &Step) -> Result<Decision, 
     })
 }
 
+/// True if the status of a projection allows a step for one of its generations.
+fn accepts<H: Heads>(heads: &H, projection: &Projection, step: &Step) -> bool {
+    if !step.is_correction {
+        return projection.takes_steps(step.generation);
+    }
+    // While `apply` folds a projection, its checkpoint does not say which events its views hold.
+    heads.registers().cluster_version() >= erasure::MIN_CLUSTER_VERSION
+        && step.through == step.after
+        && step.attach.is_none()
+        && projection.inline.is_none()
+}
+
 /// True if `apply` can fold the events after a checkpoint now: they are few, and none was
-/// reclaimed.
+/// reclaimed or redacted. A runner has to pass such an event, so that it is recorded as missing.
+///
+/// This looks at the registers and not at the events, because a node that catches up has stubs early.
 fn can_attach<H: Heads>(heads: &H, checkpoint: Position) -> bool {
+    let registers = heads.registers();
     heads.projections().inline().len() < inline::PROJECTIONS_MAX
         && heads.tail().get() - checkpoint.get() <= inline::ATTACH_EVENTS_MAX
-        && heads
-            .registers()
+        && registers
             .scavenge
             .is_none_or(|scavenge| scavenge.point <= checkpoint)
+        && registers
+            .last_redaction
+            .is_none_or(|redaction| redaction <= checkpoint)
 }
 
 /// Places the events as an append without any expectation would. The error is the rejection: a

@@ -219,7 +219,11 @@ fn projection_action(change: &Change) -> Option<Action> {
         Change::ConfirmRebuild { .. } => "projections:confirmRebuild",
         Change::Retry { .. } => "projections:retry",
         Change::Skip { .. } => "projections:skip",
-        Change::Switch { .. } | Change::Assign(_) | Change::End { .. } => return None,
+        Change::Switch { .. }
+        | Change::Assign(_)
+        | Change::End { .. }
+        | Change::Fence { .. }
+        | Change::ReplaceReason { .. } => return None,
     };
     Some(Action::new(action, change.name()?.as_str()))
 }

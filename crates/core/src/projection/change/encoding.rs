@@ -27,6 +27,8 @@ const SKIP: u8 = 12;
 const ASSIGN: u8 = 13;
 const CONFIRM_REBUILD: u8 = 14;
 const IF_DEFINED: u8 = 15;
+const FENCE: u8 = 16;
+const REPLACE_REASON: u8 = 17;
 
 impl Change {
     pub(crate) fn put(&self, out: &mut BytesMut) {
@@ -98,6 +100,22 @@ impl Change {
                 out.put_u64_le(definition.get());
                 change.put(out);
             }
+            Change::Fence { projection } => {
+                out.put_u8(FENCE);
+                out.put_u32_le(projection.get());
+            }
+            Change::ReplaceReason {
+                projection,
+                version,
+                generation,
+                reason,
+            } => {
+                out.put_u8(REPLACE_REASON);
+                out.put_u32_le(projection.get());
+                out.put_u32_le(*version);
+                out.put_u32_le(*generation);
+                reason.put(out);
+            }
             Change::Assign(nodes) => {
                 out.put_u8(ASSIGN);
                 put_len(out, nodes.len());
@@ -142,11 +160,12 @@ impl Change {
             | Change::CancelRebuild { .. }
             | Change::ConfirmRebuild { .. }
             | Change::Switch { .. }
-            | Change::Skip { .. } => 0,
+            | Change::Skip { .. }
+            | Change::Fence { .. } => 0,
             Change::Retry { failures, .. } => failures.len() * failed::ENCODED_BYTES_MAX,
             Change::IfDefined { change, .. } => change.encoded_len(),
             Change::Assign(nodes) => nodes.len() * 13,
-            Change::End { .. } => REASON_BYTES_MAX,
+            Change::End { .. } | Change::ReplaceReason { .. } => REASON_BYTES_MAX,
         };
         32 + self.name().map_or(0, |name| name.as_str().len()) + own
     }
@@ -178,6 +197,18 @@ impl Change {
                     1 => Ending::Faulted(Reason::read(input)?),
                     other => return Err(DecodeError::tag("projection ending", other)),
                 },
+            });
+        }
+        if tag == FENCE {
+            let projection = Id::new(input.u32()?);
+            return Ok(Change::Fence { projection });
+        }
+        if tag == REPLACE_REASON {
+            return Ok(Change::ReplaceReason {
+                projection: Id::new(input.u32()?),
+                version: input.u32()?,
+                generation: input.u32()?,
+                reason: Reason::read(input)?,
             });
         }
         if tag == ASSIGN {
