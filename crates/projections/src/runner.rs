@@ -58,6 +58,9 @@ use crate::stats::Stats;
 const TRANSIENT_RETENTION: Duration = Duration::from_secs(5 * 60);
 /// The interval at which the permissions of an inline projection's owner are checked.
 const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before a restart after an erasure has fenced the projection. The erasure's next command
+/// names the checkpoint, so it must reach the log before the runner's next step.
+const FENCE_PAUSE: Duration = Duration::from_millis(100);
 /// The delays before a restart after infrastructure errors.
 const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(100))
@@ -119,6 +122,10 @@ pub(crate) async fn run(
         // Record a fault, so that the next run leaves that generation alone. This can fail too.
         if let Interruption::Fault { generation, reason } = interruption {
             interruption = proposer.fault(generation, &reason).await;
+        }
+
+        if matches!(interruption, Interruption::Changed) && proposer.may_be_fenced() {
+            tokio::time::sleep(FENCE_PAUSE).await;
         }
 
         // Back off after an infrastructure error. Any progress resets the delay.

@@ -17,7 +17,7 @@ use annals_log::{Failure, blocking};
 use annals_projector::messages::{Define, Event, Fold, OnError};
 
 use super::Interruption;
-use super::proposer::Proposer;
+use super::proposer::{Proposer, REASON_NOT_LOGGED};
 use crate::blame::{BatchOutcome, EventFailure, FailureKind};
 use crate::definition::Definition;
 use crate::emitted::{self, RecentTargets};
@@ -258,7 +258,7 @@ impl Pipeline {
                 tracing::warn!(
                     projection = %projection.name,
                     position = event.position,
-                    reason = proposer.loggable(&reason),
+                    reason = REASON_NOT_LOGGED,
                     "projection partition faulted"
                 );
                 let failed = FailedPartition {
@@ -277,7 +277,7 @@ impl Pipeline {
                 tracing::warn!(
                     projection = %projection.name,
                     position = event.position,
-                    reason = proposer.loggable(&reason),
+                    reason = REASON_NOT_LOGGED,
                     "projection rejected an event"
                 );
                 self.feed.reject_next();

@@ -24,6 +24,10 @@ use crate::step;
 /// How long to wait for a command to be committed, and again for it to be applied on this node.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Takes the place of a failure reason in the node's log. A reason can quote events. Operators can read
+/// that log without permission to read the projection, and no erasure reaches it.
+pub(super) const REASON_NOT_LOGGED: &str = "see `annals projection show`";
+
 /// A runner's connection to the log.
 pub(super) struct Proposer {
     projections: Arc<Projections>,
@@ -142,14 +146,18 @@ impl Proposer {
         Ok(BatchOutcome::Done(()))
     }
 
-    /// Returns a failure reason in a form that may be logged. A reason can quote events, and operators
-    /// can read the node's log without permission to read the projection.
-    pub(super) fn loggable<'a>(&self, reason: &'a Reason) -> &'a str {
-        if self.projections.log.requires_authentication() {
-            "see `annals projection show`"
-        } else {
-            reason.as_str()
+    /// True if an erasure may have caused the change that ended this run. Its commands increment the
+    /// version, and leave the definitions and the status as they are.
+    pub(super) fn may_be_fenced(&self) -> bool {
+        if self.store().registers().last_redaction.is_none() {
+            return false;
         }
+        let known = &self.projection;
+        let current = self.entry.borrow();
+        current.version != known.version
+            && current.status == known.status
+            && current.definition == known.definition
+            && current.last_generation == known.last_generation
     }
 
     /// Marks a generation as faulted.
@@ -158,7 +166,7 @@ impl Proposer {
         tracing::warn!(
             projection = %self.projection.name,
             generation,
-            reason = self.loggable(&reason),
+            reason = REASON_NOT_LOGGED,
             "projection faulted"
         );
         self.end(generation, Ending::Faulted(reason)).await
