@@ -201,7 +201,7 @@ fn is_own(store: &Store, projection: &Projection, epochs: Range<u32>, record: &R
 }
 
 /// Returns the projection and the epoch of a result, of a link to one, or of an event that names a partition.
-fn result_writer(record: &Record) -> Option<(Id, u32)> {
+pub(crate) fn result_writer(record: &Record) -> Option<(Id, u32)> {
     #[derive(Deserialize)]
     struct Written {
         #[serde(rename = "$v")]

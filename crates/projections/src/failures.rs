@@ -42,6 +42,16 @@ pub(crate) fn fault_reason(
     )
 }
 
+/// Returns the reason that replaces one which may quote erased content. It names the same event.
+pub(crate) fn erased_reason(projection: &Projection, failed_event: Position) -> Reason {
+    let name = &projection.name;
+    let position = position_line(failed_event);
+    Reason::new(&format!(
+        "The {name} projection failed to process an event.{position}Message:\n\
+         An erasure has removed the message. Retry the projection."
+    ))
+}
+
 /// Returns the position of the event at which a projection is faulted, or `None` if no event is the cause.
 pub(crate) fn faulted_at(projection: &Projection) -> Option<Position> {
     let RunStatus::Faulted(reason) = &projection.status else {

@@ -7,6 +7,7 @@ use annals_core::projection::Id;
 use annals_log::Log;
 
 use crate::engines::Engines;
+use crate::erasure::LogCache;
 use crate::select::{LONG_SELECTS_MAX, LONG_SELECTS_PER_ACCOUNT_MAX};
 use crate::settings::Settings;
 use crate::stats::Stats;
@@ -20,6 +21,7 @@ pub struct Projections {
     pub(crate) settings: Settings,
     pub(crate) engines: Engines,
     pub(crate) long_selects: Turns,
+    pub(crate) erasure_cache: Arc<LogCache>,
 }
 
 impl Projections {
@@ -31,6 +33,7 @@ impl Projections {
             access,
             engines: Engines::new(&settings),
             long_selects: Turns::new(LONG_SELECTS_MAX, LONG_SELECTS_PER_ACCOUNT_MAX),
+            erasure_cache: Arc::default(),
             settings,
         }
     }

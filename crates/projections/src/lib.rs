@@ -21,6 +21,7 @@ mod definition;
 mod disclosure;
 mod emitted;
 mod engines;
+pub mod erasure;
 mod failures;
 mod feed;
 #[cfg(test)]

@@ -14,6 +14,7 @@ use annals_log::Failure;
 use annals_projector::messages::{Partitions, Source};
 use annals_projector::plain_json;
 use annals_store::{Direction, PageLimit, Record, Store};
+use bytes::Bytes;
 
 use crate::lineage::Lineage;
 use crate::states::NULL;
@@ -83,9 +84,7 @@ pub(crate) fn compare(
         if has_partitions && partition.is_root() {
             continue;
         }
-        let json = view
-            .map(|view| view.result.unwrap_or_else(|| plain_json(&view.state)))
-            .filter(|json| json != NULL);
+        let json = view.as_ref().and_then(result_of);
         let event_id = step::random_id();
         let built = step::result(
             projection,
@@ -116,6 +115,15 @@ pub(crate) fn compare(
         step.results.push(result);
     }
     Ok((step, next))
+}
+
+/// Returns the data of the result event for a view, or `None` if the view has no result.
+pub(crate) fn result_of(view: &View) -> Option<Bytes> {
+    let json = match &view.result {
+        Some(result) => result.clone(),
+        None => plain_json(&view.state),
+    };
+    if json == NULL { None } else { Some(json) }
 }
 
 /// Returns the partition that a record in the list of partitions names.

@@ -7,6 +7,8 @@
 //! - the owner's permissions, and the limits that apply to every script ([`crate::disclosure`]);
 //! - the retention rules of its stream. An event that these hide is reported as *missing*.
 
+mod erasure;
+
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
@@ -197,7 +199,7 @@ impl SourceFilter {
 
     /// Returns true if the script would have received this event, or its target if it is a link. Uses
     /// only the stream and the type, which remain after an event is scavenged.
-    fn would_select(&self, record: &Record) -> bool {
+    pub(crate) fn would_select(&self, record: &Record) -> bool {
         // Superseded metadata is not part of a stream's history.
         if record.is_of_metastream() {
             return false;
@@ -213,7 +215,7 @@ impl SourceFilter {
     }
 
     /// Returns true if the script receives the target of a link instead of the link.
-    fn resolves_links(&self) -> bool {
+    pub(crate) fn resolves_links(&self) -> bool {
         !self.source.all && !self.is_inline
     }
 

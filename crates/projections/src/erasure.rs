@@ -1,0 +1,411 @@
+//! Removes erased content from the states of projections.
+//!
+//! The job of an erasure calls [`erase`] on the leader, after it has redacted events. The steps are:
+//!
+//! 1. Find the events, and the links to them, that a script can have received (`inputs`).
+//! 2. *Fence* each projection that selects one. Its steps in flight are superseded, and its runner
+//!    discards its events, its states and its script. Whatever it reads afterwards is a stub.
+//! 3. Compare the checkpoints at the fence with the inputs, for every definition that the projection
+//!    has had (`history`, `exposure`).
+//! 4. If each partition is folded from one stream, fold the affected ones again (`refold`). Otherwise
+//!    rebuild the projection if that is allowed (`rebuild`), or report it as manual.
+//! 5. Replace fault reasons, and list the results and dead letters that the job must redact (`outputs`).
+//!
+//! # Invariants
+//! - Nothing is kept between calls except caches of the log. Every command is conditional or harmless
+//!   when repeated, so a call can be cancelled, repeated, or run beside others.
+//! - A generation that started after the redaction is never corrected.
+//! - A correction emits nothing, and changes no partition that did not receive an erased event.
+//! - If it is unknown whether a projection has received an event, it counts as received.
+//!
+//! # Limitations
+//! A script can carry data from one partition to another in a global variable. That is not traced.
+
+mod cache;
+mod exposure;
+mod history;
+mod inputs;
+mod outputs;
+mod partition;
+mod rebuild;
+mod refold;
+mod scan;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use annals_core::erasure::{CopyKind, CopyState, CopyStatus, RedactedEvent};
+use annals_core::projection::{Answer, Change, Id, Mode, Projection, Reason};
+use annals_core::{Command, Housekeeping, Outcome, Position};
+use annals_log::{Author, Component, Failure, LEADERLESS_MAX, blocking};
+use annals_raft::{Route, WaitLimits};
+use futures::future::try_join_all;
+
+pub(crate) use self::cache::LogCache;
+use self::exposure::Exposure;
+use self::history::History;
+use self::inputs::Inputs;
+use self::refold::Refolded;
+use crate::failures;
+use crate::handle::Projections;
+
+/// How long to wait for a command to be committed.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a preview searches the log for links. The erasure itself searches all of it.
+const PREVIEW_SEARCH_MAX: Duration = Duration::from_secs(2);
+
+/// The result of [`erase`].
+#[derive(Debug, Default)]
+pub struct Erased {
+    /// The entries for the report. Each is done or manual.
+    ///
+    /// There is one of the kind [`CopyKind::ProjectionStates`] for each projection that may have read an
+    /// event. Entries of other kinds name a projection too, and are always manual.
+    pub copies: Vec<CopyStatus>,
+    /// The results and dead letters that may have the content, ascending. The caller must redact them.
+    pub redact: Vec<Position>,
+}
+
+/// Returns the entries with which [`erase`] is expected to end for these events. It changes nothing.
+///
+/// An entry is pending if the search for links to the events took too long to be completed.
+///
+/// # Errors
+/// The store cannot be read.
+pub async fn preview(
+    projections: &Projections,
+    events: &[RedactedEvent],
+    rebuild: bool,
+) -> Result<Vec<CopyStatus>, Failure> {
+    let store = projections.log.store();
+    let histories = history::load(store).await?;
+    let deadline = Instant::now() + PREVIEW_SEARCH_MAX;
+    let inputs = Inputs::for_preview(projections, events, &histories, deadline).await?;
+
+    let mut copies = Vec::new();
+    for history in &histories {
+        let entry = store.projections().get(history.entry.id).cloned();
+        let exposure = Exposure::of(history, &inputs, entry.clone(), store.tail()).await;
+        let name = history.entry.name.as_str();
+        if exposure.is_empty() {
+            if !inputs.is_complete && entry.is_some() && history.resolves_links() {
+                let detail =
+                    "it may have read the events through links, which the erasure will check";
+                copies.push(states_entry(name, CopyState::Pending, detail));
+            }
+            continue;
+        }
+
+        let (state, detail) = match &entry {
+            Some(entry) => expected(projections, entry, &exposure, &inputs, rebuild).await?,
+            None => (CopyState::Done, DELETED.to_owned()),
+        };
+        if is_reported(history, entry.as_deref()) {
+            copies.push(states_entry(name, state, detail));
+        }
+        let remaining = outputs::remaining(projections, history, &exposure, &inputs, rebuild);
+        copies.extend(remaining.await?);
+    }
+    Ok(copies)
+}
+
+/// Corrects the states of all projections that may have read these events, which must be redacted.
+/// With `rebuild`, it rebuilds those that cannot be corrected otherwise, and waits for them.
+///
+/// Afterwards no step that was computed from the content can be applied, except for the projections that
+/// are reported as manual. The future may be dropped at any time.
+///
+/// # Errors
+/// The store cannot be read, or the log cannot be reached. Call it again.
+pub async fn erase(
+    projections: &Projections,
+    events: &[RedactedEvent],
+    rebuild: bool,
+) -> Result<Erased, Failure> {
+    let histories = history::load(projections.log.store()).await?;
+    let inputs = Inputs::redacted(projections, events, &histories).await?;
+
+    // A long rebuild of one projection must not delay the others.
+    let each = histories
+        .iter()
+        .map(|history| erase_in(projections, history, &inputs, rebuild));
+    let mut erased = Erased::default();
+    for part in try_join_all(each).await? {
+        erased.copies.extend(part.copies);
+        erased.redact.extend(part.redact);
+    }
+    erased.redact.sort_unstable();
+    erased.redact.dedup();
+    Ok(erased)
+}
+
+const DELETED: &str = "the projection was deleted with its states";
+const UNAFFECTED: &str = "its current states were not folded from the events";
+
+/// The outcome for the states of one projection, with the detail for the report.
+enum Correction {
+    Done {
+        detail: String,
+        /// What the projection writes after this position is free of the content.
+        clean_after: Position,
+    },
+    Manual(String),
+}
+
+/// Erases the events in one projection, which may have been deleted.
+async fn erase_in(
+    projections: &Projections,
+    history: &Arc<History>,
+    inputs: &Arc<Inputs>,
+    rebuild: bool,
+) -> Result<Erased, Failure> {
+    let store = projections.log.store();
+    let mut erased = Erased::default();
+    if !exposure::selects_any(history, inputs).await {
+        return Ok(erased);
+    }
+
+    // After the fence, the checkpoints show what the projection has read. One that `apply` folds has no
+    // runner, and nothing in flight.
+    let id = history.entry.id;
+    let mut entry = store.projections().get(id).cloned();
+    if entry.as_ref().is_some_and(|entry| entry.inline.is_none()) {
+        entry = fence(projections, id).await?;
+    }
+    let exposure = Exposure::of(history, inputs, entry.clone(), store.tail()).await;
+    if exposure.is_empty() {
+        return Ok(erased);
+    }
+
+    // Correct the states first, because a new fault could quote one that is not corrected yet.
+    let correction = match &entry {
+        Some(entry) => correct(projections, history, entry, &exposure, inputs, rebuild).await?,
+        None => Correction::Done {
+            detail: DELETED.to_owned(),
+            clean_after: store.tail(),
+        },
+    };
+    for generation in &exposure.quoting {
+        replace_reason(projections, id, *generation).await?;
+    }
+
+    // Results are stale only once the states no longer produce them.
+    let (state, detail) = match correction {
+        Correction::Done {
+            detail,
+            clean_after,
+        } => {
+            erased.redact = outputs::stale(
+                projections,
+                history,
+                &exposure,
+                inputs,
+                clean_after,
+                rebuild,
+            )
+            .await?;
+            (CopyState::Done, detail)
+        }
+        Correction::Manual(detail) => (CopyState::Manual, detail),
+    };
+    if is_reported(history, entry.as_deref()) {
+        let name = history.entry.name.as_str();
+        tracing::info!(projection = name, ?state, detail, "erasure in a projection");
+        erased.copies.push(states_entry(name, state, detail));
+    }
+    let remaining = outputs::remaining(projections, history, &exposure, inputs, rebuild);
+    erased.copies.extend(remaining.await?);
+    Ok(erased)
+}
+
+/// Corrects the generations that may have folded the events. `fenced` is the entry at the fence.
+async fn correct(
+    projections: &Projections,
+    history: &History,
+    fenced: &Projection,
+    exposure: &Exposure,
+    inputs: &Arc<Inputs>,
+    rebuild: bool,
+) -> Result<Correction, Failure> {
+    let store = projections.log.store();
+    if exposure.states.is_empty() {
+        let is_known = history.entry.live.number == fenced.live.number;
+        return Ok(Correction::Done {
+            detail: UNAFFECTED.to_owned(),
+            clean_after: if is_known {
+                history.live_since
+            } else {
+                store.tail()
+            },
+        });
+    }
+
+    // A rebuild has a higher number, and comes first: it may replace the live generation at any time.
+    let mut first_missing = None;
+    let mut obstacle = exposure.obstacle().map(str::to_owned);
+    for (generation, reach) in exposure.states.iter().rev() {
+        if obstacle.is_some() {
+            break;
+        }
+        match refold::refold(projections, fenced.id, *generation, reach, inputs).await? {
+            Refolded::Done { first_missing: at } => first_missing = at.or(first_missing),
+            Refolded::Impossible(why) => obstacle = Some(why),
+        }
+    }
+
+    match obstacle {
+        None => Ok(Correction::Done {
+            detail: refolded_detail(exposure, "were", first_missing),
+            clean_after: store.tail(),
+        }),
+        Some(why) if rebuild => rebuild::replace(projections, fenced.id, exposure, &why).await,
+        Some(why) => Ok(Correction::Manual(rebuild::instruction(fenced, &why))),
+    }
+}
+
+/// Returns the state and the detail with which [`correct`] is expected to end.
+async fn expected(
+    projections: &Projections,
+    entry: &Projection,
+    exposure: &Exposure,
+    inputs: &Arc<Inputs>,
+    rebuild: bool,
+) -> Result<(CopyState, String), Failure> {
+    if exposure.states.is_empty() {
+        return Ok((CopyState::Done, UNAFFECTED.to_owned()));
+    }
+    let Some(why) = exposure.obstacle() else {
+        let mut first_missing = None;
+        if let Some(reach) = exposure.states.get(&entry.live.number) {
+            first_missing = refold::first_missing(projections, entry, reach, inputs).await?;
+        }
+        let detail = refolded_detail(exposure, "will be", first_missing);
+        return Ok((CopyState::Done, detail));
+    };
+    if !rebuild {
+        return Ok((CopyState::Manual, rebuild::instruction(entry, why)));
+    }
+    Ok(match rebuild::blocker(projections, entry, why) {
+        Some(detail) => (CopyState::Manual, detail),
+        None => (
+            CopyState::Done,
+            format!(
+                "it will be rebuilt, because {why}. The new states will also lack all events that \
+                 retention has removed"
+            ),
+        ),
+    })
+}
+
+fn refolded_detail(exposure: &Exposure, verb: &str, first_missing: Option<Position>) -> String {
+    let counts = exposure.states.values().map(|reach| reach.streams.len());
+    let count = counts.max().unwrap_or_default();
+    let detail =
+        format!("the affected partitions ({count}) {verb} folded again without the events");
+    match first_missing {
+        None => detail,
+        Some(first) => format!(
+            "{detail}. The new states are incomplete: they also lack events that retention has removed \
+             or that the script fails on, the first at position {first}"
+        ),
+    }
+}
+
+/// False for a deleted transient or one-time projection. Clients create many of them.
+fn is_reported(history: &History, entry: Option<&Projection>) -> bool {
+    entry.is_some() || history.entry.mode == Mode::Continuous
+}
+
+fn states_entry(name: &str, state: CopyState, detail: impl Into<String>) -> CopyStatus {
+    CopyStatus::new(CopyKind::ProjectionStates, name, state, detail)
+}
+
+/// Replaces the reason of a faulted generation, if it can quote an event or a state.
+async fn replace_reason(projections: &Projections, id: Id, generation: u32) -> Result<(), Failure> {
+    loop {
+        let Some(entry) = projections.log.store().projections().get(id).cloned() else {
+            return Ok(());
+        };
+        let Some(fault) = entry.fault(generation) else {
+            return Ok(());
+        };
+        let reason = if generation == entry.live.number {
+            // Any other fault is caused by the definition or by its owner.
+            let Some(failed_event) = failures::faulted_at(&entry) else {
+                return Ok(());
+            };
+            failures::erased_reason(&entry, failed_event)
+        } else {
+            Reason::new("An erasure has removed the reason. Start the rebuild again.")
+        };
+        if *fault == reason {
+            return Ok(());
+        }
+        let replace = Change::ReplaceReason {
+            projection: id,
+            version: entry.version,
+            generation,
+            reason,
+        };
+        change(projections, replace).await?;
+    }
+}
+
+/// Supersedes the steps of a projection that are in flight. Returns its new entry, or `None` if it was
+/// deleted.
+async fn fence(projections: &Projections, id: Id) -> Result<Option<Arc<Projection>>, Failure> {
+    change(projections, Change::Fence { projection: id }).await
+}
+
+/// Commits a change. Returns the new entry, or `None` if the projection is not as the change expects.
+async fn change(
+    projections: &Projections,
+    change: Change,
+) -> Result<Option<Arc<Projection>>, Failure> {
+    let author = Author::Component(Component::Projections);
+    let command = Housekeeping::ChangeProjection(change).into();
+    let answer = propose(projections, author, command)
+        .await?
+        .into_projection()?
+        .map_err(|rejection| Failure::Inconsistent(rejection.violations))?;
+    match answer {
+        Answer::Changed(entry) => Ok(Some(entry)),
+        Answer::Superseded(_) | Answer::NotFound => Ok(None),
+        Answer::Stepped(_)
+        | Answer::NameTaken
+        | Answer::TooMany
+        | Answer::Runs
+        | Answer::ClusterVersionTooLow
+        | Answer::Assigned
+        | Answer::IndexesChanged => {
+            tracing::error!(?answer, "unexpected outcome of an erasure in a projection");
+            Err(Failure::Broken)
+        }
+    }
+}
+
+/// Commits a command, and waits until this node has applied it. This node may have lost the leadership.
+async fn propose(
+    projections: &Projections,
+    author: Author<'_>,
+    command: Command,
+) -> Result<Outcome, Failure> {
+    let limits = WaitLimits {
+        outcome: Instant::now() + COMMAND_TIMEOUT,
+        leader: LEADERLESS_MAX,
+    };
+    let log = &projections.log;
+    let outcome = log.propose(author, command, Route::Forward, limits).await?;
+    log.read_barrier(Instant::now() + COMMAND_TIMEOUT).await?;
+    Ok(outcome)
+}
+
+/// Runs a function that reads the store on a thread that may block.
+async fn with_store<T: Send + 'static>(
+    projections: &Projections,
+    read: impl FnOnce(&annals_store::Store) -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
+    let store = projections.log.store().clone();
+    blocking(move || read(&store)).await
+}

@@ -1,0 +1,297 @@
+//! Everything that each projection has ever run, according to the registry's events.
+//!
+//! The current entry is not enough. An update keeps the states that an earlier script has folded, and
+//! the results of replaced generations and of deleted projections stay in the log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use annals_core::projection::{DELETED, Generation, Id, Inline, Projection, REGISTRY};
+use annals_core::{Position, Revision, StreamName};
+use annals_log::{Failure, blocking};
+use annals_projector::messages::Partitions;
+use annals_store::Store;
+
+use crate::definition::Definition;
+use crate::source::SourceFilter;
+
+/// The history of one projection.
+pub(super) struct History {
+    /// Its entry after its last change.
+    pub(super) entry: Projection,
+    /// In the order in which they started.
+    pub(super) runs: Vec<Run>,
+    /// The position at which the live generation of `entry` became live.
+    pub(super) live_since: Position,
+    /// The last event of the registry that has a fault reason. Only cluster version 2 wrote those.
+    pub(super) recorded_reason: Option<Position>,
+}
+
+/// A period in which one generation had one definition and one role.
+pub(super) struct Run {
+    pub(super) generation: u32,
+    definition: Revision,
+    pub(super) is_live: bool,
+    pub(super) emits: bool,
+    /// The position at which the generation was created.
+    pub(super) created_at: Position,
+    /// It has folded only events after this position.
+    pub(super) after: Position,
+    /// The position of the change that ended it. `None` if it continues.
+    pub(super) ended_at: Option<Position>,
+    /// `None` if the event with the definition is gone.
+    pub(super) script: Option<Arc<Script>>,
+}
+
+/// What a definition reads.
+pub(super) struct Script {
+    pub(super) filter: SourceFilter,
+    /// True if the state of each partition follows from the stream with the same name.
+    pub(super) is_by_stream: bool,
+}
+
+impl Script {
+    pub(super) fn of(definition: &Definition) -> Result<Script, Failure> {
+        let filter = definition.filter()?;
+        let source = filter.source();
+        let is_by_stream = if filter.is_inline {
+            Inline::parse(&definition.query).is_ok_and(|inline| inline.is_keyed_by_stream())
+        } else {
+            source.partitions() == Partitions::ByStream
+                && source.streams.is_empty()
+                && !source.bi_state
+        };
+        Ok(Script {
+            filter,
+            is_by_stream,
+        })
+    }
+}
+
+impl History {
+    /// Returns the definitions that are known.
+    pub(super) fn scripts(&self) -> impl Iterator<Item = &Arc<Script>> {
+        self.runs.iter().filter_map(|run| run.script.as_ref())
+    }
+
+    pub(super) fn resolves_links(&self) -> bool {
+        self.scripts().any(|script| script.filter.resolves_links())
+    }
+
+    fn new(entry: Projection, at: Position) -> History {
+        History {
+            entry,
+            runs: Vec::new(),
+            live_since: at,
+            recorded_reason: None,
+        }
+    }
+
+    /// Records the entry after a change.
+    fn record(&mut self, entry: Projection, at: Position) {
+        if entry.live.number != self.entry.live.number {
+            self.live_since = at;
+        }
+        let mut faults = entry.generations().filter_map(|of| entry.fault(of.number));
+        if faults.any(|reason| !reason.as_str().is_empty()) {
+            self.recorded_reason = Some(at);
+        }
+        drop(faults);
+
+        // End the runs that the entry no longer has, and start the new ones.
+        let mut current = vec![self.run(&entry, &entry.live, entry.definition, at)];
+        if let Some(rebuild) = &entry.rebuild {
+            current.push(self.run(&entry, &rebuild.generation, rebuild.definition, at));
+        }
+        for run in self.runs.iter_mut().filter(|run| run.ended_at.is_none()) {
+            match current.iter().position(|new| new.continues(run)) {
+                Some(index) => drop(current.remove(index)),
+                None => run.ended_at = Some(at),
+            }
+        }
+        self.runs.extend(current);
+        self.entry = entry;
+    }
+
+    /// Returns a run that starts with the change at this position.
+    fn run(
+        &self,
+        entry: &Projection,
+        generation: &Generation,
+        definition: Revision,
+        at: Position,
+    ) -> Run {
+        let mut runs = self.runs.iter();
+        let earlier = runs.find(|run| run.generation == generation.number);
+        Run {
+            generation: generation.number,
+            definition,
+            is_live: generation.number == entry.live.number,
+            emits: entry.emits,
+            created_at: earlier.map_or(at, |run| run.created_at),
+            // A failed partition folds earlier events when it is retried.
+            after: if generation.failed > 0 || earlier.is_none() {
+                Position::START
+            } else {
+                generation.checkpoint.position
+            },
+            ended_at: None,
+            script: None,
+        }
+    }
+
+    /// Reads the definition of each run. Blocking.
+    fn load_scripts(&mut self, store: &Store) -> Result<(), Failure> {
+        let stream = self.entry.name.definitions();
+        let mut scripts = BTreeMap::new();
+        for run in &mut self.runs {
+            if let Some(script) = scripts.get(&run.definition) {
+                run.script = Some(Arc::clone(script));
+                continue;
+            }
+            // Retention can remove a definition that is no longer in use.
+            let Some(record) = store.record_at(&stream, run.definition)? else {
+                continue;
+            };
+            if let Ok(definition) = serde_json::from_slice::<Definition>(record.data_slice())
+                && let Ok(script) = Script::of(&definition)
+            {
+                let script = Arc::new(script);
+                scripts.insert(run.definition, Arc::clone(&script));
+                run.script = Some(script);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Run {
+    fn continues(&self, earlier: &Run) -> bool {
+        self.generation == earlier.generation
+            && self.definition == earlier.definition
+            && self.is_live == earlier.is_live
+            && self.emits == earlier.emits
+    }
+}
+
+/// Returns the history of every projection that was ever created.
+pub(super) async fn load(store: &Store) -> Result<Vec<Arc<History>>, Failure> {
+    let store = store.clone();
+    blocking(move || read(&store)).await
+}
+
+fn read(store: &Store) -> Result<Vec<Arc<History>>, Failure> {
+    // Read the registry first, so that the events cover each of its entries.
+    let registry = store.projections();
+    let stream = StreamName::new(REGISTRY).expect("our own names are valid");
+    let end = Revision::after(store.head(&stream)?.last);
+    let mut histories: BTreeMap<Id, History> = BTreeMap::new();
+    let mut last_changes = BTreeMap::new();
+    for revision in (0..end.get()).map(Revision::saturating) {
+        let Some(record) = store.record_at(&stream, revision)? else {
+            continue;
+        };
+        // An administrator may have written to the stream before it was reserved.
+        let Ok(entry) = Projection::decode(record.data()) else {
+            continue;
+        };
+        let at = record.position();
+        last_changes.insert(entry.id, (at, record.event_type() == DELETED));
+        histories
+            .entry(entry.id)
+            .or_insert_with(|| History::new(entry.clone(), at))
+            .record(entry, at);
+    }
+
+    // The stream has no events if it was tombstoned before it was reserved. Assume the worst then.
+    for entry in registry.iter() {
+        histories.entry(entry.id).or_insert_with(|| {
+            let mut history = History::new(Projection::clone(entry), Position::START);
+            history.record(Projection::clone(entry), Position::START);
+            history
+        });
+    }
+
+    let mut loaded = Vec::with_capacity(histories.len());
+    for (id, mut history) in histories {
+        if let Some((deleted_at, true)) = last_changes.get(&id) {
+            for run in &mut history.runs {
+                run.ended_at.get_or_insert(*deleted_at);
+            }
+        }
+        history.load_scripts(store)?;
+        loaded.push(Arc::new(history));
+    }
+    Ok(loaded)
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use annals_core::projection::{Reason, Rebuild, RunStatus};
+
+    use super::*;
+    use crate::fixtures;
+
+    /// Returns the history of a projection that had these entries, from the positions 10, 20 and so on.
+    pub(in crate::erasure) fn history_of(entries: &[Projection]) -> History {
+        let mut history = History::new(entries[0].clone(), Position::new(10));
+        for (entry, at) in entries.iter().zip((10..).step_by(10)) {
+            history.record(entry.clone(), Position::new(at));
+        }
+        history
+    }
+
+    #[test]
+    fn a_generation_keeps_its_age_when_it_becomes_live() {
+        let created = fixtures::projection();
+        let second = Generation {
+            number: 2,
+            ..created.live
+        };
+        let rebuilding = Projection {
+            rebuild: Some(Rebuild {
+                generation: second,
+                definition: created.definition.next(),
+                fault: None,
+                is_confirmed: false,
+                schema: None,
+            }),
+            ..created.clone()
+        };
+        let switched = Projection {
+            live: second,
+            definition: created.definition.next(),
+            ..created.clone()
+        };
+
+        let history = history_of(&[created, rebuilding, switched]);
+        let runs: Vec<_> = history
+            .runs
+            .iter()
+            .map(|run| {
+                let ended_at = run.ended_at.map(Position::get);
+                (run.generation, run.is_live, run.created_at.get(), ended_at)
+            })
+            .collect();
+        assert_eq!(
+            runs,
+            [
+                (1, true, 10, Some(30)),
+                (2, false, 20, Some(30)),
+                (2, true, 20, None)
+            ]
+        );
+        assert_eq!(history.live_since, Position::new(30));
+    }
+
+    #[test]
+    fn only_an_event_with_a_reason_is_remembered() {
+        let faulted = |reason| Projection {
+            status: RunStatus::Faulted(Reason::new(reason)),
+            ..fixtures::projection()
+        };
+        let history = history_of(&[fixtures::projection(), faulted("ada"), faulted("")]);
+        assert_eq!(history.recorded_reason, Some(Position::new(20)));
+        assert_eq!(history.runs.len(), 1);
+    }
+}

@@ -1,0 +1,137 @@
+//! Reads the events of one partition from its own stream, without the rest of the source.
+//!
+//! A script also receives the metadata events and the tombstone of that stream, so they are merged in.
+//! Erased events are left out. Any other event that the script no longer receives counts as missing.
+
+use std::sync::Arc;
+
+use annals_core::{EventType, Position, Principal, Revision, StreamName};
+use annals_log::Failure;
+use annals_projector::messages::Event;
+use annals_store::{Record, Store};
+
+use super::inputs::{Inputs, target_of};
+use crate::source::SourceFilter;
+
+/// The limits of a page. Links are counted separately, because each can lead to a large event.
+const PAGE_RECORDS: usize = 1_000;
+const PAGE_BYTES: usize = 4 * 1024 * 1024;
+const PAGE_LINKS: usize = 16;
+
+/// A cursor in the events of one partition.
+#[derive(Clone)]
+pub(super) struct PartitionReader {
+    /// The stream, its metadata stream and its tombstone, each with the next revision to read.
+    lists: [(StreamName, Option<Revision>); 3],
+    /// The first event so far that is missing for the script.
+    pub(super) first_missing: Option<Position>,
+}
+
+/// The events of one read.
+pub(super) struct PartitionPage {
+    pub(super) events: Vec<Event>,
+    pub(super) at_end: bool,
+}
+
+impl PartitionReader {
+    pub(super) fn new(stream: &StreamName) -> PartitionReader {
+        PartitionReader {
+            lists: [
+                (stream.clone(), Some(Revision::FIRST)),
+                (stream.metastream(), Some(Revision::FIRST)),
+                (stream.clone(), Some(Revision::TOMBSTONE)),
+            ],
+            first_missing: None,
+        }
+    }
+
+    pub(super) fn record_missing(&mut self, position: Position) {
+        let first = self.first_missing.unwrap_or(position);
+        self.first_missing = Some(first.min(position));
+    }
+
+    /// Reads the next page with the owner's permissions, up to `until` inclusive. Blocking.
+    pub(super) fn read(
+        &mut self,
+        store: &Store,
+        filter: &SourceFilter,
+        owner: Option<Arc<Principal>>,
+        inputs: &Inputs,
+        until: Position,
+    ) -> Result<PartitionPage, Failure> {
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        let mut links = 0;
+        let mut at_end = false;
+        for _ in 0..PAGE_RECORDS {
+            if bytes >= PAGE_BYTES || links >= PAGE_LINKS {
+                break;
+            }
+            let Some(record) = self.next_record(store, until)? else {
+                at_end = true;
+                break;
+            };
+
+            let is_link = record.event_type() == EventType::LINK && filter.resolves_links();
+            if is_erased(store, inputs, &record, is_link)? {
+                continue;
+            }
+            if record.is_reclaimed() {
+                if filter.would_select(&record) {
+                    self.record_missing(record.position());
+                }
+                continue;
+            }
+            bytes += record.encoded().len();
+            links += usize::from(is_link);
+            records.push(record);
+        }
+
+        let (events, first_missing) = filter.convert(store, owner, &records)?;
+        if let Some(position) = first_missing {
+            self.record_missing(position);
+        }
+        Ok(PartitionPage { events, at_end })
+    }
+
+    /// Returns the next record of the lists in the order of the log, even if it is hidden or a stub.
+    fn next_record(&mut self, store: &Store, until: Position) -> Result<Option<Record>, Failure> {
+        let mut earliest: Option<(Position, usize)> = None;
+        for (index, (stream, next)) in self.lists.iter().enumerate() {
+            if let Some(revision) = next
+                && let Some(position) = store.position_at(stream, *revision)?
+                && position <= until
+                && earliest.is_none_or(|(other, _)| position < other)
+            {
+                earliest = Some((position, index));
+            }
+        }
+        let Some((position, index)) = earliest else {
+            return Ok(None);
+        };
+
+        let (_, next) = &mut self.lists[index];
+        *next = match *next {
+            Some(Revision::TOMBSTONE) | None => None,
+            Some(revision) => Some(revision.next()),
+        };
+        let record = store.stored_record(position)?;
+        Ok(Some(record.ok_or(Failure::NotReady)?))
+    }
+}
+
+/// True if a record is erased, or is a link that the script would follow to an erased event.
+fn is_erased(
+    store: &Store,
+    inputs: &Inputs,
+    record: &Record,
+    is_link: bool,
+) -> Result<bool, Failure> {
+    if inputs.is_erased(store, record.position())? {
+        return Ok(true);
+    }
+    if is_link && let Some(target) = target_of(store, record)? {
+        return inputs.is_erased(store, target);
+    }
+    Ok(false)
+}
