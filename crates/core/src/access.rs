@@ -21,7 +21,7 @@ mod authority;
 
 pub use self::account::{ACCOUNT_PREFIX, LOGIN_BYTES_MAX, LoginError, account_stream, check_login};
 pub use self::acl::{Acl, Defaults};
-pub use self::authority::{Grant, grant, holds_secrets};
+pub use self::authority::{Grant, grant, holds_secrets, is_implied};
 
 use crate::cluster_version::ClusterVersion;
 use crate::command::{Append, Command, Role};
@@ -371,6 +371,12 @@ pub(crate) fn denies<H: Heads>(
                 stream,
                 permission,
             }));
+        }
+        // Members of earlier releases do not know this rule.
+        if is_implied(principal, stream, permission)
+            && heads.registers().cluster_version() >= crate::erasure::MIN_CLUSTER_VERSION
+        {
+            return Ok(None);
         }
         let (stream, permissions) = needed(principal, stream, permission);
         let stream_acl = heads.head(&stream)?.metadata.acl;

@@ -64,7 +64,7 @@ pub fn permits(
     permission: Permission,
     stream: &StreamName,
 ) -> Result<bool, Error> {
-    if principal.is_admin() {
+    if principal.is_admin() || access::is_implied(principal, stream, permission) {
         return Ok(true);
     }
     let (stream, permissions) = access::needed(principal, stream, permission);

@@ -7,7 +7,7 @@
 //! The limit on writes depends only on the principal's own groups. It can therefore be checked
 //! before a command is proposed: `apply` rejects the command if the account has changed since.
 
-use annals_system_streams::{Readers, SystemStream, Writers};
+use annals_system_streams::{CONNECTOR_WORKERS, Readers, SystemStream, Writers, names};
 
 use super::{Permission, Principal};
 use crate::StreamName;
@@ -51,6 +51,16 @@ pub fn grant(principal: &Principal, stream: &StreamName, permission: Permission)
     }
 }
 
+/// True if a principal has a permission whatever the ACL says.
+///
+/// Connector workers may read `$redactions`. They cannot run safely without it, and no
+/// administrator has granted it to the connectors of an earlier release.
+pub fn is_implied(principal: &Principal, stream: &StreamName, permission: Permission) -> bool {
+    permission == Permission::Read
+        && stream.as_str() == names::REDACTIONS
+        && principal.is_in(CONNECTOR_WORKERS)
+}
+
 /// True if a stream holds secrets. Readers of the whole log who may not read this stream see its
 /// events without their content.
 #[inline]
@@ -60,7 +70,7 @@ pub fn holds_secrets(stream: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use annals_system_streams::{CONNECTOR_WORKERS, StreamKind, TABLE};
+    use annals_system_streams::{StreamKind, TABLE};
 
     use super::*;
     use crate::Revision;
@@ -134,6 +144,31 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn the_only_implied_permission_is_that_of_workers_to_read_redactions() {
+        let mut implied = Vec::new();
+        for group in [OPS, CONNECTOR_WORKERS] {
+            let principal = Principal {
+                name: "ann".into(),
+                groups: vec![group.to_owned()],
+                proof: Proof::Account(Revision::FIRST),
+            };
+            for row in TABLE {
+                let name = row.pattern.as_str();
+                let stream = StreamName::new(name.to_owned()).expect("a valid name");
+                for permission in Permission::ALL {
+                    if is_implied(&principal, &stream, permission) {
+                        implied.push((group, name, permission));
+                    }
+                }
+            }
+        }
+        assert_eq!(
+            implied,
+            [(CONNECTOR_WORKERS, names::REDACTIONS, Permission::Read)]
+        );
     }
 
     #[test]
