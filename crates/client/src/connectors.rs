@@ -9,6 +9,9 @@
 //! | `$connectors-owners` | none. For each connector it has a group that admits one consumer | |
 
 mod dead_letters;
+pub mod erasure;
+mod history;
+mod redactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -20,12 +23,16 @@ use serde_json::json;
 use tonic::Status;
 
 pub use self::dead_letters::{ParkedEvents, ParkedRecord, SingleReplay};
+pub use self::history::{ConnectorHistory, EventSelection, ExternalSystem, Removal};
+pub use self::redactions::{REDACTIONS, RedactedEvent, Redaction};
 use crate::{Client, Direction, Error, Expected, Group, Kind, NewEvent, NewGroup, Query, Recorded};
 
 /// The stream with the definitions. It is also the name of the group of users that may run workers.
 pub const DEFINITIONS: &str = names::CONNECTOR_DEFINITIONS;
 /// The type of the record that a sink writes for a parked event. Its data is `revision@stream`.
 pub const PARKED_EVENT: &str = "ParkedEvent";
+/// The type of a report.
+pub const REPORT: &str = "$ConnectorReported";
 const OWNERS: &str = names::CONNECTOR_OWNERS;
 /// The maximum number of connectors in a cluster. Each uses two of the subscriptions that a worker may have.
 const CONNECTORS_MAX: usize = 200;
@@ -123,7 +130,7 @@ pub struct ConnectorReport {
     pub generation: u64,
     /// The state at the time of the report.
     pub state: ConnectorState,
-    /// The last error. It is kept after the connector has recovered.
+    /// The last error. It is kept after the connector has recovered. It never quotes the content of an event.
     pub error: Option<String>,
     /// The worker's host and process.
     pub worker: String,
@@ -139,6 +146,10 @@ pub struct ConnectorReport {
     /// For HTTP: the events after `done` that were delivered while an earlier one was being retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ahead: Option<DeliveredAhead>,
+    /// The systems that may have the connector's events, and the progress of erasures in them. `None` in a report of
+    /// release 0.2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<ConnectorHistory>,
 }
 
 impl ConnectorReport {
@@ -319,7 +330,32 @@ impl Connectors {
             .await?;
         self.drop_parked(name, u64::MAX).await?;
         let deleted = self.client.groups().delete(&ownership(name)).await;
-        ignoring(Kind::NotFound, deleted)
+        ignoring(Kind::NotFound, deleted)?;
+        self.report_deletion(name).await
+    }
+
+    /// Appends the final report of a deleted connector. It fences the worker, so later events cannot be in the target.
+    async fn report_deletion(&self, name: &str) -> Result<(), Error> {
+        let stream = reports(name);
+        loop {
+            let (expected, mut report): (_, ConnectorReport) = self.latest(&stream).await?;
+            if expected == Expected::NoStream {
+                return Ok(());
+            }
+            let history = report.history.get_or_insert_with(|| ConnectorHistory {
+                is_partial: report.version > 0,
+                ..ConnectorHistory::default()
+            });
+            history.is_deleted = true;
+            report.error = None;
+
+            let event = NewEvent::new(REPORT, true, json!(report).to_string());
+            match self.client.append(&stream, expected, vec![event]).await {
+                // The worker has reported in the meantime.
+                Err(Error::WrongExpectedVersion { .. }) => {}
+                other => return other.map(drop),
+            }
+        }
     }
 
     /// Returns the revision that the next append to one of these streams must expect, and the JSON document in its

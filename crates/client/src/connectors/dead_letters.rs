@@ -2,6 +2,7 @@
 //!
 //! Records are removed through the metadata of their stream. `$tb` hides all before a revision, and `removed` lists
 //! single later ones. Both change in one conditional write, so concurrent removals do not undo each other.
+//! An erasure redacts the records of its events, which leaves gaps in the stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::{ConnectorEntry, Connectors, ignoring, invalid, parked};
+use crate::scan::{Field, ScanQuery};
 use crate::{Direction, Error, Expected, Item, Kind, Place, Query, Recorded};
 
 /// Bounds on the lists that operations on single events add to the definitions and to the metadata.
@@ -25,6 +27,8 @@ pub struct ParkedEvents {
     pub revisions: Range<u64>,
     /// The revisions in that range whose events were skipped or replayed individually.
     pub removed: BTreeSet<u64>,
+    /// The other revisions in that range that have no record, because it was redacted.
+    pub redacted: BTreeSet<u64>,
 }
 
 /// The record of a parked event.
@@ -94,7 +98,8 @@ impl ParkedEvents {
         let records = revision
             .min(self.revisions.end)
             .saturating_sub(self.revisions.start);
-        records.saturating_sub(self.removed.range(..revision).count() as u64)
+        let gaps = self.removed.range(..revision).count() + self.redacted.range(..revision).count();
+        records.saturating_sub(gaps as u64)
     }
 
     /// True if no event is parked.
@@ -104,7 +109,9 @@ impl ParkedEvents {
 
     /// True if the event of this record is still parked.
     pub fn contains(&self, revision: u64) -> bool {
-        self.revisions.contains(&revision) && !self.removed.contains(&revision)
+        self.revisions.contains(&revision)
+            && !self.removed.contains(&revision)
+            && !self.redacted.contains(&revision)
     }
 
     /// Returns what is left without the records before a revision, and without a single one.
@@ -112,12 +119,13 @@ impl ParkedEvents {
         let mut start = before.clamp(self.revisions.start, self.revisions.end);
         let mut removed = self.removed.clone();
         removed.extend(single.filter(|revision| self.contains(*revision)));
-        while removed.contains(&start) {
+        while removed.contains(&start) || self.redacted.contains(&start) {
             start += 1;
         }
         ParkedEvents {
             revisions: start..self.revisions.end,
             removed: removed.split_off(&start),
+            redacted: self.redacted.range(start..).copied().collect(),
         }
     }
 }
@@ -135,10 +143,44 @@ impl Connectors {
         metadata
             .removed
             .retain(|revision| revisions.contains(revision));
+
+        // Only a redaction after the oldest record can have left a gap.
+        let mut redacted = BTreeSet::new();
+        let has_inner_records = revisions.end - revisions.start > 2;
+        if has_inner_records
+            && let Some(redaction) = self.last_redaction().await?
+            && redaction.position > first.position
+        {
+            redacted = self.gaps(&stream, revisions.clone()).await?;
+            redacted.retain(|revision| !metadata.removed.contains(revision));
+        }
         Ok(ParkedEvents {
             revisions,
             removed: metadata.removed,
+            redacted,
         })
+    }
+
+    /// Returns the revisions of a range at which a system stream has no event.
+    async fn gaps(&self, stream: &str, revisions: Range<u64>) -> Result<BTreeSet<u64>, Error> {
+        let query = ScanQuery {
+            streams: vec![stream.to_owned()],
+            system: true,
+            fields: vec![Field::Revision],
+            ..ScanQuery::default()
+        };
+        let mut scanning = self.client.events().scan(&query).await?;
+
+        let mut gaps = BTreeSet::new();
+        let mut next = revisions.start;
+        while let Some(page) = scanning.next().await? {
+            for revision in page.revisions {
+                gaps.extend(next..revision.min(revisions.end));
+                next = next.max(revision + 1);
+            }
+        }
+        gaps.extend(next..revisions.end);
+        Ok(gaps)
     }
 
     /// Returns the oldest parked events for which `is_wanted` is true, at most `limit` of them.
@@ -392,7 +434,7 @@ mod tests {
     fn records_can_be_removed_in_any_order() {
         let all = ParkedEvents {
             revisions: 3..7,
-            removed: BTreeSet::new(),
+            ..ParkedEvents::default()
         };
         let holes = all
             .without(0, Some(4))
@@ -404,16 +446,32 @@ mod tests {
             holes.without(0, Some(3)),
             ParkedEvents {
                 revisions: 5..7,
-                removed: [6].into()
+                removed: [6].into(),
+                redacted: BTreeSet::new()
             }
         );
         assert_eq!(
             holes.without(6, None),
             ParkedEvents {
                 revisions: 7..7,
-                removed: BTreeSet::new()
+                ..ParkedEvents::default()
             }
         );
+    }
+
+    #[test]
+    fn a_redacted_record_is_not_parked() {
+        let parked = ParkedEvents {
+            revisions: 3..7,
+            removed: [5].into(),
+            redacted: [4].into(),
+        };
+        assert_eq!(parked.count(), 2);
+        assert!(!parked.contains(4));
+
+        let left = parked.without(0, Some(3));
+        assert_eq!(left.revisions, 6..7);
+        assert_eq!(left.count(), 1);
     }
 
     #[test]

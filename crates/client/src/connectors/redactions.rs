@@ -1,0 +1,114 @@
+//! Reads of `$redactions`, the permanent list of redacted events.
+
+use annals_system_streams::names;
+use serde::Deserialize;
+use uuid::Uuid;
+
+use super::{Connectors, ignoring};
+use crate::{Direction, Error, Kind, Place, Query, Recorded};
+
+/// The stream that lists redacted events. Workers may read it without an ACL.
+pub const REDACTIONS: &str = names::REDACTIONS;
+/// The type of its events.
+const REDACTED: &str = "$redacted";
+/// The cluster version that introduced redactions.
+const MIN_CLUSTER_VERSION: u32 = 3;
+/// The maximum number of redactions in a page. Each lists at most 64 events.
+const PAGE_MAX: u64 = 100;
+
+/// An event of [`REDACTIONS`].
+#[derive(Clone, Debug)]
+pub struct Redaction {
+    /// The event as it was recorded. From its position on, no read returns the redacted events.
+    pub record: Recorded,
+    /// The erasure to which it belongs.
+    pub erasure: Uuid,
+    /// The events that it has redacted.
+    pub events: Vec<RedactedEvent>,
+}
+
+/// The parts of a redacted event that remain known.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+pub struct RedactedEvent {
+    /// The name of its stream.
+    pub stream: String,
+    /// Its revision in that stream.
+    pub revision: u64,
+    /// Its position in the log.
+    pub position: u64,
+    /// Its original id.
+    pub id: Uuid,
+    /// Its original type.
+    #[serde(rename = "type")]
+    pub event_type: String,
+}
+
+#[derive(Default, Deserialize)]
+struct RedactionData {
+    erasure: Uuid,
+    events: Vec<RedactedEvent>,
+}
+
+impl TryFrom<Recorded> for Redaction {
+    type Error = Error;
+
+    fn try_from(record: Recorded) -> Result<Self, Error> {
+        // An administrator may have written other events before the stream was reserved.
+        let data = if record.event_type == REDACTED {
+            serde_json::from_slice(&record.data)
+                .map_err(|_| Error::Protocol("a redaction cannot be decoded"))?
+        } else {
+            RedactionData::default()
+        };
+        Ok(Redaction {
+            record,
+            erasure: data.erasure,
+            events: data.events,
+        })
+    }
+}
+
+impl Connectors {
+    /// True if the cluster version allows redactions.
+    pub async fn supports_redactions(&self) -> Result<bool, Error> {
+        let status = self.client.cluster().status().await?;
+        Ok(status.cluster_version >= MIN_CLUSTER_VERSION)
+    }
+
+    /// Returns the next page of redactions, from a revision on. It is empty if there are none.
+    pub async fn redactions_from(&self, revision: u64) -> Result<Vec<Redaction>, Error> {
+        let query = Query {
+            after: revision.checked_sub(1).map(Place::Revision),
+            limit: Some(PAGE_MAX),
+            ..Query::default()
+        };
+        let records = self.read_redactions(query).await?;
+        records.into_iter().map(Redaction::try_from).collect()
+    }
+
+    /// Returns the latest event of [`REDACTIONS`], if there is one.
+    pub async fn last_redaction(&self) -> Result<Option<Recorded>, Error> {
+        let query = Query {
+            direction: Direction::Backwards,
+            limit: Some(1),
+            ..Query::default()
+        };
+        Ok(self.read_redactions(query).await?.pop())
+    }
+
+    async fn read_redactions(&self, query: Query) -> Result<Vec<Recorded>, Error> {
+        let query = Query {
+            stream: Some(REDACTIONS.to_owned()),
+            ..query
+        };
+        let reading = async { self.client.events().read(&query).await?.collect().await };
+        let result = ignoring(Kind::NotFound, reading.await);
+
+        // A node of an earlier release shows this stream only to administrators.
+        let is_denied = matches!(result, Err(Error::AccessDenied(_)));
+        if is_denied && !self.supports_redactions().await? {
+            return Ok(Vec::new());
+        }
+        result
+    }
+}
