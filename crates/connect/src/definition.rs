@@ -406,6 +406,11 @@ impl MessageShape {
         )?;
         Ok(shape)
     }
+
+    /// True if the key of an event's message can still be computed after the event was redacted.
+    pub(crate) fn has_stub_key(&self) -> bool {
+        self.key.as_ref().is_none_or(JqExpression::reads_only_stub)
+    }
 }
 
 impl ConnectorDefinition {

@@ -58,6 +58,9 @@ const EXACT_FLOAT_END: f64 = (1u64 << 53) as f64;
 /// memory is full.
 const TIMES: &str = "* -1 * - ";
 
+/// The fields of an event that remain known after it was redacted.
+const STUB_FIELDS: [&str; 5] = ["stream", "revision", "position", "id", "type"];
+
 /// A compiled expression.
 #[derive(Deserialize)]
 #[serde(try_from = "String")]
@@ -143,6 +146,14 @@ impl JqExpression {
         self.reads
             .iter()
             .any(|path| path.first().is_none_or(|first| first == field))
+    }
+
+    /// True if the result depends only on the fields of an event that remain known after it was redacted.
+    pub(crate) fn reads_only_stub(&self) -> bool {
+        self.reads.iter().all(|path| {
+            path.first()
+                .is_some_and(|first| STUB_FIELDS.contains(&first.as_str()))
+        })
     }
 
     /// Evaluates the expression. It must produce at most one value, which must be valid JSON. No value means null.

@@ -1,4 +1,7 @@
 //! The ways in which a connector can fail. The variant of a fault decides how the connector recovers.
+//!
+//! A fault is logged and stored in reports, which no erasure reaches. So its message must never quote an event. An
+//! error that may do so is a [`RejectionReason`], whose full text is stored only in the record of a parked event.
 
 use std::time::Duration;
 
@@ -21,13 +24,63 @@ pub enum ConnectorFault {
     Misconfigured(String),
     /// One of the events of a batch is invalid. Any part of the batch can be written again without a duplicate.
     #[error("{0}")]
-    Rejected(String),
+    Rejected(RejectionReason),
     /// The connector stops until an operator resumes it.
     #[error("{0}")]
     Stop(String),
 }
 
+/// The reason why an event was not delivered. It is displayed as its summary.
+#[derive(Clone, thiserror::Error)]
+#[error("{summary}")]
+pub struct RejectionReason {
+    /// A code or a fixed phrase. It never quotes the event.
+    summary: String,
+    /// The whole error, which may quote the event.
+    detail: String,
+}
+
+impl RejectionReason {
+    pub(crate) fn new(summary: impl Into<String>, detail: impl Into<String>) -> Self {
+        RejectionReason {
+            summary: summary.into(),
+            detail: detail.into(),
+        }
+    }
+
+    /// Returns a reason that certainly does not quote the event.
+    pub(crate) fn plain(text: impl Into<String>) -> Self {
+        let text = text.into();
+        RejectionReason::new(text.clone(), text)
+    }
+
+    /// Returns the reason for an event on which an expression has failed.
+    pub(crate) fn of_expression(error: impl Into<String>) -> Self {
+        RejectionReason::new("an expression has failed on the event", error)
+    }
+
+    /// Returns the whole error. It must be neither logged nor reported.
+    pub(crate) fn detail(&self) -> &str {
+        &self.detail
+    }
+}
+
+// This is not derived, so that no log statement can reveal the detail.
+impl std::fmt::Debug for RejectionReason {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&self.summary)
+    }
+}
+
 impl ConnectorFault {
+    /// Returns the whole error, for a check that an administrator runs. It must be neither logged nor reported.
+    pub(crate) fn detail(&self) -> String {
+        if let ConnectorFault::Rejected(reason) = self {
+            return reason.detail.clone();
+        }
+        self.to_string()
+    }
+
     /// Returns the state of a connector whose attempt has ended with this fault.
     pub(crate) fn state(&self) -> ConnectorState {
         match self {

@@ -6,7 +6,7 @@ use krafka::{Kafka, KrafkaError};
 
 use crate::access::ConnectorAccess;
 use crate::definition::{KafkaSettings, SaslMechanism, SaslSettings};
-use crate::fault::{ConnectorFault, Result, with_causes};
+use crate::fault::{ConnectorFault, RejectionReason, Result, with_causes};
 
 /// The maximum number of records from one poll. With the streams of offsets and parked events, this stays below the
 /// limit on the streams in one append.
@@ -97,6 +97,14 @@ pub(crate) async fn watermarks(kafka: &Kafka, topic: &str, partition: i32) -> Re
     consumer.close().await.and(watermarks).map_err(fault)
 }
 
+/// Like [`fault`], for a request with records. It omits the broker's message, which a plugin can make quote a record.
+pub(crate) fn record_fault(error: KrafkaError) -> ConnectorFault {
+    if let KrafkaError::Broker { code, .. } = error {
+        return fault(KrafkaError::broker(code, "the records were not written"));
+    }
+    fault(error)
+}
+
 /// Classifies an error of the Kafka client.
 pub(crate) fn fault(error: KrafkaError) -> ConnectorFault {
     let text = with_causes(&error);
@@ -105,7 +113,7 @@ pub(crate) fn fault(error: KrafkaError) -> ConnectorFault {
         KrafkaError::TransactionAbortable { message }
             if REJECTIONS.iter().any(|code| message.ends_with(code)) =>
         {
-            ConnectorFault::Rejected(text)
+            ConnectorFault::Rejected(RejectionReason::new("Kafka has rejected the record", text))
         }
         KrafkaError::Broker { .. } if !error.is_retriable() => ConnectorFault::Misconfigured(text),
         KrafkaError::Auth { .. }

@@ -14,6 +14,7 @@
 //! - After any failure with an unknown outcome, a sink restarts from the checkpoint in the target.
 //! - A checkpoint never passes an event before that event is in the target or durably parked.
 //! - A definition accesses files and variables only through `access`. Errors are stored only after `redaction`.
+//! - Neither the log of the worker nor a report quotes an event (`fault`).
 #![forbid(unsafe_code)]
 
 mod access;
@@ -50,7 +51,7 @@ mod worker;
 
 pub use access::ConnectorAccess;
 pub use definition::{Beginning, ConnectorDefinition, InvalidConnector};
-pub use fault::ConnectorFault;
+pub use fault::{ConnectorFault, RejectionReason};
 pub use listener::WorkerListener;
 pub use trial::TriedEvent;
 pub use worker::{WorkerOptions, run};

@@ -241,7 +241,7 @@ mod tests {
         for fault in [
             ConnectorFault::Unreachable,
             ConnectorFault::Misconfigured,
-            ConnectorFault::Rejected,
+            |text: String| ConnectorFault::Rejected(crate::RejectionReason::plain(text)),
         ] {
             assert_eq!(retry_delay(&fault(String::new()), SECOND), Some(SECOND));
         }

@@ -14,7 +14,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::definition::{AfterRejection, ConnectorDefinition};
-use crate::fault::{ConnectorFault, Result};
+use crate::fault::{ConnectorFault, RejectionReason, Result};
 use crate::metrics::METRICS;
 
 /// A circuit breaker. If more events than this are rejected in a minute, the cause is probably the definition or the
@@ -47,7 +47,12 @@ impl<'a> ParkingRule<'a> {
     }
 
     /// Checks that another event may be parked. Otherwise returns the fault that stops the connector.
-    pub(crate) fn admit(&mut self, origin: &str, reason: &str, now: Instant) -> Result<()> {
+    pub(crate) fn admit(
+        &mut self,
+        origin: &str,
+        reason: &RejectionReason,
+        now: Instant,
+    ) -> Result<()> {
         if self.definition.errors.then == Some(AfterRejection::Stop) {
             return Err(ConnectorFault::Stop(format!("{origin}: {reason}")));
         }
@@ -70,9 +75,9 @@ impl<'a> ParkingRule<'a> {
         event_type: &str,
         data: Bytes,
         mut metadata: Value,
-        reason: &str,
+        reason: &RejectionReason,
     ) -> NewEvent {
-        metadata["reason"] = self.definition.redact(reason).into();
+        metadata["reason"] = self.definition.redact(reason.detail()).into();
         metadata["generation"] = self.generation.into();
         NewEvent {
             id,
@@ -82,9 +87,9 @@ impl<'a> ParkingRule<'a> {
     }
 
     /// Logs and counts an event that was parked.
-    pub(crate) fn observe(&self, origin: &str, reason: &str) {
+    pub(crate) fn observe(&self, origin: &str, reason: &RejectionReason) {
         let connector = &self.definition.name;
-        let reason = self.definition.redact(reason);
+        let reason = self.definition.redact(&reason.to_string());
         tracing::warn!(connector, origin, reason, "event parked");
         METRICS.parked.with_label_values(&[connector]).inc();
     }
@@ -176,15 +181,19 @@ mod tests {
         ParkingRule::new(definition, &entry)
     }
 
+    fn invalid() -> RejectionReason {
+        RejectionReason::new("invalid", "invalid address ada@example.com")
+    }
+
     #[test]
     fn a_burst_of_rejections_stops_the_connector() {
         let definition = http_sink("", "");
         let mut rule = in_generation(&definition, 1);
         let now = Instant::now();
         for _ in 0..PER_MINUTE_MAX {
-            assert!(rule.admit("0@order-1", "invalid", now).is_ok());
+            assert!(rule.admit("0@order-1", &invalid(), now).is_ok());
         }
-        let result = rule.admit("0@order-1", "invalid", now + MINUTE / 2);
+        let result = rule.admit("0@order-1", &invalid(), now + MINUTE / 2);
         assert!(matches!(result, Err(ConnectorFault::Stop(_))));
     }
 
@@ -195,14 +204,14 @@ mod tests {
         let start = Instant::now();
         for second in 0..1_000 {
             let now = start + Duration::from_secs(second);
-            assert!(rule.admit("0@order-1", "invalid", now).is_ok());
+            assert!(rule.admit("0@order-1", &invalid(), now).is_ok());
         }
     }
 
     #[test]
     fn the_stop_policy_parks_nothing_and_names_the_event() {
         let definition = http_sink("", "[errors]\nthen = 'stop'");
-        let result = in_generation(&definition, 1).admit("0@order-1", "invalid", Instant::now());
+        let result = in_generation(&definition, 1).admit("0@order-1", &invalid(), Instant::now());
         let Err(ConnectorFault::Stop(message)) = result else {
             panic!("the connector did not stop");
         };
@@ -218,14 +227,14 @@ mod tests {
             "Parked",
             Bytes::new(),
             metadata,
-            "invalid",
+            &invalid(),
         );
 
         let mut stored = event("parked", "");
         stored.metadata = appended.metadata;
         let record = ParkedRecord::from(&stored);
         assert_eq!(record.origin, "0@order-1");
-        assert_eq!(record.reason, "invalid");
+        assert_eq!(record.reason, "invalid address ada@example.com");
         assert_eq!(record.position, Some(42));
         assert_eq!(record.generation, 7);
     }

@@ -28,7 +28,7 @@ use uuid::Uuid;
 use crate::bisection::{Bisection, Verdict};
 use crate::checkpoint::{self, TargetCheckpoint};
 use crate::definition::ConnectorDefinition;
-use crate::fault::{ConnectorFault, Result, unreachable};
+use crate::fault::{ConnectorFault, RejectionReason, Result, unreachable};
 use crate::feed::{self, SinkFeed};
 use crate::mapping::{EventMapping, Outbound};
 use crate::metrics::METRICS;
@@ -69,7 +69,7 @@ enum EventSource {
 enum WriteOutcome {
     Written,
     /// At least one of the events is invalid, for this reason. Any of them can be written again without a duplicate.
-    Rejected(String),
+    Rejected(RejectionReason),
 }
 
 impl<'a> ConnectorSink<'a> {
@@ -223,13 +223,14 @@ impl<'a> ConnectorSink<'a> {
         while let Some(part) = bisection.next_part() {
             // Mapping is deterministic, so a retry would not help.
             let first = &part.items[0];
-            if let Some(reason) = &first.mapping_error {
+            if let Some(error) = &first.mapping_error {
                 assert_eq!(
                     part.items.len(),
                     1,
                     "an unmapped event is alone in its part"
                 );
-                self.park(first, reason, source, first.mark).await?;
+                let reason = RejectionReason::of_expression(error);
+                self.park(first, &reason, source, first.mark).await?;
                 continue;
             }
 
@@ -288,17 +289,17 @@ impl<'a> ConnectorSink<'a> {
         Ok(WriteOutcome::Written)
     }
 
-    /// Logs and reports columns that were written as null. The rows themselves have all the reasons.
+    /// Logs and reports columns that were written as null. Only the rows have the reasons, which may quote them.
     fn warn_of_column_errors(&self, events: &[Outbound]) {
         let mut affected = events
             .iter()
-            .filter_map(|outbound| Some((outbound, outbound.column_errors.as_ref()?)));
-        let Some((first, reason)) = affected.next() else {
+            .filter(|outbound| outbound.column_errors.is_some());
+        let Some(first) = affected.next() else {
             return;
         };
         let rows = 1 + affected.count();
         let warning = format!(
-            "see column_errors of {rows} rows, such as {}: {reason}",
+            "see column_errors of {rows} rows, such as {}",
             first.origin()
         );
         self.progress
@@ -309,7 +310,7 @@ impl<'a> ConnectorSink<'a> {
     async fn park(
         &mut self,
         outbound: &Outbound,
-        reason: &str,
+        reason: &RejectionReason,
         source: EventSource,
         done: ConnectorMark,
     ) -> Result<()> {

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use crate::definition::StreamsTarget;
 use crate::expression::JqInput;
+use crate::fault::RejectionReason;
 use crate::json::as_json;
 
 /// Maps a message of an external system to a stream name and an event. The error is the reason for rejecting it.
@@ -35,6 +36,13 @@ fn inbound(
         metadata: metadata.to_string().into(),
     };
     Ok((stream, event))
+}
+
+/// Returns the reason for an append that the cluster has rejected. The error can quote names that came from a message.
+fn append_rejection(error: &Error) -> RejectionReason {
+    let code = error.code().map(|code| format!(" ({code})"));
+    let summary = format!("Annals has rejected the event{}", code.unwrap_or_default());
+    RejectionReason::new(summary, error.to_string())
 }
 
 /// True if the cluster has permanently rejected one of the events of an append.

@@ -83,8 +83,8 @@ pub(crate) async fn connect<'a>(
         TargetSettings::Http(settings, _) => Box::new(http::connect(settings, access).await?),
         TargetSettings::Kafka(settings, _) => Box::new(kafka::connect(settings, access).await?),
         TargetSettings::Nats(settings, _) => Box::new(nats::connect(settings, access).await?),
-        TargetSettings::Rabbitmq(settings, _) => {
-            Box::new(rabbitmq::connect(settings, access).await?)
+        TargetSettings::Rabbitmq(settings, shape) => {
+            Box::new(rabbitmq::connect(settings, shape, access).await?)
         }
     })
 }

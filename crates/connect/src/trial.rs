@@ -104,9 +104,7 @@ impl ConnectorDefinition {
                 .iter()
                 .map(|warning| self.redact(warning))
                 .collect()),
-            Err(fault) => Err(ConnectorFault::Misconfigured(
-                self.redact(&fault.to_string()),
-            )),
+            Err(fault) => Err(ConnectorFault::Misconfigured(self.redact(&fault.detail()))),
         }
     }
 

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{ConnectorSink, EventSource, UNREPORTED_EVENTS_MAX};
-use crate::fault::{ConnectorFault, Result};
+use crate::fault::{ConnectorFault, RejectionReason, Result};
 use crate::feed::{FeedItem, SinkFeed, find_event};
 use crate::mapping::Outbound;
 use crate::metrics::METRICS;
@@ -163,8 +163,9 @@ impl ConnectorSink<'_> {
                 if window.reach_probe(position) {
                     return Ok(());
                 }
-                if let Some(reason) = &outbound.mapping_error {
-                    self.park_in_window(&outbound, reason).await?;
+                if let Some(error) = &outbound.mapping_error {
+                    let reason = RejectionReason::of_expression(error);
+                    self.park_in_window(&outbound, &reason).await?;
                     window.pass(position);
                 } else {
                     window.admit(
@@ -189,8 +190,9 @@ impl ConnectorSink<'_> {
     ) -> Result<()> {
         let outbound = found?;
         let position = outbound.event.position;
-        if let Some(reason) = &outbound.mapping_error {
-            self.park_in_window(&outbound, reason).await?;
+        if let Some(error) = &outbound.mapping_error {
+            let reason = RejectionReason::of_expression(error);
+            self.park_in_window(&outbound, &reason).await?;
             window.pass_probe(position);
         } else {
             window.admit_probe(
@@ -237,7 +239,7 @@ impl ConnectorSink<'_> {
         failure: HttpFailure,
     ) -> Result<()> {
         let progress = self.progress;
-        let reason = failure.fault.to_string();
+        let reason = failure.reason;
         let (state, retry_after) = match failure.fault {
             ConnectorFault::Stop(_) => return Err(failure.fault.at_event(&outbound.origin())),
             ConnectorFault::Later(_, delay) => (ConnectorState::Retrying, Some(delay)),
@@ -268,7 +270,11 @@ impl ConnectorSink<'_> {
     }
 
     /// Parks an event without moving the checkpoint, because earlier events of other keys may be undelivered.
-    async fn park_in_window(&mut self, outbound: &Outbound, reason: &str) -> Result<()> {
+    async fn park_in_window(
+        &mut self,
+        outbound: &Outbound,
+        reason: &RejectionReason,
+    ) -> Result<()> {
         let done = self.progress.checkpoint();
         self.park(outbound, reason, EventSource::Log, done).await
     }

@@ -19,7 +19,7 @@ use serde_json::json;
 use crate::bisection::{Bisection, Verdict};
 use crate::definition::{ConnectorDefinition, KafkaSourceSettings, KafkaTombstones, StreamsTarget};
 use crate::expression::{self, JqInput};
-use crate::fault::{ConnectorFault, Result};
+use crate::fault::{ConnectorFault, RejectionReason, Result};
 use crate::kafka::{self, fault};
 use crate::metrics::METRICS;
 use crate::parking::ParkingRule;
@@ -220,14 +220,15 @@ impl KafkaSource<'_> {
             .sum();
         if bytes > APPEND_BYTES_MAX {
             let reason = format!("the record has more than {APPEND_BYTES_MAX} bytes");
-            return Err(ConnectorFault::Rejected(reason));
+            return Err(ConnectorFault::Rejected(RejectionReason::plain(reason)));
         }
 
         let keeps_tombstones = self.settings.reading.tombstones == KafkaTombstones::Event;
         let mut events = Vec::with_capacity(records.len());
         for record in records {
             if keeps_tombstones || !record.is_tombstone() {
-                events.push(self.map(record).map_err(ConnectorFault::Rejected)?);
+                let mapped = self.map(record).map_err(RejectionReason::of_expression);
+                events.push(mapped.map_err(ConnectorFault::Rejected)?);
             }
         }
 
@@ -248,7 +249,7 @@ impl KafkaSource<'_> {
     }
 
     /// Parks a record with its value, and moves the offset past it, atomically.
-    async fn park(&mut self, record: &ConsumerRecord, reason: &str) -> Result<()> {
+    async fn park(&mut self, record: &ConsumerRecord, reason: &RejectionReason) -> Result<()> {
         let origin = origin(record);
         self.parking.admit(&origin, reason, Instant::now())?;
 
@@ -299,7 +300,7 @@ impl KafkaSource<'_> {
             Err(error)
                 if super::is_rejection(&error) || error.code() == Some(ErrorCode::AccessDenied) =>
             {
-                return Err(ConnectorFault::Rejected(error.to_string()));
+                return Err(ConnectorFault::Rejected(super::append_rejection(&error)));
             }
             Err(error) => return Err(error.into()),
         };

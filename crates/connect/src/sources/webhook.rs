@@ -23,6 +23,7 @@ use uuid::Uuid;
 use crate::access::ConnectorAccess;
 use crate::definition::{ConnectorDefinition, ConnectorRoute, StreamsTarget};
 use crate::expression::{self, JqInput};
+use crate::fault::RejectionReason;
 use crate::metrics::METRICS;
 use crate::signature::SignatureScheme;
 
@@ -117,11 +118,10 @@ impl Webhooks {
             return Ok(Json(json!({ "challenge": challenge })).into_response());
         }
 
-        // Append the event. A delivery cannot be parked, so a rejection is logged and returned to the sender.
-        let rejected = |detail: String| {
-            let reason = definition.redact(&detail);
-            tracing::warn!(connector = name, reason, "a signed delivery was rejected");
-            WebhookError::new(StatusCode::BAD_REQUEST, &detail)
+        // Append the event. A delivery cannot be parked, so only the sender gets the whole reason for a rejection.
+        let rejected = |reason: RejectionReason| {
+            tracing::warn!(connector = name, %reason, "a signed delivery was rejected");
+            WebhookError::new(StatusCode::BAD_REQUEST, reason.detail())
         };
         let (stream, event) = map(name, scheme, target, headers, body).map_err(rejected)?;
         match self
@@ -134,7 +134,9 @@ impl Webhooks {
                 let body = Json(json!({ "position": appended.position }));
                 Ok((StatusCode::CREATED, body).into_response())
             }
-            Err(error) if super::is_rejection(&error) => Err(rejected(error.to_string())),
+            Err(error) if super::is_rejection(&error) => {
+                Err(rejected(super::append_rejection(&error)))
+            }
             Err(error) if error.code() == Some(ErrorCode::LimitExceeded) => Err(WebhookError::new(
                 StatusCode::TOO_MANY_REQUESTS,
                 "rate limit or quota exceeded; retry later",
@@ -210,9 +212,9 @@ fn map(
     target: &StreamsTarget,
     headers: &HeaderMap,
     body: Bytes,
-) -> Result<(String, NewEvent), String> {
+) -> Result<(String, NewEvent), RejectionReason> {
     let Some(origin) = scheme.delivery_id(headers, &body) else {
-        return Err("the delivery has no id".to_owned());
+        return Err(RejectionReason::plain("the delivery has no id"));
     };
     let id = Uuid::new_v5(&Uuid::NAMESPACE_URL, format!("{name}\n{origin}").as_bytes());
     let metadata = json!({ "connector": name, "origin": origin });
@@ -221,5 +223,5 @@ fn map(
         .iter()
         .map(|(name, value)| (name.as_str(), Val::utf8_str(value.as_bytes().to_vec())));
     let input = JqInput::new([("headers", expression::object(headers))], &body, None);
-    super::inbound(target, &input, id, body, &metadata)
+    super::inbound(target, &input, id, body, &metadata).map_err(RejectionReason::of_expression)
 }

@@ -18,7 +18,9 @@ use super::SinkTarget;
 use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::HttpSettings;
-use crate::fault::{ConnectorFault, Result, misconfigured, unreachable, with_causes};
+use crate::fault::{
+    ConnectorFault, RejectionReason, Result, misconfigured, unreachable, with_causes,
+};
 use crate::mapping::{HEADER_NAMES, Outbound};
 use crate::progress::ConnectorProgress;
 use crate::signature::{SignatureScheme, sign};
@@ -45,6 +47,8 @@ pub(crate) struct HttpTarget<'a> {
 pub(crate) struct HttpFailure {
     pub(crate) fault: ConnectorFault,
     pub(crate) blame: Blame,
+    /// The reason with which the event would be parked.
+    pub(crate) reason: RejectionReason,
 }
 
 struct HttpSecrets {
@@ -100,13 +104,18 @@ impl SinkTarget for HttpTarget<'_> {
         _: &ConnectorProgress,
     ) -> Result<()> {
         for outbound in events {
-            let Err(HttpFailure { fault, blame }) = self.send(outbound).await else {
+            let Err(HttpFailure {
+                fault,
+                blame,
+                reason,
+            }) = self.send(outbound).await
+            else {
                 continue;
             };
             // A replay has no other events to compare with. It must not block the log, and parking the event
             // again loses nothing.
             return Err(match blame {
-                Blame::Event | Blame::Unknown => ConnectorFault::Rejected(fault.to_string()),
+                Blame::Event | Blame::Unknown => ConnectorFault::Rejected(reason),
                 Blame::Receiver => fault.at_event(&outbound.origin()),
             });
         }
@@ -133,6 +142,7 @@ impl HttpTarget<'_> {
     /// Sends one event, once.
     pub(crate) async fn send(&self, outbound: &Outbound) -> std::result::Result<(), HttpFailure> {
         let secrets = self.secrets().map_err(|fault| HttpFailure {
+            reason: RejectionReason::plain(fault.to_string()),
             fault,
             blame: Blame::Receiver,
         })?;
@@ -150,9 +160,9 @@ impl HttpTarget<'_> {
         // A receiver can echo a secret in any encoding, and an error that is stored in the log cannot be removed.
         let knows_secret = !self.settings.secret_places().is_empty();
         let reason = if knows_secret {
-            status.to_string()
+            RejectionReason::plain(status.to_string())
         } else {
-            format!("{status} {body}")
+            RejectionReason::new(status.to_string(), format!("{status} {body}"))
         };
         Err(HttpFailure::of_status(status.as_u16(), delay, reason))
     }
@@ -215,30 +225,40 @@ impl HttpFailure {
             Some(rustls::Error::InvalidCertificate(_))
         );
         let is_misconfigured = error.is_builder() || is_private || is_untrusted;
-        let reason = with_causes(&error.without_url());
+        let text = with_causes(&error.without_url());
+        let reason = RejectionReason::plain(&text);
         let fault = if is_misconfigured {
-            ConnectorFault::Misconfigured(reason)
+            ConnectorFault::Misconfigured(text)
         } else {
-            ConnectorFault::Unreachable(reason)
+            ConnectorFault::Unreachable(text)
         };
-        HttpFailure { fault, blame }
+        HttpFailure {
+            fault,
+            blame,
+            reason,
+        }
     }
 
     /// Classifies a status other than 2xx. `delay` is the value of `Retry-After`.
-    fn of_status(status: u16, delay: Option<Duration>, reason: String) -> Self {
+    fn of_status(status: u16, delay: Option<Duration>, reason: RejectionReason) -> Self {
         let blame = match (status, delay) {
             (400 | 409 | 413 | 415 | 422, _) => Blame::Event,
             (401 | 410 | 429, _) | (503, Some(_)) => Blame::Receiver,
             _ => Blame::Unknown,
         };
+        let summary = reason.to_string();
         let fault = match (status, delay) {
-            (410, _) => ConnectorFault::Stop(reason),
-            _ if blame == Blame::Event => ConnectorFault::Rejected(reason),
-            (_, Some(delay)) => ConnectorFault::Later(reason, delay.min(RETRY_AFTER_MAX)),
-            (408 | 425 | 429 | 500.., None) => ConnectorFault::Unreachable(reason),
-            (_, None) => ConnectorFault::Misconfigured(reason),
+            (410, _) => ConnectorFault::Stop(summary),
+            _ if blame == Blame::Event => ConnectorFault::Rejected(reason.clone()),
+            (_, Some(delay)) => ConnectorFault::Later(summary, delay.min(RETRY_AFTER_MAX)),
+            (408 | 425 | 429 | 500.., None) => ConnectorFault::Unreachable(summary),
+            (_, None) => ConnectorFault::Misconfigured(summary),
         };
-        HttpFailure { fault, blame }
+        HttpFailure {
+            fault,
+            blame,
+            reason,
+        }
     }
 }
 
@@ -330,7 +350,23 @@ mod tests {
     use super::*;
 
     fn classify(status: u16, delay: Option<Duration>) -> HttpFailure {
-        HttpFailure::of_status(status, delay, String::new())
+        HttpFailure::of_status(
+            status,
+            delay,
+            RejectionReason::new("status", "status and body"),
+        )
+    }
+
+    #[test]
+    fn only_the_reason_for_parking_has_the_body_of_a_response() {
+        for status in [401, 404, 410, 422, 500] {
+            let failure = classify(status, None);
+            assert!(
+                !format!("{0} {0:?}", failure.fault).contains("body"),
+                "{status}"
+            );
+            assert_eq!(failure.reason.detail(), "status and body");
+        }
     }
 
     #[test]

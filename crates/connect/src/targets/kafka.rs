@@ -183,7 +183,7 @@ async fn send(producer: &TransactionalProducer, records: Vec<Record>) -> Result<
         errors.extend(delivery.await.err());
     }
 
-    let faults: Vec<_> = errors.into_iter().map(fault).collect();
+    let faults: Vec<_> = errors.into_iter().map(kafka::record_fault).collect();
     let rejection = faults
         .iter()
         .find(|fault| matches!(fault, ConnectorFault::Rejected(_)));

@@ -16,7 +16,9 @@ use super::SinkTarget;
 use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::NatsSettings;
-use crate::fault::{ConnectorFault, Result, misconfigured, unreachable, with_causes};
+use crate::fault::{
+    ConnectorFault, RejectionReason, Result, misconfigured, unreachable, with_causes,
+};
 use crate::mapping::{HEADER_NAMES, Outbound};
 use crate::progress::ConnectorProgress;
 
@@ -91,8 +93,8 @@ impl SinkTarget for NatsTarget<'_> {
         let rejection = sample
             .iter()
             .find_map(|outbound| self.check_message(outbound).err());
-        Ok(Vec::from_iter(rejection.map(|reason| {
-            format!("NATS would reject an event: {reason}")
+        Ok(Vec::from_iter(rejection.map(|fault| {
+            format!("NATS would reject an event: {}", fault.detail())
         })))
     }
 
@@ -179,16 +181,18 @@ impl NatsTarget<'_> {
     fn check_message(&self, outbound: &Outbound) -> Result<()> {
         let subject = &outbound.key;
         if subject.len() > SUBJECT_BYTES_MAX || !subject.split('.').all(is_literal_token) {
-            return Err(ConnectorFault::Rejected(format!(
-                "`{subject}` is not a valid subject"
-            )));
+            let detail = format!("`{subject}` is not a valid subject");
+            let reason = RejectionReason::new("the subject is not valid", detail);
+            return Err(ConnectorFault::Rejected(reason));
         }
         if !self
             .subjects
             .iter()
             .any(|pattern| matches_pattern(pattern, subject))
         {
-            let reason = format!("`{subject}` is not a subject of the stream {}", self.stream);
+            let summary = format!("the subject is not one of the stream {}", self.stream);
+            let detail = format!("`{subject}` is not a subject of the stream {}", self.stream);
+            let reason = RejectionReason::new(summary, detail);
             return Err(ConnectorFault::Rejected(reason));
         }
 
@@ -199,7 +203,7 @@ impl NatsTarget<'_> {
                 "the message exceeds the stream's limit of {} bytes, including headers",
                 self.bytes_max
             );
-            return Err(ConnectorFault::Rejected(reason));
+            return Err(ConnectorFault::Rejected(RejectionReason::plain(reason)));
         }
         Ok(())
     }

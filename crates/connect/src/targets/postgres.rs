@@ -22,14 +22,14 @@ use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
 use self::assignments::{AssignedColumn, PlainWrite};
-use self::session::{PostgresSession, fault, is_plannable, type_with_oid};
+use self::session::{PostgresSession, event_fault, fault, is_plannable, type_with_oid};
 pub(crate) use self::values::JsonbFit;
 use self::values::{ParameterType, SqlArgument};
 use super::SinkTarget;
 use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::{PostgresSettings, SqlRule};
-use crate::fault::{ConnectorFault, Result};
+use crate::fault::{ConnectorFault, RejectionReason, Result};
 use crate::mapping::{Outbound, base64_object, json_metadata};
 use crate::progress::ConnectorProgress;
 
@@ -114,9 +114,10 @@ impl SinkTarget for PostgresTarget<'_> {
         let mut warnings = self.session.dry_run(self.rounding_columns()).await?;
         match self.session.dry_run(self.check_arguments(sample)).await {
             Ok(()) => {}
-            Err(ConnectorFault::Rejected(reason)) => {
-                warnings.push(format!("PostgreSQL would reject an event: {reason}"))
-            }
+            Err(ConnectorFault::Rejected(reason)) => warnings.push(format!(
+                "PostgreSQL would reject an event: {}",
+                reason.detail()
+            )),
             Err(other) => return Err(other),
         }
         Ok(warnings)
@@ -340,7 +341,7 @@ impl PostgresTarget<'_> {
             .client
             .execute_typed(&insert, &columns)
             .await
-            .map_err(fault)
+            .map_err(if batch.is_empty() { fault } else { event_fault })
     }
 
     /// Executes the rules that apply to each event, in order.
@@ -353,7 +354,7 @@ impl PostgresTarget<'_> {
             executions.push(async move {
                 let result = self.execute(call.sql, &call.arguments).await;
                 progress.watchdog.restart();
-                result.map_err(|failure| failure.at_event(&call.outbound.origin()))
+                result.map_err(|error| event_fault(error).at_event(&call.outbound.origin()))
             });
         }
         join_all(executions).await.into_iter().collect()
@@ -375,7 +376,9 @@ impl PostgresTarget<'_> {
                     values.iter().zip(&rule.args).zip(&*parameters)
                 {
                     let rejected = |reason| {
-                        ConnectorFault::Rejected(format!("`{}`: {reason}", expression.text))
+                        let summary = format!("`{}` does not fit its type", expression.text);
+                        let detail = format!("`{}`: {reason}", expression.text);
+                        ConnectorFault::Rejected(RejectionReason::new(summary, detail))
                     };
                     arguments.push((resolved.encode(value).map_err(rejected)?, declared.clone()));
                 }
@@ -397,7 +400,9 @@ impl PostgresTarget<'_> {
                 .await
                 .map_err(|failure| match failure {
                     // No event is involved yet: the statement itself has an invalid constant.
-                    ConnectorFault::Rejected(reason) => ConnectorFault::Misconfigured(reason),
+                    ConnectorFault::Rejected(reason) => {
+                        ConnectorFault::Misconfigured(reason.to_string())
+                    }
                     other => other,
                 })?;
         if oids.len() != rule.args.len() {
@@ -456,16 +461,16 @@ impl PostgresTarget<'_> {
         Ok(())
     }
 
-    async fn execute(&self, sql: &str, arguments: &[(SqlArgument, Type)]) -> Result<()> {
+    async fn execute(
+        &self,
+        sql: &str,
+        arguments: &[(SqlArgument, Type)],
+    ) -> std::result::Result<(), tokio_postgres::Error> {
         let mut typed: Vec<(&(dyn ToSql + Sync), Type)> = Vec::with_capacity(arguments.len());
         for (argument, declared) in arguments {
             typed.push((argument, declared.clone()));
         }
-        self.session
-            .client
-            .execute_typed(sql, &typed)
-            .await
-            .map_err(fault)?;
+        self.session.client.execute_typed(sql, &typed).await?;
         Ok(())
     }
 
@@ -487,7 +492,9 @@ impl PostgresTarget<'_> {
             .into_iter()
             .map(|(declared, _)| (SqlArgument(None), declared))
             .collect();
-        self.execute(&format!("explain {}", rule.sql), &nulls).await
+        self.execute(&format!("explain {}", rule.sql), &nulls)
+            .await
+            .map_err(fault)
     }
 
     /// Warns of columns such as `numeric(10, 2)` in the tables to which rules write numbers. The worker rejects
@@ -533,7 +540,10 @@ impl PostgresTarget<'_> {
         for call in &calls {
             checks.push(self.execute("select", &call.arguments));
         }
-        join_all(checks).await.into_iter().collect()
+        let results = join_all(checks).await;
+        results
+            .into_iter()
+            .try_for_each(|result| result.map_err(event_fault))
     }
 }
 

@@ -17,8 +17,8 @@ use lapin::{
 use super::SinkTarget;
 use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
-use crate::definition::RabbitmqSettings;
-use crate::fault::{ConnectorFault, Result, misconfigured, unreachable};
+use crate::definition::{MessageShape, RabbitmqSettings};
+use crate::fault::{ConnectorFault, RejectionReason, Result, misconfigured, unreachable};
 use crate::mapping::{HEADER_NAMES, Outbound};
 use crate::progress::ConnectorProgress;
 use crate::state::Transition;
@@ -33,10 +33,13 @@ pub(super) struct RabbitmqTarget {
     channel: Channel,
     _connection: Connection,
     exchange: ShortString,
+    /// True if a routing key may be part of an event's content, so that no error may quote it.
+    has_private_keys: bool,
 }
 
 pub(super) async fn connect(
     settings: &RabbitmqSettings,
+    shape: &MessageShape,
     access: &ConnectorAccess,
 ) -> Result<RabbitmqTarget> {
     let mut uri: AMQPUri = settings
@@ -53,7 +56,8 @@ pub(super) async fn connect(
         "a connection",
         Connection::connect_uri(uri, ConnectionProperties::default()),
     )
-    .await?;
+    .await?
+    .map_err(fault)?;
     let channel = connection.create_channel().await.map_err(fault)?;
     channel
         .confirm_select(Default::default())
@@ -79,6 +83,7 @@ pub(super) async fn connect(
         channel,
         _connection: connection,
         exchange,
+        has_private_keys: !shape.has_stub_key(),
     })
 }
 
@@ -94,9 +99,9 @@ impl SinkTarget for RabbitmqTarget {
         let mut keys = Vec::with_capacity(events.len());
         for outbound in events {
             let Ok(key) = ShortString::try_new(&outbound.key) else {
-                return Err(ConnectorFault::Rejected(
-                    "the routing key exceeds 255 bytes".to_owned(),
-                ));
+                return Err(ConnectorFault::Rejected(RejectionReason::plain(
+                    "the routing key exceeds 255 bytes",
+                )));
             };
             keys.push(key);
         }
@@ -119,22 +124,23 @@ impl SinkTarget for RabbitmqTarget {
                     properties,
                 )
                 .await;
-            confirms.push(published.map_err(|error| name_oversized(fault(error), events))?);
+            confirms.push(published.map_err(|error| self.publish_fault(error, events))?);
         }
 
         // Wait for the confirmations.
         let mut first_nack = None;
         for (index, confirm) in confirms.into_iter().enumerate() {
-            let confirmation = with_timeout("a message", confirm).await;
-            match confirmation.map_err(|fault| name_oversized(fault, events))? {
+            let confirmation = with_timeout("a message", confirm).await?;
+            match confirmation.map_err(|error| self.publish_fault(error, events))? {
                 Confirmation::Ack(None) => progress.watchdog.restart(),
                 // Stop, because each retry would duplicate the other messages in their queues.
                 Confirmation::Ack(Some(returned)) | Confirmation::Nack(Some(returned)) => {
-                    return Err(ConnectorFault::Stop(format!(
-                        "{}: no queue is bound for the routing key `{}`",
-                        events[index].origin(),
-                        returned.delivery.routing_key
-                    )));
+                    let origin = events[index].origin();
+                    let mut reason = format!("{origin}: no queue is bound for the routing key");
+                    if !self.has_private_keys {
+                        reason = format!("{reason} `{}`", returned.delivery.routing_key);
+                    }
+                    return Err(ConnectorFault::Stop(reason));
                 }
                 Confirmation::Nack(None) | Confirmation::NotRequested => {
                     first_nack = first_nack.or(Some(index))
@@ -155,6 +161,25 @@ impl SinkTarget for RabbitmqTarget {
 
     fn stores_checkpoint(&self) -> bool {
         false
+    }
+}
+
+impl RabbitmqTarget {
+    /// Classifies an error in publishing events.
+    fn publish_fault(&self, error: lapin::Error, events: &[Outbound]) -> ConnectorFault {
+        // For example, the broker quotes a routing key for which the account has no permission.
+        if self.has_private_keys
+            && error.is_amqp_soft_error()
+            && let ErrorKind::ProtocolError(cause) = error.kind()
+            && cause.get_id() != PRECONDITION_FAILED
+        {
+            let reason = format!(
+                "the broker has closed the channel with code {}",
+                cause.get_id()
+            );
+            return ConnectorFault::Misconfigured(reason);
+        }
+        name_oversized(fault(error), events)
     }
 }
 
@@ -182,12 +207,12 @@ fn name_oversized(fault: ConnectorFault, events: &[Outbound]) -> ConnectorFault 
 }
 
 /// Waits for the broker to confirm `what`.
-async fn with_timeout<T>(what: &str, request: impl Future<Output = lapin::Result<T>>) -> Result<T> {
+async fn with_timeout<T>(what: &str, request: impl Future<Output = T>) -> Result<T> {
     let Ok(result) = tokio::time::timeout(RESPONSE_TIMEOUT, request).await else {
         let reason = format!("the broker has not confirmed {what} in time");
         return Err(ConnectorFault::Unreachable(reason));
     };
-    result.map_err(fault)
+    Ok(result)
 }
 
 fn fault(error: lapin::Error) -> ConnectorFault {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use annals_client::error::find_cause;
 use parking_lot::Mutex;
 use tokio_postgres::config::SslMode;
+use tokio_postgres::error::{DbError, SqlState};
 use tokio_postgres::types::{Kind, Oid, Type};
 use tokio_postgres::{Client, Config, Error};
 use tokio_util::task::AbortOnDropHandle;
@@ -17,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::values::ParameterType;
 use crate::access::ConnectorAccess;
 use crate::definition::PostgresSettings;
-use crate::fault::{ConnectorFault, Result, misconfigured, with_causes};
+use crate::fault::{ConnectorFault, RejectionReason, Result, misconfigured, with_causes};
 
 /// A frozen worker must not keep the checkpoint locked, and a request that was abandoned must not keep waiting.
 const BEGIN: &str =
@@ -105,7 +106,7 @@ impl PostgresSession {
         } else {
             "rollback"
         };
-        let ended = self.client.batch_execute(end).await.map_err(fault);
+        let ended = self.client.batch_execute(end).await.map_err(event_fault);
         if matches!(result, Ok(_) | Err(ConnectorFault::Rejected(_))) {
             ended?;
         }
@@ -290,14 +291,60 @@ fn connect_fault(error: Error, mode: SslMode) -> ConnectorFault {
     ConnectorFault::Misconfigured(format!("{}{hint}", with_causes(&error)))
 }
 
-/// Classifies an error by its SQLSTATE (PostgreSQL's manual, appendix A).
+/// Classifies the error of a statement that has no values of events.
 pub(super) fn fault(error: Error) -> ConnectorFault {
     let text = error
         .as_db_error()
         .map_or_else(|| with_causes(&error), |error| error.message().to_owned());
+    classify(&error, RejectionReason::plain(text))
+}
+
+/// Classifies the error of a statement with values of events. With any SQLSTATE, the server's message can quote them.
+pub(super) fn event_fault(error: Error) -> ConnectorFault {
+    let Some(reported) = error.as_db_error() else {
+        return fault(error);
+    };
+    classify(
+        &error,
+        RejectionReason::new(summary(reported), reported.message()),
+    )
+}
+
+/// Describes an error by its SQLSTATE and the objects that it names.
+fn summary(error: &DbError) -> String {
+    let explained = [
+        (SqlState::INSUFFICIENT_PRIVILEGE, "permission denied"),
+        (SqlState::UNDEFINED_TABLE, "undefined table"),
+        (SqlState::UNDEFINED_COLUMN, "undefined column"),
+        (
+            SqlState::INVALID_COLUMN_REFERENCE,
+            "no key for `on conflict`",
+        ),
+        (SqlState::INVALID_TEXT_REPRESENTATION, "invalid value"),
+        (SqlState::NOT_NULL_VIOLATION, "null value"),
+        (SqlState::FOREIGN_KEY_VIOLATION, "foreign key violation"),
+        (SqlState::UNIQUE_VIOLATION, "unique violation"),
+        (SqlState::CHECK_VIOLATION, "check violation"),
+        (SqlState::READ_ONLY_SQL_TRANSACTION, "read-only transaction"),
+        (SqlState::LOCK_NOT_AVAILABLE, "lock timeout"),
+        (SqlState::DISK_FULL, "disk full"),
+    ];
+    let mut parts = vec![format!("SQLSTATE {}", error.code().code())];
+    if let Some((_, meaning)) = explained.iter().find(|(code, _)| code == error.code()) {
+        parts.push((*meaning).to_owned());
+    }
+    parts.extend(error.table().map(|name| format!("table {name}")));
+    parts.extend(error.column().map(|name| format!("column {name}")));
+    parts.extend(error.constraint().map(|name| format!("constraint {name}")));
+    parts.join(", ")
+}
+
+/// Classifies an error by its SQLSTATE (PostgreSQL's manual, appendix A).
+fn classify(error: &Error, reason: RejectionReason) -> ConnectorFault {
+    let text = reason.to_string();
     match error.code().and_then(|code| code.code().get(..2)) {
         // Cardinality, data, constraint, check option, program limit, and errors raised in PL/pgSQL.
-        Some("21" | "22" | "23" | "44" | "54" | "P0") => ConnectorFault::Rejected(text),
+        Some("21" | "22" | "23" | "44" | "54" | "P0") => ConnectorFault::Rejected(reason),
         // Connection, transaction state, rollback, resources, locks, operator intervention, and system errors.
         None | Some("08" | "25" | "40" | "53" | "55" | "57" | "58") => {
             ConnectorFault::Unreachable(text)
