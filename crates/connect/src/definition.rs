@@ -1,14 +1,16 @@
 //! The TOML document that defines a connector. Parsing validates it and compiles its expressions.
 
+mod beginning;
+
 use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::str::FromStr;
-use std::time::SystemTime;
 
 use annals_client::system_streams;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+pub use self::beginning::Beginning;
 use crate::access::ConnectorAccess;
 use crate::expression::JqExpression;
 use crate::redaction;
@@ -43,20 +45,6 @@ pub(crate) enum ConnectorRoute {
     Sink(LogSource, TargetSettings),
     FromKafka(KafkaSourceSettings, StreamsTarget),
     FromWebhook(WebhookSettings, StreamsTarget),
-}
-
-/// The event at which a connector starts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "toml::Value")]
-pub enum Beginning {
-    /// The first event that exists.
-    Start,
-    /// The next event to be appended.
-    End,
-    /// The event at this position of the log.
-    Position(u64),
-    /// The first event created at or after this time.
-    Time(SystemTime),
 }
 
 #[derive(Deserialize)]
@@ -596,36 +584,6 @@ impl Default for ErrorPolicy {
         ErrorPolicy {
             attempts: NonZero::new(8).expect("8 is not zero"),
             then: None,
-        }
-    }
-}
-
-impl FromStr for Beginning {
-    type Err = InvalidConnector;
-
-    fn from_str(text: &str) -> Result<Self, InvalidConnector> {
-        if text == "start" {
-            Ok(Beginning::Start)
-        } else if text == "end" {
-            Ok(Beginning::End)
-        } else if let Ok(position) = text.parse() {
-            Ok(Beginning::Position(position))
-        } else if let Ok(time) = chrono::DateTime::parse_from_rfc3339(text) {
-            Ok(Beginning::Time(time.into()))
-        } else {
-            let usage = "expected start, end, a position, or a time such as 2026-01-31T12:00:00Z";
-            Err(InvalidConnector(usage.to_owned()))
-        }
-    }
-}
-
-impl TryFrom<toml::Value> for Beginning {
-    type Error = InvalidConnector;
-
-    fn try_from(value: toml::Value) -> Result<Self, InvalidConnector> {
-        match value {
-            toml::Value::String(text) => text.parse(),
-            number_or_time => number_or_time.to_string().parse(),
         }
     }
 }
