@@ -1,16 +1,20 @@
 //! The TOML document that defines a connector. Parsing validates it and compiles its expressions.
 
 mod beginning;
+mod on_erase;
+mod system;
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::str::FromStr;
 
+use annals_client::connectors::EventSelection;
 use annals_client::system_streams;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 pub use self::beginning::Beginning;
+pub(crate) use self::on_erase::EraseMessage;
 use crate::access::ConnectorAccess;
 use crate::expression::JqExpression;
 use crate::redaction;
@@ -86,6 +90,9 @@ pub(crate) struct LogSource {
     pub(crate) types: Vec<String>,
     pub(crate) from: Beginning,
     pub(crate) r#where: Option<JqExpression>,
+    /// The streams and types that the settings above select.
+    #[serde(skip)]
+    pub(crate) selection: EventSelection,
 }
 
 pub(crate) enum TargetSettings {
@@ -104,6 +111,8 @@ pub(crate) struct MessageShape {
     pub(crate) key: Option<JqExpression>,
     pub(crate) body: Option<JqExpression>,
     pub(crate) format: Option<BodyFormat>,
+    #[serde(skip)]
+    pub(crate) on_erase: Option<EraseMessage>,
 }
 
 #[derive(Deserialize)]
@@ -120,6 +129,8 @@ pub(crate) struct PostgresSettings {
     pub(crate) table: Option<String>,
     #[serde(default)]
     pub(crate) on: Vec<SqlRule>,
+    #[serde(skip)]
+    pub(crate) on_erase: Option<SqlRule>,
 }
 
 #[derive(Deserialize)]
@@ -382,16 +393,23 @@ impl KafkaSourceSettings {
 
 impl MessageShape {
     /// Removes the shared settings from `[target]`. `key_name` is what this kind of target calls a message's key.
-    fn take_from(target: &mut toml::Table, key_name: &str) -> Result<Self, InvalidConnector> {
+    fn take_from(
+        target: &mut toml::Table,
+        kind: &str,
+        key_name: &str,
+    ) -> Result<Self, InvalidConnector> {
         let mut shared = take(target, &["body", "format"]);
         if let Some(key) = target.remove(key_name) {
             shared.insert("key".to_owned(), key);
         }
-        let shape: MessageShape = section("target", shared)?;
+        let mut shape: MessageShape = section("target", shared)?;
         require(
             shape.body.is_none() || shape.format.is_none(),
             "set `body` or `format`, not both",
         )?;
+        if let Some(value) = target.remove("on_erase") {
+            shape.on_erase = Some(on_erase::parse_message(value, kind, key_name, &shape)?);
+        }
         Ok(shape)
     }
 
@@ -444,6 +462,11 @@ impl LogSource {
             source.streams.iter().chain(&source.stream).all(is_stream),
             "stream names must not be empty or name an index: use `categories` or `types` instead",
         )?;
+        source.selection = EventSelection {
+            prefixes: source.streams.clone(),
+            stream: source.stream.clone(),
+            types: source.types.clone(),
+        };
         Ok(source)
     }
 }
@@ -451,23 +474,35 @@ impl LogSource {
 impl TargetSettings {
     fn parse(kind: Option<&str>, mut table: toml::Table) -> Result<Self, InvalidConnector> {
         let target = match kind {
-            Some("postgres") => TargetSettings::Postgres(section("target", table)?),
-            Some("files") => TargetSettings::Files(section("target", table)?),
+            Some("postgres") => {
+                let on_erase = on_erase::take_statement(&mut table)?;
+                TargetSettings::Postgres(PostgresSettings {
+                    on_erase,
+                    ..section("target", table)?
+                })
+            }
+            Some("files") => {
+                require(
+                    !table.contains_key("on_erase"),
+                    "files are never rewritten, so they have no `on_erase`",
+                )?;
+                TargetSettings::Files(section("target", table)?)
+            }
             Some("http") => {
-                let shape = MessageShape::take_from(&mut table, "key")?;
+                let shape = MessageShape::take_from(&mut table, "http", "key")?;
                 TargetSettings::Http(section("target", table)?, shape)
             }
             Some("kafka") => {
-                let shape = MessageShape::take_from(&mut table, "key")?;
+                let shape = MessageShape::take_from(&mut table, "kafka", "key")?;
                 TargetSettings::Kafka(section("target", table)?, shape)
             }
             Some("nats") => {
-                let shape = MessageShape::take_from(&mut table, "subject")?;
+                let shape = MessageShape::take_from(&mut table, "nats", "subject")?;
                 require(shape.key.is_some(), "[target]: missing field `subject`")?;
                 TargetSettings::Nats(section("target", table)?, shape)
             }
             Some("rabbitmq") => {
-                let shape = MessageShape::take_from(&mut table, "routing_key")?;
+                let shape = MessageShape::take_from(&mut table, "rabbitmq", "routing_key")?;
                 TargetSettings::Rabbitmq(section("target", table)?, shape)
             }
             _ => {
@@ -506,6 +541,17 @@ impl TargetSettings {
             ),
             TargetSettings::Kafka(kafka, _) => kafka.check(),
             TargetSettings::Rabbitmq(..) => Ok(()),
+        }
+    }
+}
+
+impl PostgresSettings {
+    /// Returns the table that gets every event, if there are no rules.
+    pub(crate) fn event_table(&self) -> Option<&str> {
+        if self.on.is_empty() {
+            Some(self.table.as_deref().unwrap_or("annals_events"))
+        } else {
+            None
         }
     }
 }

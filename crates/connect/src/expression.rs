@@ -156,6 +156,11 @@ impl JqExpression {
         })
     }
 
+    /// Returns a string with which every result starts. It may be empty.
+    pub(crate) fn constant_prefix(&self) -> String {
+        paths::constant_prefix(&self.text)
+    }
+
     /// Evaluates the expression. It must produce at most one value, which must be valid JSON. No value means null.
     pub(crate) fn value(&self, input: &JqInput) -> Result<Val, String> {
         let failed = |reason: String| format!("`{}`: {reason}", self.text);

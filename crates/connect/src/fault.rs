@@ -28,6 +28,9 @@ pub enum ConnectorFault {
     /// The connector stops until an operator resumes it.
     #[error("{0}")]
     Stop(String),
+    /// An event that the sink may have in memory was redacted. The sink starts again at once.
+    #[error("an event was redacted")]
+    Redacted,
 }
 
 /// The reason why an event was not delivered. It is displayed as its summary.
@@ -84,7 +87,9 @@ impl ConnectorFault {
     /// Returns the state of a connector whose attempt has ended with this fault.
     pub(crate) fn state(&self) -> ConnectorState {
         match self {
-            ConnectorFault::Unreachable(_) | ConnectorFault::Later(..) => ConnectorState::Retrying,
+            ConnectorFault::Unreachable(_)
+            | ConnectorFault::Later(..)
+            | ConnectorFault::Redacted => ConnectorState::Retrying,
             // A rejection only ends an attempt if there is no event that could be parked for it.
             ConnectorFault::Misconfigured(_) | ConnectorFault::Rejected(_) => {
                 ConnectorState::Misconfigured
@@ -101,7 +106,7 @@ impl ConnectorFault {
             | ConnectorFault::Later(reason, _)
             | ConnectorFault::Misconfigured(reason)
             | ConnectorFault::Stop(reason) => *reason = format!("{origin}: {reason}"),
-            ConnectorFault::Rejected(_) => {}
+            ConnectorFault::Rejected(_) | ConnectorFault::Redacted => {}
         }
         self
     }

@@ -48,6 +48,8 @@ pub(crate) struct FeedReader {
     buffer_bytes: Arc<Semaphore>,
     /// Reading starts after this mark.
     start: ConnectorMark,
+    /// The node must have applied the log up to this position, which is that of a redaction.
+    min_position: u64,
 }
 
 /// The end of the buffer from which a sink takes events.
@@ -66,6 +68,7 @@ pub(crate) fn open(
     progress: &ConnectorProgress,
     definition: Arc<ConnectorDefinition>,
     start: ConnectorMark,
+    min_position: u64,
 ) -> (FeedReader, SinkFeed<'_>) {
     let (sender, items) = mpsc::channel(BUFFER_ITEMS_MAX);
     let reader = FeedReader {
@@ -75,6 +78,7 @@ pub(crate) fn open(
         definition,
         buffer_bytes: Arc::new(Semaphore::new(BUFFER_BYTES_MAX)),
         start,
+        min_position,
     };
     let feed = SinkFeed {
         items,
@@ -104,7 +108,8 @@ impl FeedReader {
         } else {
             Cursor::At(position)
         };
-        let mut subscription = subscribe(&self.client, mapping, from, position).await?;
+        let mut subscription =
+            subscribe(&self.client, mapping, from, position.max(self.min_position)).await?;
         let filtered = METRICS.filtered.with_label_values(&[&self.definition.name]);
 
         let mut was_behind = false;
@@ -247,10 +252,17 @@ pub(crate) async fn find_event(
     progress: &ConnectorProgress,
     mapping: EventMapping<'_>,
     after: ConnectorMark,
+    min_position: u64,
     is_wanted: impl Fn(&Outbound) -> bool,
 ) -> Result<Outbound> {
     let from = Cursor::At(after.position);
-    let mut subscription = subscribe(&progress.client, mapping, from, after.position).await?;
+    let mut subscription = subscribe(
+        &progress.client,
+        mapping,
+        from,
+        after.position.max(min_position),
+    )
+    .await?;
     loop {
         if let Item::Event(resolved) = subscription.next().await?
             && let Some(event) = resolved.event

@@ -14,6 +14,7 @@
 //! - After any failure with an unknown outcome, a sink restarts from the checkpoint in the target.
 //! - A checkpoint never passes an event before that event is in the target or durably parked.
 //! - A definition accesses files and variables only through `access`. Errors are stored only after `redaction`.
+//! - `on_erase` runs after every write of a redacted event (`erasure`).
 //! - Neither the log of the worker nor a report quotes an event (`fault`).
 #![forbid(unsafe_code)]
 
@@ -23,6 +24,7 @@ mod bisection;
 mod checkpoint;
 mod columns;
 mod definition;
+mod erasure;
 mod expression;
 mod fault;
 mod feed;

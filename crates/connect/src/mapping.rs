@@ -1,13 +1,14 @@
 //! Selects events and transforms them into what a target receives. It is deterministic: every worker produces the
 //! same result for the same event.
 
+mod erasure;
+
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use annals_client::connectors::ConnectorMark;
-use annals_client::system_streams::{StreamKind, kind_of};
 use annals_client::{Filter, Recorded};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -56,6 +57,7 @@ const HEADER_BYTES_TYPICAL: usize = 224;
 
 /// An event that was mapped for a target. The fields for other kinds of target are empty.
 pub(crate) struct Outbound {
+    pub(crate) kind: OutboundKind,
     pub(crate) event: Recorded,
     /// The checkpoint that is reached when this event is done.
     pub(crate) mark: ConnectorMark,
@@ -69,7 +71,7 @@ pub(crate) struct Outbound {
     /// The values of the headers, one on each line. A target reads them with [`Outbound::headers`].
     pub(crate) header_lines: Bytes,
 
-    /// For PostgreSQL: the index and the arguments of each rule that applies.
+    /// For PostgreSQL: the index and the arguments of each rule that applies. `on_erase` follows the last rule.
     pub(crate) rule_arguments: Vec<(usize, Vec<Val>)>,
     /// For PostgreSQL without rules: how the data can be stored as `jsonb`.
     pub(crate) data_fit: JsonbFit,
@@ -78,6 +80,17 @@ pub(crate) struct Outbound {
     pub(crate) columns: Vec<Val>,
     /// For files: the columns that are null because their values could not be computed or converted, and why.
     pub(crate) column_errors: Option<String>,
+}
+
+/// The purpose of an [`Outbound`]. The events of one write have the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OutboundKind {
+    /// It delivers an event.
+    Event,
+    /// It runs `on_erase` for an event: a statement or a message.
+    Erasure,
+    /// It runs `on_erase` for an event: a record without a value.
+    Tombstone,
 }
 
 /// The mapping of one sink.
@@ -148,24 +161,7 @@ impl LogSource {
 
     /// True if the event's stream and type are selected. This does not evaluate `where`.
     pub(crate) fn selects(&self, event: &Recorded) -> bool {
-        self.selects_stream(&event.stream)
-            && (self.types.is_empty() || self.types.contains(&event.event_type))
-    }
-
-    fn selects_stream(&self, stream: &str) -> bool {
-        // Delivering a report would cause another report, indefinitely.
-        if matches!(
-            kind_of(stream),
-            Some(StreamKind::Connector | StreamKind::ConnectorDefinitions)
-        ) {
-            return false;
-        }
-        // Other system streams are only selected by name.
-        if self.stream.is_none() && self.streams.is_empty() {
-            return !stream.starts_with('$');
-        }
-        self.stream.as_deref() == Some(stream)
-            || self.streams.iter().any(|prefix| stream.starts_with(prefix))
+        self.selection.selects(&event.stream, &event.event_type)
     }
 }
 
@@ -180,24 +176,7 @@ impl EventMapping<'_> {
         event.data = event.data.to_vec().into();
         event.metadata = event.metadata.to_vec().into();
 
-        let content_type = if event.is_json() {
-            "application/json"
-        } else {
-            "application/octet-stream"
-        };
-        let mut outbound = Outbound {
-            event,
-            mark,
-            mapping_error: None,
-            key: String::new(),
-            body: Bytes::new(),
-            content_type,
-            header_lines: Bytes::new(),
-            rule_arguments: Vec::new(),
-            data_fit: JsonbFit::Impossible,
-            columns: Vec::new(),
-            column_errors: None,
-        };
+        let mut outbound = Outbound::new(event, mark);
         match self.evaluate(&mut outbound) {
             Ok(true) => {}
             Ok(false) => return None,
@@ -238,7 +217,9 @@ impl EventMapping<'_> {
             | TargetSettings::Kafka(_, shape)
             | TargetSettings::Nats(_, shape)
             | TargetSettings::Rabbitmq(_, shape) => {
-                let MessageShape { key, body, format } = shape;
+                let MessageShape {
+                    key, body, format, ..
+                } = shape;
                 outbound.key = match key {
                     Some(key) => key.string(&input.for_expression(key))?,
                     None => event.stream.clone(),
@@ -305,6 +286,29 @@ fn column_values(files: &FilesSettings, input: &LazyInput<'_>) -> (Vec<Val>, Vec
 }
 
 impl Outbound {
+    /// Returns an event that has not been mapped yet.
+    fn new(event: Recorded, mark: ConnectorMark) -> Self {
+        let content_type = if event.is_json() {
+            "application/json"
+        } else {
+            "application/octet-stream"
+        };
+        Outbound {
+            kind: OutboundKind::Event,
+            event,
+            mark,
+            mapping_error: None,
+            key: String::new(),
+            body: Bytes::new(),
+            content_type,
+            header_lines: Bytes::new(),
+            rule_arguments: Vec::new(),
+            data_fit: JsonbFit::Impossible,
+            columns: Vec::new(),
+            column_errors: None,
+        }
+    }
+
     /// Returns the name by which operators refer to the event: `revision@stream`.
     pub(crate) fn origin(&self) -> String {
         format!("{}@{}", self.event.revision, self.event.stream)

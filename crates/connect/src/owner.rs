@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::ConnectorAccess;
 use crate::definition::{ConnectorDefinition, ConnectorRoute, WebhookSettings};
+use crate::erasure::{self, RedactionHints};
 use crate::fault::{ConnectorFault, Result};
 use crate::mapping::EventMapping;
 use crate::metrics::METRICS;
@@ -28,6 +29,8 @@ use crate::state::{LoadOutcome, Transition};
 const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that a batch in flight has to finish, when the definition changes or the worker shuts down.
 const GRACE_PERIOD: Duration = Duration::from_secs(3);
+/// The delay before the history of a connector is recorded again, after the cluster has failed.
+const RECORD_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The lower bound for a delay that the external system requests.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 /// The delays between attempts. Jitter adds up to 100 %, so they grow from 50–100 ms to 15–30 s.
@@ -44,10 +47,12 @@ pub(crate) async fn compete(
     worker: String,
     access: ConnectorAccess,
     mut entries: watch::Receiver<ConnectorEntry>,
+    hints: RedactionHints,
 ) {
     let mut last_logged = String::new();
     while entries.has_changed().is_ok() {
-        let Err(fault) = run_as_owner(&client, &name, &worker, &access, &mut entries).await else {
+        let Err(fault) = run_as_owner(&client, &name, &worker, &access, &mut entries, &hints).await
+        else {
             return;
         };
 
@@ -73,13 +78,14 @@ async fn run_as_owner(
     worker: &str,
     access: &ConnectorAccess,
     entries: &mut watch::Receiver<ConnectorEntry>,
+    hints: &RedactionHints,
 ) -> Result<()> {
     // The group admits one consumer, which elects the owner. The claim then fences the previous owner.
     let mut membership = client
         .groups()
         .consume(&connectors::ownership(name), 1)
         .await?;
-    let progress = ConnectorProgress::claim(client, name, worker).await?;
+    let progress = ConnectorProgress::claim(client, name, worker, hints.clone()).await?;
 
     let is_source = entries.borrow().is_source;
     let mut monitor = ConnectorMonitor::new(&progress, is_source);
@@ -133,19 +139,42 @@ async fn run_version(
     entry: &ConnectorEntry,
     stop: &CancellationToken,
 ) {
-    if progress.load(entry) != LoadOutcome::Start {
+    let outcome = progress.load(entry);
+    if outcome == LoadOutcome::Outdated {
         return;
     }
-    match entry.definition.parse::<ConnectorDefinition>() {
-        Ok(definition) => {
-            let definition = Arc::new(definition.with_access(access));
-            // The future is large, and a worker on standby does not need it.
-            Box::pin(run_with_retries(progress, &definition, entry, stop)).await;
+    let definition = match entry.definition.parse::<ConnectorDefinition>() {
+        Ok(definition) => Arc::new(definition.with_access(access)),
+        Err(_) if outcome == LoadOutcome::Idle => return,
+        Err(error) => {
+            progress.apply(Transition::Failed {
+                state: ConnectorState::Misconfigured,
+                error: error.to_string(),
+            });
+            return;
         }
-        Err(error) => progress.apply(Transition::Failed {
-            state: ConnectorState::Misconfigured,
-            error: error.to_string(),
-        }),
+    };
+
+    // The reports of erasures need the history of an idle connector too.
+    while let Err(fault) = erasure::record_system(progress, &definition, entry).await {
+        if outcome == LoadOutcome::Start {
+            progress.apply(Transition::Failed {
+                state: fault.state(),
+                error: fault.to_string(),
+            });
+        }
+        if stop
+            .run_until_cancelled(tokio::time::sleep(RECORD_RETRY_DELAY))
+            .await
+            .is_none()
+        {
+            return;
+        }
+    }
+
+    if outcome == LoadOutcome::Start {
+        // The future is large, and a worker on standby does not need it.
+        Box::pin(run_with_retries(progress, &definition, entry, stop)).await;
     }
 }
 
@@ -183,7 +212,12 @@ async fn run_with_retries(
                 check_webhook(progress, webhook, &definition.access)
             }
         };
-        let Err(fault) = result else { return };
+        let fault = match result {
+            Ok(()) => return,
+            // This is no failure. The next attempt runs `on_erase`, and reads the log without the event.
+            Err(ConnectorFault::Redacted) => continue,
+            Err(fault) => fault,
+        };
 
         // Decide whether and when to retry. An attempt that made progress resets the backoff.
         if written.get() > written_before {
@@ -223,6 +257,7 @@ fn check_webhook(
 fn retry_delay(fault: &ConnectorFault, backoff: Duration) -> Option<Duration> {
     match fault {
         ConnectorFault::Stop(_) => None,
+        ConnectorFault::Redacted => Some(Duration::ZERO),
         ConnectorFault::Later(_, requested) => Some(RETRY_AFTER_MIN.max(*requested)),
         ConnectorFault::Unreachable(_)
         | ConnectorFault::Misconfigured(_)

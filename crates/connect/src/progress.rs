@@ -9,10 +9,11 @@
 use std::time::{Duration, Instant};
 
 use annals_client::connectors::{self, ConnectorEntry, ConnectorMark, ConnectorReport};
-use annals_client::{Client, Expected, NewEvent, StreamAppend};
+use annals_client::{Client, Error, Expected, NewEvent, StreamAppend};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::erasure::RedactionHints;
 use crate::fault::{ConnectorFault, Result};
 use crate::state::{LoadOutcome, ReportSchedule, StateMachine, Transition};
 use crate::watchdog::Watchdog;
@@ -20,7 +21,7 @@ use crate::watchdog::Watchdog;
 /// The interval at which the state is checked for progress that should be stored.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// An older confirmation of ownership is repeated before the next write to the target.
-const CONFIRMATION_VALID_FOR: Duration = Duration::from_secs(1);
+pub(crate) const CONFIRMATION_VALID_FOR: Duration = Duration::from_secs(1);
 
 /// A connector that this worker has claimed. The futures that read, write and monitor for the connector share it.
 pub(crate) struct ConnectorProgress {
@@ -30,6 +31,7 @@ pub(crate) struct ConnectorProgress {
     /// The id of the cluster. Positions are only meaningful within one cluster.
     pub(crate) cluster: String,
     pub(crate) watchdog: Watchdog,
+    pub(crate) redaction_hints: RedactionHints,
 
     machine: Mutex<StateMachine>,
     /// Locked for the duration of an append, so that reports are appended one at a time.
@@ -52,7 +54,12 @@ struct StoredReport {
 
 impl ConnectorProgress {
     /// Loads the last report, and claims the connector for this worker.
-    pub(crate) async fn claim(client: &Client, name: &str, worker: &str) -> Result<Self> {
+    pub(crate) async fn claim(
+        client: &Client,
+        name: &str,
+        worker: &str,
+        redaction_hints: RedactionHints,
+    ) -> Result<Self> {
         let (expected, report) = last_report(client, name).await?;
         let cluster = client.cluster().status().await?.cluster;
         let machine = StateMachine::take_over(report.clone(), worker);
@@ -68,6 +75,7 @@ impl ConnectorProgress {
             name: name.to_owned(),
             cluster,
             watchdog: Watchdog::default(),
+            redaction_hints,
             machine: Mutex::new(machine),
             stored: tokio::sync::Mutex::new(stored),
             confirmed_at: Mutex::new(Instant::now()),
@@ -118,19 +126,28 @@ impl ConnectorProgress {
         let mut stored = self.stored.lock().await;
         let report = self.snapshot();
         if report != stored.report || stored.is_in_doubt {
-            self.append(&mut stored, report, None).await?;
+            self.append(&mut stored, report, Vec::new()).await?;
         }
         Ok(())
     }
 
-    /// Atomically appends the record of a parked event and moves the checkpoint to `done`.
-    pub(crate) async fn store_parked(&self, record: NewEvent, done: ConnectorMark) -> Result<()> {
+    /// Atomically appends the record of a parked event and moves the checkpoint to `done`. If the `fence` on
+    /// `$redactions` does not hold, it does neither and fails with [`ConnectorFault::Redacted`].
+    pub(crate) async fn store_parked(
+        &self,
+        record: NewEvent,
+        done: ConnectorMark,
+        fence: Option<StreamAppend>,
+    ) -> Result<()> {
+        let parked = StreamAppend::new(connectors::parked(&self.name), Expected::Any, vec![record]);
+        let others = std::iter::once(parked).chain(fence).collect();
+
         let mut stored = self.stored.lock().await;
         let report = ConnectorReport {
             done,
             ..self.snapshot()
         };
-        self.append(&mut stored, report, Some(record)).await?;
+        self.append(&mut stored, report, others).await?;
 
         // The checkpoint in memory passes the event only after its record is durable.
         self.apply(Transition::Processed(done));
@@ -163,7 +180,7 @@ impl ConnectorProgress {
 
         // A read cannot rule out an append that is still in flight. Another append at the same revision can.
         if stored.is_in_doubt {
-            return self.append(&mut stored, self.snapshot(), None).await;
+            return self.append(&mut stored, self.snapshot(), Vec::new()).await;
         }
 
         let requested_at = Instant::now();
@@ -190,32 +207,34 @@ impl ConnectorProgress {
         Ok(())
     }
 
-    /// Appends a report, and atomically with it the record of a parked event. Success also confirms ownership.
+    /// Appends a report, and atomically with it the parts in `others`. Success also confirms ownership.
     async fn append(
         &self,
         stored: &mut StoredReport,
         report: ConnectorReport,
-        parked: Option<NewEvent>,
+        mut others: Vec<StreamAppend>,
     ) -> Result<()> {
         let stream = connectors::reports(&self.name);
         let json = serde_json::json!(report).to_string();
-        let events = vec![NewEvent::new("$ConnectorReported", true, json)];
+        let events = vec![NewEvent::new(connectors::REPORT, true, json)];
         let requested_at = Instant::now();
 
         // This stays set if the append fails or is cancelled.
         stored.is_in_doubt = true;
-        let revision = match parked {
-            None => {
-                let appended = self.client.append(&stream, stored.expected, events).await?;
-                appended.revision
-            }
-            Some(record) => {
-                let appends = [
-                    StreamAppend::new(connectors::parked(&self.name), Expected::Any, vec![record]),
-                    StreamAppend::new(&stream, stored.expected, events),
-                ];
-                let appended = self.client.append_many(&appends).await?;
-                appended.revisions.get(&stream).copied()
+        let revision = if others.is_empty() {
+            let appended = self.client.append(&stream, stored.expected, events).await?;
+            appended.revision
+        } else {
+            others.push(StreamAppend::new(&stream, stored.expected, events));
+            match self.client.append_many(&others).await {
+                Ok(appended) => appended.revisions.get(&stream).copied(),
+                Err(Error::WrongExpectedVersion {
+                    stream: conflicting,
+                    ..
+                }) if conflicting == connectors::REDACTIONS => {
+                    return Err(ConnectorFault::Redacted);
+                }
+                Err(error) => return Err(error.into()),
             }
         };
 

@@ -96,6 +96,14 @@ impl SecretPlace {
         Ok(secret)
     }
 
+    /// Describes where the secret is, without its value.
+    pub(crate) fn location(&self) -> String {
+        match &self.source {
+            SecretSource::File(path) => format!("the file {}", path.display()),
+            SecretSource::Env(name) => format!("the variable {name}"),
+        }
+    }
+
     /// Returns the latest values that [`SecretPlace::read`] has returned.
     pub(crate) fn values_read(&self) -> Vec<String> {
         self.values.lock().iter().cloned().collect()

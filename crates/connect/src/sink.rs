@@ -1,7 +1,7 @@
 //! The write path of a sink: a connector that delivers events from the log to a target.
 //!
-//! An attempt ([`ConnectorSink::run`]) connects, fences the previous owner, recovers the checkpoint, delivers the
-//! requested replays (`replay`), and then follows the log:
+//! An attempt ([`ConnectorSink::run`]) connects, fences the previous owner, recovers the checkpoint, runs
+//! `on_erase` (`erase`), delivers the requested replays (`replay`), and then follows the log:
 //!
 //! 1. `feed` reads the events after the checkpoint, and `mapping` turns each into a message or a row.
 //! 2. `batch` groups them. HTTP has no batches, and continues in `keyed` instead.
@@ -11,8 +11,10 @@
 //! 6. `progress` stores the state as a report in the log, in the background.
 //!
 //! Any other error ends the attempt, and `owner` starts the next one after a backoff. A write may have succeeded
-//! despite such an error, so every attempt starts by reading the target's checkpoint.
+//! despite such an error, so every attempt starts by reading the target's checkpoint. A redaction ends the attempt
+//! too (`erasure`).
 
+mod erase;
 mod keyed;
 mod replay;
 
@@ -28,6 +30,7 @@ use uuid::Uuid;
 use crate::bisection::{Bisection, Verdict};
 use crate::checkpoint::{self, TargetCheckpoint};
 use crate::definition::ConnectorDefinition;
+use crate::erasure::RedactionWatch;
 use crate::fault::{ConnectorFault, RejectionReason, Result, unreachable};
 use crate::feed::{self, SinkFeed};
 use crate::mapping::{EventMapping, Outbound};
@@ -109,6 +112,10 @@ impl<'a> ConnectorSink<'a> {
         // Fence the previous owner, and find the checkpoint at which to resume.
         self.take_over(target).await?;
 
+        // No earlier write can take effect any more, so this removes the last copy of each redacted event.
+        let redactions = &mut RedactionWatch::start(progress).await?;
+        self.erase_redacted(target, redactions).await?;
+
         // Events after that checkpoint may already be parked. Only a replay may deliver those.
         let done = progress.checkpoint().position;
         let parked = parking::reconcile(
@@ -120,7 +127,7 @@ impl<'a> ConnectorSink<'a> {
         .await?;
 
         // Replays come first, so that a replayed event is not overtaken by even more events.
-        self.replay_requested(target).await?;
+        self.replay_requested(target, redactions).await?;
 
         // The sink counts as lagging until the feed has reached the end of the log.
         progress.apply(Transition::LagUnknown {
@@ -133,7 +140,7 @@ impl<'a> ConnectorSink<'a> {
             progress.apply(Transition::Running);
         }
 
-        self.follow_log(target, parked, stop).await
+        self.follow_log(target, redactions, parked, stop).await
     }
 
     /// Takes over the target, and moves the checkpoint to the last event that the target has.
@@ -154,6 +161,10 @@ impl<'a> ConnectorSink<'a> {
             return Ok(());
         };
         let reported = progress.snapshot().written;
+        if in_target < reported {
+            // The target was restored from a backup, which may have brought erased events back.
+            progress.apply(Transition::ErasedBefore(0));
+        }
         progress.apply(Transition::TargetAt(in_target));
         checkpoint::check_replays_kept(reported, in_target)
     }
@@ -162,6 +173,7 @@ impl<'a> ConnectorSink<'a> {
     async fn follow_log(
         &mut self,
         target: &mut dyn SinkTarget,
+        redactions: &mut RedactionWatch<'_>,
         parked: HashSet<u64>,
         stop: &CancellationToken,
     ) -> Result<()> {
@@ -172,15 +184,21 @@ impl<'a> ConnectorSink<'a> {
             report.is_done(position) || parked.contains(&position) || skipped.contains(&position)
         };
 
-        let (reader, mut feed) = feed::open(self.progress, self.definition.clone(), start);
+        let (reader, mut feed) = feed::open(
+            self.progress,
+            self.definition.clone(),
+            start,
+            redactions.min_position,
+        );
         let reading = AbortOnDropHandle::new(tokio::spawn(reader.run(is_excluded.clone())));
         let writing = async {
             if let Some(receiver) = target.as_receiver() {
                 return self
-                    .deliver_by_key(receiver, &mut feed, &is_excluded, stop)
+                    .deliver_by_key(receiver, redactions, &mut feed, &is_excluded, stop)
                     .await;
             }
-            self.deliver_batches(target, &mut feed, stop).await
+            self.deliver_batches(target, redactions, &mut feed, stop)
+                .await
         };
 
         // The reader is checked first, because the writer must not continue with a feed that has ended.
@@ -195,23 +213,32 @@ impl<'a> ConnectorSink<'a> {
     async fn deliver_batches(
         &mut self,
         target: &mut dyn SinkTarget,
+        redactions: &mut RedactionWatch<'_>,
         feed: &mut SinkFeed<'_>,
         stop: &CancellationToken,
     ) -> Result<()> {
         let limits = target.batch_limits();
-        while let Some((batch, through)) = stop.run_until_cancelled(feed.next_batch(limits)).await {
-            self.deliver(target, &batch, EventSource::Log).await?;
+        loop {
+            redactions.check_while_waiting().await?;
+            let (batch, through) = tokio::select! {
+                biased;
+                () = stop.cancelled() => return Ok(()),
+                next = feed.next_batch(limits) => next,
+                fault = redactions.until_fault() => return Err(fault),
+            };
+            self.deliver(target, redactions, &batch, EventSource::Log)
+                .await?;
 
             // Every event is now written or parked. The checkpoint also passes the unselected events after them.
             self.progress.apply(Transition::Processed(through));
         }
-        Ok(())
     }
 
     /// Writes or parks every event of a batch, in order.
     async fn deliver(
         &mut self,
         target: &mut dyn SinkTarget,
+        redactions: &mut RedactionWatch<'_>,
         batch: &[Outbound],
         source: EventSource,
     ) -> Result<()> {
@@ -230,16 +257,21 @@ impl<'a> ConnectorSink<'a> {
                     "an unmapped event is alone in its part"
                 );
                 let reason = RejectionReason::of_expression(error);
-                self.park(first, &reason, source, first.mark).await?;
+                self.park(redactions, first, &reason, source, first.mark)
+                    .await?;
                 continue;
             }
 
+            redactions.check_before_write().await?;
             match self.write(target, part.items).await? {
                 WriteOutcome::Written => {}
                 WriteOutcome::Rejected(reason) => match bisection.rejected(part) {
                     Verdict::Split => {}
                     Verdict::Retry => tokio::time::sleep(REJECTED_RETRY_DELAY).await,
-                    Verdict::Isolated(bad) => self.park(bad, &reason, source, bad.mark).await?,
+                    Verdict::Isolated(bad) => {
+                        self.park(redactions, bad, &reason, source, bad.mark)
+                            .await?
+                    }
                 },
             }
         }
@@ -309,12 +341,14 @@ impl<'a> ConnectorSink<'a> {
     /// Parks an event and moves the checkpoint to `done`, atomically. Fails if the error policy stops the connector.
     async fn park(
         &mut self,
+        redactions: &mut RedactionWatch<'_>,
         outbound: &Outbound,
         reason: &RejectionReason,
         source: EventSource,
         done: ConnectorMark,
     ) -> Result<()> {
         let origin = outbound.origin();
+        redactions.check_before_write().await?;
         if source == EventSource::Log {
             self.parking
                 .admit(&origin, reason, std::time::Instant::now())?;
@@ -331,7 +365,24 @@ impl<'a> ConnectorSink<'a> {
             reason,
         );
 
-        self.progress.store_parked(record, done).await?;
+        // The reason may quote the event, so it must not be appended after the event's redaction.
+        loop {
+            let fence = redactions.fence().await?;
+            let checked = redactions.checked;
+            match self
+                .progress
+                .store_parked(record.clone(), done, fence)
+                .await
+            {
+                Ok(()) => break,
+                Err(ConnectorFault::Redacted) => redactions.check().await?,
+                Err(fault) => return Err(fault),
+            }
+            if redactions.checked == checked {
+                let reason = "the latest redaction cannot be read";
+                return Err(ConnectorFault::Misconfigured(reason.to_owned()));
+            }
+        }
         self.parking.observe(&origin, reason);
         Ok(())
     }

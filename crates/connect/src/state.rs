@@ -17,7 +17,8 @@
 use std::time::{Duration, Instant};
 
 use annals_client::connectors::{
-    AnnouncedFile, ConnectorEntry, ConnectorMark, ConnectorReport, ConnectorState, DeliveredAhead,
+    AnnouncedFile, ConnectorEntry, ConnectorHistory, ConnectorMark, ConnectorReport,
+    ConnectorState, DeliveredAhead, ExternalSystem,
 };
 
 /// The minimum interval between reports of progress, before and after the first write to the target. It is short at
@@ -80,6 +81,11 @@ pub(crate) enum Transition {
     FileAnnounced(AnnouncedFile),
     /// The announced file exists, so no worker can write under its name any more.
     FileSettled,
+
+    /// The connector is about to use this system. No other one receives an event after the position `tail`.
+    SystemUsed { system: ExternalSystem, tail: u64 },
+    /// `on_erase` has run in the current target for the redactions before this revision, and must run for the others.
+    ErasedBefore(u64),
 }
 
 /// A change that operators should see without delay.
@@ -105,6 +111,20 @@ impl StateMachine {
     /// Continues from the last stored report, under the name of a new owner.
     pub(crate) fn take_over(mut stored: ConnectorReport, worker: &str) -> Self {
         stored.worker = worker.to_owned();
+
+        // Release 0.2 kept no history. Its errors may quote events, so they are not copied into further reports.
+        if stored.history.is_none() {
+            stored.error = None;
+            if stored.state == ConnectorState::Stopped {
+                stored.error =
+                    Some("stopped before an upgrade: resume it to see the error again".to_owned());
+            }
+        }
+        let history = stored.history.get_or_insert_with(|| ConnectorHistory {
+            is_partial: stored.version > 0,
+            ..ConnectorHistory::default()
+        });
+        history.is_deleted = false;
         StateMachine { report: stored }
     }
 
@@ -197,6 +217,19 @@ impl StateMachine {
             // Files.
             Transition::FileAnnounced(file) => report.file = Some(file),
             Transition::FileSettled => report.file = None,
+
+            // Erasure.
+            Transition::SystemUsed { system, tail } => {
+                report.history.get_or_insert_default().record(system, tail);
+            }
+            Transition::ErasedBefore(revision) => {
+                let history = report.history.get_or_insert_default();
+                let current = history
+                    .systems
+                    .last_mut()
+                    .expect("a sink records its target before it starts");
+                current.erased_before = revision.max(current.first_redaction);
+            }
         }
         None
     }
@@ -260,6 +293,7 @@ impl ReportSchedule {
             || current.oldest != stored.oldest
             || current.error != stored.error
             || current.ahead != stored.ahead
+            || current.history != stored.history
             || unreported_positions >= UNREPORTED_POSITIONS_MAX;
         has_new_status || (has_progress && now >= self.next_report)
     }
@@ -352,9 +386,22 @@ mod tests {
             written: ConnectorMark::at(10),
             done: ConnectorMark::at(10),
             file: Some(file),
+            history: Some(ConnectorHistory::default()),
             ..ConnectorReport::default()
         };
         assert_eq!(*machine.report(), expected);
+    }
+
+    #[test]
+    fn a_report_of_an_earlier_release_loses_its_error_and_gets_a_partial_history() {
+        let old = ConnectorReport {
+            version: 1,
+            error: Some("invalid address ada@example.com".to_owned()),
+            ..ConnectorReport::default()
+        };
+        let report = StateMachine::take_over(old, "first").report().clone();
+        assert_eq!(report.error, None);
+        assert!(report.history.is_some_and(|history| history.is_partial));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use annals_client::connectors::{ConnectorEntry, ConnectorMark};
+use annals_client::connectors::{ConnectorEntry, ConnectorMark, RedactedEvent};
 use annals_client::{Client, Direction, Error, Item, Place, Query, Recorded};
 use futures::future::BoxFuture;
 use jaq_json::Val;
@@ -12,7 +12,7 @@ use crate::definition::{
 };
 use crate::expression::{JqExpression, JqInput};
 use crate::fault::ConnectorFault;
-use crate::mapping::{self, EventMapping, Outbound};
+use crate::mapping::{self, EventMapping, Outbound, OutboundKind};
 use crate::{kafka, targets};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
@@ -126,6 +126,7 @@ impl ConnectorDefinition {
             if let Some(outbound) = mapping.map(event, ConnectorMark::default())
                 && outbound.mapping_error.is_none()
             {
+                sample.extend(erasure_of(mapping, &outbound.event).unwrap_or_default());
                 sample.push(outbound);
             }
         }
@@ -352,7 +353,37 @@ fn dry_run(mapping: EventMapping<'_>, event: Recorded) -> Result<Vec<String>, St
     if let Some(reason) = outbound.column_errors {
         return Err(format!("null is written for {reason}"));
     }
-    Ok(describe(mapping.target, &outbound))
+
+    let mut lines = describe(mapping.target, &outbound);
+    let erasure =
+        erasure_of(mapping, &outbound.event).map_err(|error| format!("on_erase: {error}"))?;
+    if let Some(erasure) = erasure {
+        lines.push(format!(
+            "on_erase: {}",
+            describe_erasure(mapping.target, &erasure)
+        ));
+    }
+    Ok(lines)
+}
+
+/// Returns what the target would receive if an event were erased.
+fn erasure_of(mapping: EventMapping<'_>, event: &Recorded) -> Result<Option<Outbound>, String> {
+    mapping.map_erasure(&RedactedEvent::from(event), event, ConnectorMark::default())
+}
+
+/// Describes what a target would receive for `on_erase`.
+fn describe_erasure(target: &TargetSettings, erasure: &Outbound) -> String {
+    if let TargetSettings::Postgres(postgres) = target
+        && let Some(statement) = &postgres.on_erase
+    {
+        let arguments: Val = erasure.rule_arguments[0].1.iter().cloned().collect();
+        return format!("{} with {arguments}", statement.sql);
+    }
+    if erasure.kind == OutboundKind::Tombstone {
+        return format!("a tombstone with the key {}", erasure.key);
+    }
+    let body = String::from_utf8_lossy(&erasure.body);
+    format!("a message with the key {} and the body {body}", erasure.key)
 }
 
 /// Describes what a target would receive.

@@ -8,9 +8,10 @@ use annals_client::connectors::{ConnectorEntry, DEFINITIONS};
 use annals_client::{Client, Cursor, Error, Source};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::access::ConnectorAccess;
+use crate::erasure::{self, RedactionHints};
 use crate::listener::WorkerListener;
 use crate::owner;
 use crate::sources::webhook::Webhooks;
@@ -40,6 +41,7 @@ struct ConnectorWorker {
     /// The current definition of each connector. Dropping a sender ends the connector's task.
     entries: BTreeMap<String, watch::Sender<ConnectorEntry>>,
     tasks: TaskTracker,
+    redaction_hints: RedactionHints,
     /// True once the cluster has accepted the worker's credentials.
     has_subscribed: bool,
 }
@@ -68,12 +70,18 @@ async fn work(
         tokio::spawn(listener.serve(webhooks.clone()));
         webhooks
     });
+    let (hint_sender, redaction_hints) = watch::channel(0);
+    let _hinting = AbortOnDropHandle::new(tokio::spawn(erasure::send_hints(
+        client.clone(),
+        hint_sender,
+    )));
     let mut worker = ConnectorWorker {
         client,
         options,
         webhooks,
         entries: BTreeMap::new(),
         tasks: TaskTracker::new(),
+        redaction_hints,
         has_subscribed: false,
     };
 
@@ -143,6 +151,7 @@ impl ConnectorWorker {
                     worker,
                     access,
                     receiver,
+                    self.redaction_hints.clone(),
                 ));
                 sender
             });

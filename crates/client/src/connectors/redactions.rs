@@ -49,6 +49,19 @@ struct RedactionData {
     events: Vec<RedactedEvent>,
 }
 
+impl From<&Recorded> for RedactedEvent {
+    /// Returns what would remain known of an event.
+    fn from(event: &Recorded) -> Self {
+        RedactedEvent {
+            stream: event.stream.clone(),
+            revision: event.revision,
+            position: event.position,
+            id: event.id,
+            event_type: event.event_type.clone(),
+        }
+    }
+}
+
 impl TryFrom<Recorded> for Redaction {
     type Error = Error;
 

@@ -7,6 +7,7 @@
 
 use jaq_core::load::lex::StrPart;
 use jaq_core::load::parse::{BinaryOp, Pattern, Term};
+use jaq_core::ops::Math;
 use jaq_core::path::Part;
 
 /// The keys that lead from the root of the input to a value. The empty path is the whole input.
@@ -18,6 +19,27 @@ pub(super) fn read_by(expression: &str) -> Option<Vec<FieldPath>> {
     let mut reads = PathReads::default();
     reads.consume(&term, &[]);
     Some(reads.paths)
+}
+
+/// Returns a string with which every result of an expression starts. It may be empty.
+pub(super) fn constant_prefix(expression: &str) -> String {
+    let term = jaq_core::load::parse(expression, |parser| parser.term());
+    let mut leftmost = term.as_ref();
+    while let Some(Term::BinOp(left, BinaryOp::Math(Math::Add), _)) = leftmost {
+        leftmost = Some(left);
+    }
+
+    let mut prefix = String::new();
+    if let Some(Term::Str(None, parts)) = leftmost {
+        for part in parts {
+            match part {
+                StrPart::Str(plain) => prefix.push_str(plain),
+                StrPart::Char(escaped) => prefix.push(*escaped),
+                StrPart::Term(_) => break,
+            }
+        }
+    }
+    prefix
 }
 
 #[derive(Default)]

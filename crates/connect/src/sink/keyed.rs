@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{ConnectorSink, EventSource, UNREPORTED_EVENTS_MAX};
+use crate::erasure::RedactionWatch;
 use crate::fault::{ConnectorFault, RejectionReason, Result};
 use crate::feed::{FeedItem, SinkFeed, find_event};
 use crate::mapping::Outbound;
@@ -39,6 +40,7 @@ impl ConnectorSink<'_> {
     pub(super) async fn deliver_by_key(
         &mut self,
         receiver: &HttpTarget<'_>,
+        redactions: &mut RedactionWatch<'_>,
         feed: &mut SinkFeed<'_>,
         is_excluded: &(dyn Fn(u64) -> bool + Sync),
         stop: &CancellationToken,
@@ -57,6 +59,11 @@ impl ConnectorSink<'_> {
             while !matches!(phase, DeliveryPhase::Failing(_))
                 && let Some((ticket, outbound)) = window.next_request(Instant::now())
             {
+                // The requests in flight are awaited, so that `on_erase` cannot overtake them.
+                if let Err(fault) = redactions.check_before_write().await {
+                    phase = DeliveryPhase::Failing(fault);
+                    break;
+                }
                 progress.confirm_ownership_if_due().await?;
                 requests.push(async move {
                     let _timer = METRICS
@@ -100,6 +107,7 @@ impl ConnectorSink<'_> {
                     progress,
                     self.mapping,
                     after,
+                    redactions.min_position,
                     is_wanted,
                 )));
             }
@@ -112,22 +120,27 @@ impl ConnectorSink<'_> {
                     progress.watchdog.restart();
                     let recorded = match response {
                         Ok(()) => self.record_accepted(&mut window, ticket).await,
-                        Err(failure) => self.record_failure(&mut window, ticket, &outbound, failure).await,
+                        Err(failure) => self.record_failure(redactions, &mut window, ticket, &outbound, failure).await,
                     };
                     if let Err(fault) = recorded && !matches!(phase, DeliveryPhase::Failing(_)) {
                         phase = DeliveryPhase::Failing(fault);
                     }
                 }
                 () = stop.cancelled(), if is_open => phase = DeliveryPhase::Draining(Ok(())),
+                () = redactions.until_due(), if is_open => {
+                    if let Err(fault) = redactions.check().await {
+                        phase = DeliveryPhase::Failing(fault);
+                    }
+                }
                 Some(item) = feed.next_item(), if is_open && window.has_capacity() => {
-                    if let Err(fault) = self.admit(&mut window, item).await {
+                    if let Err(fault) = self.admit(redactions, &mut window, item).await {
                         phase = DeliveryPhase::Draining(Err(fault));
                     }
                 }
                 () = tokio::time::sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 Some(found) = OptionFuture::from(probe_search.as_mut()) => {
                     probe_search = None;
-                    if let Err(fault) = self.admit_probe(&mut window, found).await {
+                    if let Err(fault) = self.admit_probe(redactions, &mut window, found).await {
                         phase = DeliveryPhase::Draining(Err(fault));
                     }
                 }
@@ -150,7 +163,12 @@ impl ConnectorSink<'_> {
     }
 
     /// Adds the next item of the feed to the window.
-    async fn admit(&mut self, window: &mut OutboundWindow, item: FeedItem) -> Result<()> {
+    async fn admit(
+        &mut self,
+        redactions: &mut RedactionWatch<'_>,
+        window: &mut OutboundWindow,
+        item: FeedItem,
+    ) -> Result<()> {
         match item {
             FeedItem::Event(outbound, _) => {
                 let position = outbound.event.position;
@@ -165,7 +183,7 @@ impl ConnectorSink<'_> {
                 }
                 if let Some(error) = &outbound.mapping_error {
                     let reason = RejectionReason::of_expression(error);
-                    self.park_in_window(&outbound, &reason).await?;
+                    self.park_in_window(redactions, &outbound, &reason).await?;
                     window.pass(position);
                 } else {
                     window.admit(
@@ -185,6 +203,7 @@ impl ConnectorSink<'_> {
     /// Adds an event from further ahead in the log to the window.
     async fn admit_probe(
         &mut self,
+        redactions: &mut RedactionWatch<'_>,
         window: &mut OutboundWindow,
         found: Result<Outbound>,
     ) -> Result<()> {
@@ -192,7 +211,7 @@ impl ConnectorSink<'_> {
         let position = outbound.event.position;
         if let Some(error) = &outbound.mapping_error {
             let reason = RejectionReason::of_expression(error);
-            self.park_in_window(&outbound, &reason).await?;
+            self.park_in_window(redactions, &outbound, &reason).await?;
             window.pass_probe(position);
         } else {
             window.admit_probe(
@@ -233,6 +252,7 @@ impl ConnectorSink<'_> {
     /// Handles a failed request: the event is retried or parked, or the connector stops.
     async fn record_failure(
         &mut self,
+        redactions: &mut RedactionWatch<'_>,
         window: &mut OutboundWindow,
         ticket: RequestTicket,
         outbound: &Outbound,
@@ -241,7 +261,9 @@ impl ConnectorSink<'_> {
         let progress = self.progress;
         let reason = failure.reason;
         let (state, retry_after) = match failure.fault {
-            ConnectorFault::Stop(_) => return Err(failure.fault.at_event(&outbound.origin())),
+            ConnectorFault::Stop(_) | ConnectorFault::Redacted => {
+                return Err(failure.fault.at_event(&outbound.origin()));
+            }
             ConnectorFault::Later(_, delay) => (ConnectorState::Retrying, Some(delay)),
             ConnectorFault::Unreachable(_) | ConnectorFault::Rejected(_) => {
                 (ConnectorState::Retrying, None)
@@ -250,7 +272,7 @@ impl ConnectorSink<'_> {
         };
         match window.failed(ticket, failure.blame, retry_after, Instant::now()) {
             AfterFailure::Park => {
-                self.park_in_window(outbound, &reason).await?;
+                self.park_in_window(redactions, outbound, &reason).await?;
                 window.remove(ticket);
                 if !window.has_failing() {
                     progress.apply(Transition::Running);
@@ -272,11 +294,13 @@ impl ConnectorSink<'_> {
     /// Parks an event without moving the checkpoint, because earlier events of other keys may be undelivered.
     async fn park_in_window(
         &mut self,
+        redactions: &mut RedactionWatch<'_>,
         outbound: &Outbound,
         reason: &RejectionReason,
     ) -> Result<()> {
         let done = self.progress.checkpoint();
-        self.park(outbound, reason, EventSource::Log, done).await
+        self.park(redactions, outbound, reason, EventSource::Log, done)
+            .await
     }
 
     /// Applies the progress of the window to the connector's state. `with_ahead` takes time proportional to the number

@@ -8,6 +8,7 @@ use annals_client::connectors::{ConnectorMark, ParkedRecord};
 use annals_client::{Place, Query, Recorded};
 
 use super::{ConnectorSink, EventSource};
+use crate::erasure::RedactionWatch;
 use crate::fault::Result;
 use crate::parking;
 use crate::state::Transition;
@@ -15,15 +16,23 @@ use crate::targets::SinkTarget;
 
 impl ConnectorSink<'_> {
     /// Executes every replay request that the checkpoint does not cover yet.
-    pub(super) async fn replay_requested(&mut self, target: &mut dyn SinkTarget) -> Result<()> {
+    pub(super) async fn replay_requested(
+        &mut self,
+        target: &mut dyn SinkTarget,
+        redactions: &mut RedactionWatch<'_>,
+    ) -> Result<()> {
         // The target's checkpoint may cover replays that the report did not.
         self.remove_replayed().await?;
-        self.replay_singles(target).await?;
-        self.replay_range(target).await
+        self.replay_singles(target, redactions).await?;
+        self.replay_range(target, redactions).await
     }
 
     /// Replays the parked events that were requested individually.
-    async fn replay_singles(&mut self, target: &mut dyn SinkTarget) -> Result<()> {
+    async fn replay_singles(
+        &mut self,
+        target: &mut dyn SinkTarget,
+        redactions: &mut RedactionWatch<'_>,
+    ) -> Result<()> {
         let progress = self.progress;
         let entry = self.entry;
         for request in &entry.single_replays {
@@ -42,7 +51,8 @@ impl ConnectorSink<'_> {
                 && let Some(record) = self.first_record_from(request.revision).await?
                 && record.revision == request.revision
             {
-                self.replay_record(target, &record, mark).await?;
+                self.replay_record(target, redactions, &record, mark)
+                    .await?;
             }
 
             progress.apply(Transition::Processed(mark));
@@ -52,7 +62,11 @@ impl ConnectorSink<'_> {
     }
 
     /// Replays all parked events before the requested revision, oldest first.
-    async fn replay_range(&mut self, target: &mut dyn SinkTarget) -> Result<()> {
+    async fn replay_range(
+        &mut self,
+        target: &mut dyn SinkTarget,
+        redactions: &mut RedactionWatch<'_>,
+    ) -> Result<()> {
         let progress = self.progress;
         let end = self.entry.replay_before;
         let mut done = progress.checkpoint();
@@ -68,7 +82,8 @@ impl ConnectorSink<'_> {
             done.replayed = record.revision + 1;
             // A record that was removed individually is still in the stream.
             if parked.contains(record.revision) {
-                self.replay_record(target, &record, done).await?;
+                self.replay_record(target, redactions, &record, done)
+                    .await?;
             }
             progress.apply(Transition::Processed(done));
         }
@@ -80,14 +95,17 @@ impl ConnectorSink<'_> {
     async fn replay_record(
         &mut self,
         target: &mut dyn SinkTarget,
+        redactions: &mut RedactionWatch<'_>,
         record: &ParkedRecord,
         mark: ConnectorMark,
     ) -> Result<()> {
-        if let Some(event) = self.read_parked_event(record).await?
+        if let Some(event) = self
+            .read_parked_event(record, redactions.min_position)
+            .await?
             && !self.entry.skipped.contains(&event.position)
             && let Some(outbound) = self.mapping.map(event, mark)
         {
-            self.deliver(target, &[outbound], EventSource::Replay)
+            self.deliver(target, redactions, &[outbound], EventSource::Replay)
                 .await?;
         }
         Ok(())
@@ -123,9 +141,13 @@ impl ConnectorSink<'_> {
         parking::first_record_from(&self.progress.client, &self.progress.name, revision).await
     }
 
-    /// Reads a parked event from the log, which has it even if its stream hides it. Returns `None` if a scavenge has
-    /// removed it, or if it was parked before a reset.
-    async fn read_parked_event(&self, record: &ParkedRecord) -> Result<Option<Recorded>> {
+    /// Reads a parked event from the log, which has it even if its stream hides it. Returns `None` if a scavenge or an
+    /// erasure has removed it, or if it was parked before a reset.
+    async fn read_parked_event(
+        &self,
+        record: &ParkedRecord,
+        min_position: u64,
+    ) -> Result<Option<Recorded>> {
         if record.generation != self.entry.generation {
             return Ok(None);
         }
@@ -137,7 +159,7 @@ impl ConnectorSink<'_> {
             until: Some(Place::Position(position)),
             ..Query::default()
         };
-        let client = self.progress.client.at_least(position);
+        let client = self.progress.client.at_least(position.max(min_position));
         let reading = client.events().read(&query).await?;
         Ok(reading.collect().await?.pop())
     }

@@ -18,7 +18,7 @@ use crate::checkpoint::TargetCheckpoint;
 use crate::definition::KafkaSettings;
 use crate::fault::{ConnectorFault, Result, unreachable};
 use crate::kafka::{self, fault};
-use crate::mapping::{KAFKA_HEADER_NAMES, Outbound};
+use crate::mapping::{KAFKA_HEADER_NAMES, Outbound, OutboundKind};
 use crate::progress::ConnectorProgress;
 
 /// The library requires this to be above the request timeout of 30 s, and below the transaction timeout.
@@ -93,6 +93,9 @@ impl SinkTarget for KafkaTarget<'_> {
         for outbound in events {
             let mut record =
                 Record::new(self.topic, outbound.body.clone()).key(outbound.key.clone());
+            if outbound.kind == OutboundKind::Tombstone {
+                record = record.without_value();
+            }
             record.headers.reserve_exact(KAFKA_HEADER_NAMES.len());
             for (name, value) in outbound.headers(KAFKA_HEADER_NAMES) {
                 record = record.header(name, outbound.header_lines.slice_ref(value.as_bytes()));

@@ -30,7 +30,7 @@ use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::{PostgresSettings, SqlRule};
 use crate::fault::{ConnectorFault, RejectionReason, Result};
-use crate::mapping::{Outbound, base64_object, json_metadata};
+use crate::mapping::{Outbound, OutboundKind, base64_object, json_metadata};
 use crate::progress::ConnectorProgress;
 
 const CHECKPOINTS: &str = "annals_connector_checkpoint";
@@ -45,6 +45,7 @@ pub(super) struct PostgresTarget<'a> {
     /// The table that gets every event, if there are no rules.
     table: Option<&'a str>,
     rules: &'a [SqlRule],
+    on_erase: Option<&'a SqlRule>,
     /// Identifies this connection in the checkpoint's row. It is the fencing token.
     owner: Uuid,
     insert_mode: InsertMode,
@@ -76,15 +77,11 @@ pub(super) async fn connect<'a>(
     access: &ConnectorAccess,
 ) -> Result<PostgresTarget<'a>> {
     let session = PostgresSession::connect(settings, access).await?;
-    let table = if settings.on.is_empty() {
-        Some(settings.table.as_deref().unwrap_or("annals_events"))
-    } else {
-        None
-    };
     let target = PostgresTarget {
         session,
-        table,
+        table: settings.event_table(),
         rules: &settings.on,
+        on_erase: settings.on_erase.as_ref(),
         owner: Uuid::new_v4(),
         insert_mode: InsertMode::Probing,
         has_author_column: false,
@@ -102,8 +99,13 @@ impl SinkTarget for PostgresTarget<'_> {
     async fn check(&self, sample: &[Outbound]) -> Result<Vec<String>> {
         // Check the tables and the statements. A problem with them would make every event fail.
         self.session.dry_run(self.check_own_tables()).await?;
-        for rule in self.rules.iter().filter(|rule| is_plannable(&rule.sql)) {
-            match self.session.dry_run(self.explain(rule)).await {
+        for rule in self.rules.iter().chain(self.on_erase) {
+            let explaining = async {
+                // `on_erase` may name the table that the worker will create.
+                self.create_tables().await?;
+                self.explain(rule).await
+            };
+            match self.session.dry_run(explaining).await {
                 // The null arguments may violate a domain.
                 Ok(()) | Err(ConnectorFault::Rejected(_)) => {}
                 Err(other) => return Err(other),
@@ -144,12 +146,15 @@ impl SinkTarget for PostgresTarget<'_> {
         initial: &TargetCheckpoint,
         progress: &ConnectorProgress,
     ) -> Result<()> {
-        let Some(table) = self.table else {
-            let work = async {
-                self.advance(initial, super::last_mark(events)).await?;
-                self.apply_rules(events, progress).await
-            };
-            return self.session.transaction(work).await;
+        let table = match self.table {
+            Some(table) if events[0].kind == OutboundKind::Event => table,
+            _ => {
+                let work = async {
+                    self.advance(initial, super::last_mark(events)).await?;
+                    self.apply_rules(events, progress).await
+                };
+                return self.session.transaction(work).await;
+            }
         };
 
         loop {
@@ -366,7 +371,11 @@ impl PostgresTarget<'_> {
         let mut calls = Vec::new();
         for outbound in events {
             for (index, values) in &outbound.rule_arguments {
-                let rule = &self.rules[*index];
+                let rule = self
+                    .rules
+                    .get(*index)
+                    .or(self.on_erase)
+                    .expect("the mapping has these rules");
                 let parameters = match parameters_by_rule.entry(*index) {
                     Entry::Occupied(known) => known.into_mut(),
                     Entry::Vacant(unknown) => unknown.insert(self.parameters(rule).await?),
@@ -488,6 +497,9 @@ impl PostgresTarget<'_> {
     /// Plans a statement without running it. That checks permissions and the key of an `on conflict`.
     async fn explain(&self, rule: &SqlRule) -> Result<()> {
         let parameters = self.parameters(rule).await?;
+        if !is_plannable(&rule.sql) {
+            return Ok(());
+        }
         let nulls: Vec<_> = parameters
             .into_iter()
             .map(|(declared, _)| (SqlArgument(None), declared))
@@ -535,6 +547,7 @@ impl PostgresTarget<'_> {
 
     /// Lets PostgreSQL parse the arguments for some events, without running the statements.
     async fn check_arguments(&self, sample: &[Outbound]) -> Result<()> {
+        self.create_tables().await?;
         let calls = self.calls(sample).await?;
         let mut checks = Vec::with_capacity(calls.len());
         for call in &calls {

@@ -1,0 +1,107 @@
+//! Runs `on_erase` for the events that were redacted before an attempt.
+//!
+//! This happens after the takeover and before any delivery. It uses the same fenced writes as a delivery, with the
+//! checkpoint that the target already has. Progress is stored afterwards, so a crash repeats `on_erase`.
+
+use annals_client::connectors::{Redaction, Removal};
+
+use super::ConnectorSink;
+use crate::erasure::RedactionWatch;
+use crate::fault::{ConnectorFault, Result};
+use crate::mapping::Outbound;
+use crate::state::Transition;
+use crate::targets::SinkTarget;
+
+impl ConnectorSink<'_> {
+    /// Runs `on_erase` for all redactions that `redactions` starts after, unless it has run before.
+    pub(super) async fn erase_redacted(
+        &self,
+        target: &mut dyn SinkTarget,
+        redactions: &RedactionWatch<'_>,
+    ) -> Result<()> {
+        let progress = self.progress;
+        let system = &redactions.system;
+        if system.removal != Removal::OnErase {
+            return Ok(());
+        }
+
+        let mut next = system.erased_before;
+        while next < redactions.checked {
+            let mut page = progress.client.connectors().redactions_from(next).await?;
+            page.retain(|redaction| redaction.record.revision < redactions.checked);
+            if page.is_empty() {
+                let reason = format!("the redactions from revision {next} on cannot be read");
+                return Err(ConnectorFault::Misconfigured(reason));
+            }
+
+            for redaction in page {
+                let erasures = self.map_erasures(&redaction, redactions)?;
+                self.write_erasures(target, &erasures).await?;
+                next = redaction.record.revision + 1;
+                progress.apply(Transition::ErasedBefore(next));
+            }
+            progress.store().await?;
+        }
+        Ok(())
+    }
+
+    /// Maps the events of a redaction that the target may have.
+    fn map_erasures(
+        &self,
+        redaction: &Redaction,
+        redactions: &RedactionWatch<'_>,
+    ) -> Result<Vec<Outbound>> {
+        let mark = self.progress.snapshot().written;
+        let mut erasures = Vec::new();
+        for event in &redaction.events {
+            if !redactions.system.may_have(event, redaction.record.revision) {
+                continue;
+            }
+            let mapped = self.mapping.map_erasure(event, &redaction.record, mark);
+            erasures.extend(mapped.map_err(|error| {
+                let origin = format!("{}@{}", event.revision, event.stream);
+                ConnectorFault::Misconfigured(format!("on_erase: {origin}: {error}"))
+            })?);
+        }
+        Ok(erasures)
+    }
+
+    async fn write_erasures(
+        &self,
+        target: &mut dyn SinkTarget,
+        erasures: &[Outbound],
+    ) -> Result<()> {
+        let progress = self.progress;
+
+        // A receiver gets one request for each, and ownership must not go unconfirmed for so long.
+        let write_size = if target.as_receiver().is_some() {
+            1
+        } else {
+            erasures.len().max(1)
+        };
+        for part in erasures.chunks(write_size) {
+            progress.confirm_ownership_if_due().await?;
+            let writing = target.write(part, &self.initial, progress);
+            match progress.watchdog.watch(writing).await {
+                Ok(()) => {}
+                // An erasure is never parked or skipped. It is retried until the target accepts it.
+                Err(ConnectorFault::Rejected(reason)) => {
+                    return Err(ConnectorFault::Misconfigured(format!("on_erase: {reason}")));
+                }
+                Err(fault) => return Err(fault.at_event("on_erase")),
+            }
+        }
+
+        if let Some(first) = erasures.first() {
+            let position = first.event.position;
+            let events = erasures.len();
+            tracing::info!(
+                connector = progress.name,
+                position,
+                events,
+                "on_erase has run"
+            );
+        }
+        Ok(())
+    }
+}
