@@ -18,7 +18,7 @@ pub(crate) use self::on_erase::EraseMessage;
 use crate::access::ConnectorAccess;
 use crate::expression::JqExpression;
 use crate::redaction;
-use crate::secret::{PublicUrl, ReceiverUrl, SecretPlace, secret_in_definition};
+use crate::secret::{PublicUrl, ReceiverUrl, SecretPlace, SecretPlaces, secret_in_definition};
 use crate::signature::SignatureScheme;
 
 const DEFINITION_BYTES_MAX: usize = 32 * 1024;
@@ -189,11 +189,6 @@ pub(crate) struct HttpSettings {
     pub(crate) in_flight: Option<NonZero<u8>>,
     pub(crate) timeout_seconds: Option<NonZero<u8>>,
 }
-
-/// One secret, or several during a rotation.
-#[derive(Default, Deserialize)]
-#[serde(try_from = "toml::Value")]
-pub(crate) struct SecretPlaces(pub(crate) Vec<SecretPlace>);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -631,23 +626,6 @@ impl Default for ErrorPolicy {
             attempts: NonZero::new(8).expect("8 is not zero"),
             then: None,
         }
-    }
-}
-
-impl TryFrom<toml::Value> for SecretPlaces {
-    type Error = String;
-
-    fn try_from(value: toml::Value) -> Result<Self, Self::Error> {
-        // An empty array is rejected like any other value that is not a secret's location.
-        let values = match value {
-            toml::Value::Array(values) if !values.is_empty() => values,
-            single => vec![single],
-        };
-        values
-            .into_iter()
-            .map(SecretPlace::try_from)
-            .collect::<Result<_, _>>()
-            .map(SecretPlaces)
     }
 }
 

@@ -58,6 +58,11 @@ enum SecretSource {
     Env(String),
 }
 
+/// One secret, or several during a rotation.
+#[derive(Default, Deserialize)]
+#[serde(try_from = "toml::Value")]
+pub(crate) struct SecretPlaces(pub(crate) Vec<SecretPlace>);
+
 /// A URL without a password, a fragment, or a parameter that could be a secret.
 #[derive(Deserialize)]
 #[serde(try_from = "String")]
@@ -132,6 +137,23 @@ impl TryFrom<toml::Value> for SecretPlace {
             source,
             values: Mutex::default(),
         })
+    }
+}
+
+impl TryFrom<toml::Value> for SecretPlaces {
+    type Error = String;
+
+    fn try_from(value: toml::Value) -> std::result::Result<Self, Self::Error> {
+        // An empty array is rejected like any other value that is not a secret's location.
+        let values = match value {
+            toml::Value::Array(values) if !values.is_empty() => values,
+            single => vec![single],
+        };
+        values
+            .into_iter()
+            .map(SecretPlace::try_from)
+            .collect::<std::result::Result<_, _>>()
+            .map(SecretPlaces)
     }
 }
 
