@@ -39,7 +39,7 @@ pub use self::holds::{Hold, Holds, Scope};
 pub use self::report::{CONNECTOR_KIND, CopyStatus, ErasedEvent, Page, Preview, Report, State};
 pub use self::request::{EventReference, InvalidEventReference, Request, Subject};
 use crate::client::Deadline;
-use crate::{Client, Error};
+use crate::{Client, Error, connectors};
 
 /// The first and the longest interval between two requests of [`Erasures::wait`].
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -76,7 +76,12 @@ impl Erasures {
             .call(|channel| async move { service(channel).preview(request()).await })
             .await?;
 
-        let connectors = connector_copies(&self.client).await;
+        // A preview lists only the first events of a long stream.
+        let connectors = if preview.event_count > preview.events.len() as u64 {
+            connectors::erasure::preview_stream(&self.client, &message.stream).await
+        } else {
+            connectors::erasure::preview(&self.client, &preview.events).await
+        };
         Ok(Preview::new(preview, connectors))
     }
 
@@ -186,22 +191,9 @@ impl Erasures {
 
     /// Completes a node's report with the rows of the connectors.
     async fn report(&self, erasure: v1::Erasure) -> Result<Report, Error> {
-        let connectors = connector_copies(&self.client).await;
+        let connectors = connectors::erasure::copies(&self.client, &erasure).await;
         Report::new(erasure, connectors)
     }
-}
-
-/// Returns a row for each sink. Sinks do not report erasures, so an operator has to check their targets.
-async fn connector_copies(client: &Client) -> Result<Vec<v1::ErasureCopy>, Error> {
-    let entries = client.connectors().entries().await?;
-    let sinks = entries.into_iter().filter(|(_, entry)| !entry.is_source);
-    let copies = sinks.map(|(name, _)| v1::ErasureCopy {
-        kind: CONNECTOR_KIND.to_owned(),
-        name,
-        state: v1::erasure_copy::State::Manual.into(),
-        detail: "remove the events from the connector's target".to_owned(),
-    });
-    Ok(copies.collect())
 }
 
 fn service(channel: Channel) -> ErasuresClient<Channel> {

@@ -16,10 +16,9 @@ use super::{
     ConnectorEntry, ConnectorHistory, ConnectorReport, ConnectorState, Connectors, ExternalSystem,
     RedactedEvent, Removal, ignoring, invalid, reports,
 };
+use crate::erasures::CONNECTOR_KIND;
 use crate::{Client, Direction, Error, Kind, Place, Query};
 
-/// The kind of the rows.
-const KIND: &str = "connector";
 /// The time for which a worker may still send events after the deletion of its connector. It confirms its ownership
 /// every second while it writes.
 const DELETION_MARGIN: Duration = Duration::from_secs(5);
@@ -293,7 +292,7 @@ impl Trace {
             details.push("definitions that it had only under release 0.2 are not known".to_owned());
         }
         v1::ErasureCopy {
-            kind: KIND.to_owned(),
+            kind: CONNECTOR_KIND.to_owned(),
             name: self.name.clone(),
             state: state.into(),
             detail: details.join("; "),
