@@ -81,7 +81,9 @@ pub(crate) async fn connect<'a>(
         TargetSettings::Postgres(settings) => Box::new(postgres::connect(settings, access).await?),
         TargetSettings::Files(settings) => Box::new(files::connect(settings, access).await?),
         TargetSettings::Http(settings, _) => Box::new(http::connect(settings, access).await?),
-        TargetSettings::Kafka(settings, _) => Box::new(kafka::connect(settings, access).await?),
+        TargetSettings::Kafka(settings, shape) => {
+            Box::new(kafka::connect(settings, shape, access).await?)
+        }
         TargetSettings::Nats(settings, _) => Box::new(nats::connect(settings, access).await?),
         TargetSettings::Rabbitmq(settings, shape) => {
             Box::new(rabbitmq::connect(settings, shape, access).await?)

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use annals_client::connectors::ConnectorMark;
 use async_trait::async_trait;
-use krafka::admin::NewTopic;
+use krafka::admin::{ConfigResource, DescribeConfigsOptions, NewTopic};
 use krafka::producer::TransactionalProducer;
 use krafka::{Kafka, Record};
 
 use super::SinkTarget;
 use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
-use crate::definition::KafkaSettings;
+use crate::definition::{EraseMessage, KafkaSettings, MessageShape};
 use crate::fault::{ConnectorFault, Result, unreachable};
 use crate::kafka::{self, fault};
 use crate::mapping::{KAFKA_HEADER_NAMES, Outbound, OutboundKind};
@@ -25,28 +25,40 @@ use crate::progress::ConnectorProgress;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(45);
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
+const CLEANUP_POLICY: &str = "cleanup.policy";
 const BATCH_BYTES: usize = 256 * 1024;
 
 pub(super) struct KafkaTarget<'a> {
     kafka: Kafka,
     topic: &'a str,
+    /// True if `on_erase` writes tombstones.
+    has_tombstones: bool,
     /// `None` until the takeover, because creating it fences the current owner.
     producer: Option<TransactionalProducer>,
 }
 
 pub(super) async fn connect<'a>(
     settings: &'a KafkaSettings,
+    shape: &MessageShape,
     access: &ConnectorAccess,
 ) -> Result<KafkaTarget<'a>> {
     Ok(KafkaTarget {
         kafka: kafka::connect(settings, access).await?,
         topic: &settings.topic,
+        has_tombstones: matches!(shape.on_erase, Some(EraseMessage::Tombstone)),
         producer: None,
     })
 }
 
 #[async_trait]
 impl SinkTarget for KafkaTarget<'_> {
+    async fn check(&self, _: &[Outbound]) -> Result<Vec<String>> {
+        if self.has_tombstones {
+            self.check_is_compacted().await?;
+        }
+        Ok(Vec::new())
+    }
+
     async fn take_over(
         &mut self,
         initial: &TargetCheckpoint,
@@ -88,6 +100,10 @@ impl SinkTarget for KafkaTarget<'_> {
             .as_ref()
             .expect("a sink takes over before it writes");
 
+        if events[0].kind == OutboundKind::Tombstone {
+            self.check_is_compacted().await?;
+        }
+
         // The checkpoint is the last record of the transaction.
         let mut records = Vec::with_capacity(events.len() + 1);
         for outbound in events {
@@ -121,11 +137,37 @@ impl SinkTarget for KafkaTarget<'_> {
 }
 
 impl KafkaTarget<'_> {
+    /// Fails unless the topic is compacted. In any other topic, a tombstone removes nothing.
+    async fn check_is_compacted(&self) -> Result<()> {
+        let options =
+            DescribeConfigsOptions::default().config_names(vec![CLEANUP_POLICY.to_owned()]);
+        let described = self
+            .kafka
+            .admin()
+            .describe_configs([ConfigResource::topic(self.topic)], options)
+            .await
+            .map_err(fault)?;
+        for entries in described.into_values() {
+            for entry in entries.map_err(fault)? {
+                let value = entry.value.unwrap_or_default();
+                if entry.name == CLEANUP_POLICY
+                    && value.split(',').any(|policy| policy.trim() == "compact")
+                {
+                    return Ok(());
+                }
+            }
+        }
+        Err(ConnectorFault::Misconfigured(format!(
+            "tombstones remove nothing from the topic {}: set {CLEANUP_POLICY}=compact, or use on_erase = \"message\"",
+            self.topic
+        )))
+    }
+
     /// Creates a compacted topic with one partition and the broker's default replication factor.
     async fn create_checkpoint_topic(&self, name: &str) -> Result<()> {
         let topic = NewTopic::new(name, 1, -1)
             .map_err(fault)?
-            .with_config("cleanup.policy", "compact");
+            .with_config(CLEANUP_POLICY, "compact");
         let results = self
             .kafka
             .admin()
