@@ -260,9 +260,9 @@ class Kafka(Server):
         self.settings = {"bootstrap.servers": self.address, "log_level": 0}
         return [*java, "kafka.Kafka", properties]
 
-    def target(self, name):
+    def target(self, name, config=None):
         admin = AdminClient(self.settings)
-        admin.create_topics([NewTopic(name, 3)])[name].result()
+        admin.create_topics([NewTopic(name, 3, config=config or {})])[name].result()
         until("the topic is known", lambda: name in admin.list_topics().topics)
         return f"kind = 'kafka'\nbrokers = ['{self.address}']\ntopic = '{name}'\n"
 

@@ -1,0 +1,295 @@
+"""Erased events are removed from targets, and the report of the erasure says truthfully where they are not."""
+
+import json
+import os
+import subprocess
+import threading
+import time
+import uuid
+
+import pytest
+from harness import PATIENCE, annals, sql, until
+from support import Connector, Sink, Worker, load, rejection, system
+from test_sources import post, signed, webhook
+
+MESSAGE = "on_erase = 'message'\n"
+
+
+def append(connector, n, **data):
+    """Appends the only event of a new stream, and returns its position."""
+    connector.last = load([{"stream": f"{connector.name}-{n}", "data": {"n": n, "s": n} | data}])
+    return connector.last
+
+
+def redact(position):
+    return annals("event", "redact", position, "--reason", "test", "--yes")[-1]["id"]
+
+
+def report(erasure):
+    # The exit code is that of the whole report, which also has the connectors of other tests.
+    command = [os.environ["SERVER"], "erasure", "status", erasure, "-o", "json"]
+    return json.loads(subprocess.run(command, capture_output=True, text=True).stdout)
+
+
+def row(erasure, connector):
+    rows = [copy for copy in report(erasure)["copies"] if copy["kind"] == "connector"]
+    return next((copy for copy in rows if copy["name"] == connector.name), None)
+
+
+def wait_for_row(erasure, connector, state, detail=""):
+    def look():
+        found = row(erasure, connector)
+        return found["state"] == state and detail in found["detail"] and found or time.sleep(0.3)
+
+    try:
+        return until(f"the connector is {state}: {detail}", look)
+    finally:
+        print(row(erasure, connector))
+
+
+def copier(table=None, erases=True, connector=None):
+    """Defines a sink that copies events into a table that the worker creates."""
+    connector = connector or Connector()
+    table = table or connector.name
+    target = f"{system('postgres').head}table = '{table}'\n"
+    if erases:
+        target += f"on_erase = {{ sql = 'delete from {table} where position = $1', args = ['.position'] }}"
+    return connector.apply(f"categories = ['{connector.name}']\nfrom = 'end'", target)
+
+
+def numbers(connector, table=None):
+    connector.wait(lambda status: status["position"] >= connector.last, state="running")
+    return [int(n) for n in sql(f"select data->>'n' from {table or connector.name} order by position")]
+
+
+def test_postgres_deletes_the_row_and_delivers_later_events():
+    sink, _ = copier(), Worker()
+    positions = [append(sink, n) for n in range(3)]
+    assert numbers(sink) == [0, 1, 2]
+    wait_for_row(redact(positions[1]), sink, "done", "on_erase has run")
+    append(sink, 3)
+    assert numbers(sink) == [0, 2, 3]
+
+
+def test_a_stream_is_erased_in_several_redactions_and_nothing_is_delivered_twice():
+    sink = Sink("postgres")
+    erase = f"\non_erase = {{ sql = 'delete from {sink.name} where s = -1 and n = $1', args = ['-1 - .revision'] }}"
+    sink.apply(sink.source, sink.target + erase)
+    load([{"stream": f"{sink.name}-ada", "data": {"n": -1 - revision, "s": -1}} for revision in range(200)])
+    sink.append(10)
+    Worker()
+    assert len(sink.found()) == 210
+    flowing = sink.flow(400, 2)
+    [*_, erasure] = annals("stream", "erase", f"{sink.name}-ada", "--reason", "test", "--yes")
+    wait_for_row(erasure["id"], sink, "done", "on_erase has run")
+    flowing.result()
+    sink.verify()
+
+
+def test_the_report_is_pending_while_the_worker_is_down_paused_or_failing():
+    sink, worker = copier(), Worker()
+    position = append(sink, 0)
+    assert numbers(sink) == [0]
+    worker.kill()
+    erasure = redact(position)
+    wait_for_row(erasure, sink, "pending", "no worker")
+    sink("pause")
+    worker.start()
+    wait_for_row(erasure, sink, "pending", "paused")
+    sql(f"alter table {sink.name} add unique (position)")
+    sql(f"create table {sink.name}_uses as select position from {sink.name}")
+    sql(f"alter table {sink.name}_uses add foreign key (position) references {sink.name} (position)")
+    sink("resume")
+    wait_for_row(erasure, sink, "pending", "on_erase: SQLSTATE 23503")
+    assert sql(f"select count(*) from {sink.name}") == ["1"]
+    sql(f"drop table {sink.name}_uses")
+    wait_for_row(erasure, sink, "done")
+    assert numbers(sink) == []
+
+
+def test_on_erase_that_is_added_later_runs_for_earlier_erasures():
+    sink, _ = copier(erases=False), Worker()
+    position = append(sink, 0)
+    assert numbers(sink) == [0]
+    erasure = redact(position)
+    wait_for_row(erasure, sink, "manual", f"the table {sink.name} at")
+    copier(connector=sink)
+    wait_for_row(erasure, sink, "done")
+    assert numbers(sink) == []
+
+
+def test_a_former_target_and_a_deleted_connector_stay_manual():
+    sink, worker = copier(), Worker()
+    positions = [append(sink, n) for n in range(2)]
+    assert numbers(sink) == [0, 1]
+    copier(f"{sink.name}_new", connector=sink)
+    append(sink, 2)
+    until("the new table is filled", lambda: sql(f"select to_regclass('{sink.name}_new')") == [f"{sink.name}_new"])
+    assert numbers(sink, f"{sink.name}_new")[-1] == 2
+    wait_for_row(redact(positions[0]), sink, "manual", "no longer uses it")
+    assert numbers(sink) == [0, 1]
+
+    sink("delete", "--yes")
+    worker.kill()
+    try:
+        wait_for_row(redact(positions[1]), sink, "manual", "was deleted")
+        # It cannot have sent an event that was appended long enough after its deletion.
+        time.sleep(6)
+        assert row(redact(append(sink, 3)), sink) is None
+    finally:
+        copier(connector=sink)
+
+
+def test_a_connector_that_never_had_the_event_is_done_and_files_are_manual():
+    lake = Sink("ndjson")
+    other, _ = Sink("http"), Worker()
+    position = append(lake, 0)
+    assert len(lake.found()) == 1
+    [preview] = annals("event", "redact", position, "--reason", "test", "--dry-run")
+    assert [copy["state"] for copy in preview["copies"] if copy["name"] in (lake.name, other.name)] == ["manual"]
+    erasure = redact(position)
+    wait_for_row(erasure, lake, "manual", f"{lake.system.directory}/{lake.name}")
+    wait_for_row(erasure, other, "done", "has not handled")
+
+    # A new connector for the same streams cannot get the event any more.
+    later = Connector().apply(f"categories = ['{lake.name}']\nfrom = 'start'", system("http").target("later"))
+    later.wait(state="running")
+    wait_for_row(erasure, later, "done", "has not handled")
+
+
+def test_an_event_that_is_being_retried_is_never_sent_again():
+    sink, marker, attempts = Sink("http", MESSAGE), uuid.uuid4().hex, []
+
+    def answer(data, headers):
+        attempts.append(headers["ce-type"])
+        return marker in json.dumps(data) and (429, {}, [])
+
+    sink.system.answers[sink.name] = answer
+    Worker()
+    position = append(sink, 0, email=marker)
+    until("it is being retried", lambda: len(attempts) >= 2)
+    wait_for_row(redact(position), sink, "done", "on_erase has run")
+    append(sink, 1)
+    message, later = sink.found()
+    assert attempts[attempts.index("$erased") :] == ["$erased", "Counted"]
+    assert message.items() >= {"stream": f"{sink.name}-0", "revision": 0, "position": position}.items()
+    assert later["n"] == 1
+
+
+def test_on_erase_waits_for_a_request_in_flight():
+    sink, arrived, release = Sink("http", MESSAGE), threading.Event(), threading.Event()
+
+    def answer(data, _):
+        if "n" in data:
+            arrived.set()
+            release.wait(PATIENCE)
+
+    sink.system.answers[sink.name] = answer
+    Worker()
+    position = append(sink, 0)
+    assert arrived.wait(PATIENCE)
+    erasure = redact(position)
+    time.sleep(2)
+    assert sink.system.read(sink.name) == [] and row(erasure, sink)["state"] == "pending"
+    release.set()
+    wait_for_row(erasure, sink, "done")
+    event, message = sink.system.read(sink.name)
+    assert (event["n"], message["position"]) == (0, position) and event["id"] != message["id"]
+
+
+def test_a_rejection_that_arrives_after_the_redaction_is_not_parked():
+    sink, marker = Sink("http", "[errors]\nattempts = 1"), uuid.uuid4().hex
+    arrived, release = threading.Event(), threading.Event()
+    sink.system.answers[sink.name] = lambda data, _: (
+        data["n"] == 0 and (arrived.set(), release.wait(PATIENCE), (422, {}, [marker.encode()]))[2]
+    )
+    Worker()
+    position = append(sink, 0, email=marker)
+    assert arrived.wait(PATIENCE)
+    redact(position)
+    release.set()
+    append(sink, 1)
+    assert [data["n"] for data in sink.found()] == [1]
+    assert sink("parked") == []
+
+
+def test_only_the_parked_record_quotes_an_event_and_its_redaction_leaves_a_gap():
+    sink, marker, worker = Sink("postgres", "[errors]\nattempts = 1"), uuid.uuid4().hex, Worker("--log=debug")
+    sql(f"alter table {sink.name} alter s type uuid using null")
+    positions = [append(sink, n, s=value) for n, value in enumerate(["first", marker, "third"])]
+    sink.wait(parked=3)
+    assert marker in sink("parked")[1]["reason"]
+    assert "SQLSTATE 22P02" in worker.log.read_text()
+
+    redact(positions[1])
+    sink.wait(parked=2)
+    assert [parked["origin"] for parked in sink("parked")] == [f"0@{sink.name}-0", f"0@{sink.name}-2"]
+    assert marker not in json.dumps(annals("export", "--system", "--prefix", "$")) + worker.log.read_text()
+    sql(f"alter table {sink.name} alter s type text")
+    sink("replay")
+    sink.wait(parked=0)
+    assert [data["s"] for data in sink.found()] == ["first", "third"]
+
+
+def test_the_error_of_a_stopped_connector_does_not_quote_the_event():
+    marker, worker = uuid.uuid4().hex, Worker("--log=debug")
+    by_expression = Sink("postgres", "[errors]\nthen = 'stop'")
+    load([{"stream": f"{by_expression.name}-1", "data": {"n": marker}}])
+    by_function = Sink("postgres")
+    sql(
+        f"""create function {by_function.name}() returns trigger language plpgsql as
+            $$ begin raise 'no access for %', new.s using errcode = '42501'; end $$;
+        alter table {by_function.name} alter s type text;
+        create trigger deny before insert on {by_function.name} for each row execute function {by_function.name}()"""
+    )
+    append(by_function, 0, s=marker)
+    assert "expression" in by_expression.wait(state="stopped")["error"]
+    assert "42501" in by_function.wait(state="misconfigured")["error"]
+    assert marker not in json.dumps(annals("export", "--system", "--prefix", "$")) + worker.log.read_text()
+
+
+def test_an_event_from_a_webhook_is_manual():
+    source, worker = Connector(), Worker()
+    source.name = webhook("github")
+    body = json.dumps({"stream": f"{source.name}-1"})
+    _, answer = post(worker, source.name, body, signed("github", "1", body, int(time.time())))
+    source.wait(state="running")
+    wait_for_row(redact(answer["position"]), source, "manual", "the sender")
+    wait_for_row(redact(append(source, 2)), source, "done")
+
+
+def test_a_statement_is_checked_and_shown_before_it_is_stored():
+    head = f"name = 'a'\nsource.from = 'end'\n[target]\n{system('postgres').head}"
+    assert "nowhere" in rejection(head + "on_erase.sql = 'delete from nowhere'")
+    assert "requires 1 `args`" in rejection(head + "on_erase.sql = 'delete from annals_events where position = $1'")
+    assert "may read only" in rejection(head + "on_erase = { sql = 'select $1', args = ['.data.id'] }")
+    sink = copier()
+    position = append(sink, 0)
+    assert f"where position = $1 with [{position}]" in json.dumps(annals("connector", "try", sink.file))
+
+
+def test_kafka_gets_a_tombstone_after_the_record():
+    kafka, sink, erase = system("kafka"), Connector(), "key = '.id'\non_erase = 'tombstone'"
+    uncompacted = kafka.target(f"{sink.name}-plain")
+    assert "cleanup.policy" in rejection(f"name = 'a'\nsource.from = 'end'\n[target]\n{uncompacted}{erase}")
+    compacted = kafka.target(sink.name, {"cleanup.policy": "compact"})
+    sink.apply(f"categories = ['{sink.name}']\nfrom = 'end'", compacted + erase)
+    Worker()
+    position = append(sink, 0)
+    until("it has arrived", lambda: kafka.records(sink.name))
+    wait_for_row(redact(position), sink, "done", "on_erase has run")
+    record, tombstone = kafka.records(sink.name)
+    assert (tombstone.key(), tombstone.value()) == (record.key(), None)
+
+
+@pytest.mark.parametrize("kind", ["kafka", "nats", "rabbitmq"])
+def test_a_broker_gets_a_message_and_keeps_its_checkpoint(kind):
+    sink, worker = Sink(kind, MESSAGE), Worker()
+    position = append(sink, 0)
+    assert len(sink.found()) == 1
+    wait_for_row(redact(position), sink, "done", "on_erase has run")
+    worker.restart()
+    append(sink, 1)
+    found = sink.found()
+    assert sorted(data["n"] for data in found if "n" in data) == [0, 1]
+    assert [data["position"] for data in found if "n" not in data] == [position]
