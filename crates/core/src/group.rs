@@ -8,7 +8,7 @@
 //!
 //! Invariants
 //! - A message is in one place: waiting, diverted, in flight at one consumer, or being parked.
-//!   It leaves when it is acked, skipped, or its parking is confirmed.
+//!   It leaves when it is acked, skipped or discarded, or its parking is confirmed.
 //! - The checkpoint is below every source message that is in one of these states, so resuming from
 //!   it loses none. The completion list that is stored with it names only messages that have left.
 //! - With a pinned strategy at most one message of a key is in flight or being
@@ -19,6 +19,7 @@
 //!   waits for a consumer that may, or is *withheld* if there is none. It is not retried or
 //!   skipped, and only [`Group::park_withheld`] parks it.
 
+mod discard;
 mod done;
 mod name;
 mod pinned;
@@ -744,9 +745,13 @@ impl Group {
     }
 
     fn finish(&mut self, message: &Message) {
-        self.left.push(message.place);
         self.free(message.key);
-        if let Origin::Source(at) = message.place {
+        self.mark_done(message.place);
+    }
+
+    fn mark_done(&mut self, place: Origin) {
+        self.left.push(place);
+        if let Origin::Source(at) = place {
             self.since_checkpoint.finished += 1;
             self.done.insert(at);
         }

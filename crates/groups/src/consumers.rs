@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 
 use crate::handle::{ConsumerInfo, Deliveries, Delivery, Who};
 use crate::measured::{Latencies, Rate};
+use crate::redactions::RedactionMark;
 use crate::source::Loaded;
 
 /// All consumers of a group.
@@ -103,7 +104,13 @@ impl Consumers {
 
     /// Sends a message. `retries` counts its earlier deliveries. Does nothing if the consumer has
     /// left.
-    pub(crate) fn send(&mut self, to: ConsumerId, loaded: &Loaded, retries: u32) {
+    pub(crate) fn send(
+        &mut self,
+        to: ConsumerId,
+        loaded: &Loaded,
+        retries: u32,
+        redactions: RedactionMark,
+    ) {
         if let Some(consumer) = self.all.get_mut(&to) {
             consumer.delivered += 1;
             // The channel has capacity for every slot. If the client has disconnected, the next
@@ -111,6 +118,7 @@ impl Consumers {
             let _ = consumer.deliveries.try_send(Ok(Delivery {
                 event: loaded.event.clone(),
                 retries,
+                last_redaction: redactions.position(),
             }));
         }
     }

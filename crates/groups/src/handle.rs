@@ -1,7 +1,7 @@
 //! The handle through which request handlers communicate with the runner of a group.
 
-use annals_core::EventId;
 use annals_core::group::{ConsumerId, NackAction};
+use annals_core::{EventId, Position};
 use annals_log::{Caller, Failure};
 use annals_reading::ResolvedEvent;
 use annals_store::Record;
@@ -26,6 +26,8 @@ pub struct Delivery {
     pub event: ResolvedEvent<Record>,
     /// The number of earlier deliveries that failed or timed out.
     pub retries: u32,
+    /// The position of the latest redaction that is known not to affect the event.
+    pub last_redaction: Option<Position>,
 }
 
 /// A request to the task of a group.

@@ -4,7 +4,7 @@
 //! The event id of a parked message is derived from its place. An append that is retried after an
 //! unknown outcome is therefore written only once.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use annals_core::group::Origin;
 use annals_core::{
@@ -19,15 +19,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::definition::{CONFIGURATION, CONFIGURATION_TYPE, Definition, Definitions, GroupStreams};
+use crate::redactions::RedactionMark;
 use crate::source::{self, EventLinks, ParkedMetadata};
-use crate::stats::age;
 
 const AUTHOR: Author<'static> = Author::Component(Component::Groups);
 const CHECKPOINT_TYPE: &str = "$SubscriptionCheckpoint";
 const METADATA_TYPE: &str = "$metadata";
 
 /// Returns the streams that a group writes. Names that are too long are rejected when it is defined.
-fn streams_of(definition: &Definition) -> Result<GroupStreams, Failure> {
+pub(crate) fn streams_of(definition: &Definition) -> Result<GroupStreams, Failure> {
     let written = definition.streams();
     written.ok_or_else(|| {
         Failure::invalid(
@@ -44,17 +44,12 @@ async fn append(
     expected: Expected,
     event: Event,
 ) -> Result<Revision, Failure> {
-    append_as(log, AUTHOR, stream, expected, event).await
+    propose(log, AUTHOR, Append::single(stream, expected, vec![event])).await
 }
 
-async fn append_as(
-    log: &Log,
-    author: Author<'_>,
-    stream: StreamName,
-    expected: Expected,
-    event: Event,
-) -> Result<Revision, Failure> {
-    let command = Command::Append(Append::single(stream, expected, vec![event]));
+/// Proposes an append as the leader. Returns the last revision of its first stream.
+async fn propose(log: &Log, author: Author<'_>, append: Append) -> Result<Revision, Failure> {
+    let command = Command::Append(append);
     let outcome = log
         .propose(
             author,
@@ -157,7 +152,7 @@ pub(crate) async fn save_definitions(
     let author = caller.map_or(AUTHOR, |caller| {
         Author::ComponentFor(Component::Groups, caller)
     });
-    append_as(log, author, stream, expected, event).await
+    propose(log, author, Append::single(stream, expected, vec![event])).await
 }
 
 // ----------------------------------------------------------- checkpoints ----
@@ -280,14 +275,30 @@ async fn set_metadata(
 
 // --------------------------------------------------------------- parking ----
 
-/// Parks a message. Idempotent, also across a change of leader.
+/// The result of an attempt to park a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Parking {
+    /// The message is parked.
+    Committed,
+    /// There are redactions that the group has not processed, and they may include this event.
+    Fenced,
+}
+
+/// Parks a message, unless there is a redaction after the mark. Idempotent, also across a change of
+/// leader.
 pub(crate) async fn park(
     log: &Log,
     definition: &Definition,
     place: Origin,
     event: &source::Loaded,
     reason: &str,
-) -> Result<(), Failure> {
+    redactions: RedactionMark,
+) -> Result<Parking, Failure> {
+    // The fence would reject the append, but by then the Raft log would have the reason.
+    if redactions.is_behind(log.store()) {
+        return Ok(Parking::Fenced);
+    }
+
     let parked = streams_of(definition)?.parked;
     let EventLinks {
         event: leads_to,
@@ -325,7 +336,17 @@ pub(crate) async fn park(
         metadata,
         data,
     );
-    append(log, parked, Expected::Any, event).await.map(|_| ())
+
+    let mut append = Append::single(parked, Expected::Any, vec![event]);
+    append.targets.extend(redactions.fence(log.store()));
+    let Err(failure) = propose(log, AUTHOR, append).await else {
+        return Ok(Parking::Committed);
+    };
+    let store = log.store().clone();
+    if blocking(move || RedactionMark::current(&store)).await? > redactions {
+        return Ok(Parking::Fenced);
+    }
+    Err(failure)
 }
 
 /// Returns the range of parked messages that are neither replayed nor dropped: the first revision
@@ -343,23 +364,6 @@ pub(crate) fn parked(store: &Store, definition: &Definition) -> Result<(u64, u64
         }
         _ => Ok((0, 0)),
     }
-}
-
-/// Returns the number of parked messages and the age of the oldest one. Blocking.
-pub(crate) fn oldest_parked(
-    store: &Store,
-    definition: &Definition,
-) -> Result<(u64, Duration), Failure> {
-    let (first, end) = parked(store, definition)?;
-    if first >= end {
-        return Ok((0, Duration::ZERO));
-    }
-    let record = store.record_at(&streams_of(definition)?.parked, Revision::saturating(first));
-    let record = record.map_err(|error| broken(&error))?;
-    Ok((
-        end - first,
-        record.map_or(Duration::ZERO, |record| age(record.created())),
-    ))
 }
 
 /// Drops the parked messages before this revision. Never restores dropped messages, even if a

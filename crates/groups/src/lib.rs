@@ -15,6 +15,7 @@
 //! - A runner on a deposed leader cannot write: its appends are not forwarded, and each checkpoint
 //!   expects the revision of the previous one.
 //! - A consumer receives only events that it has permission to read (`permission`).
+//! - A redacted event is not delivered or parked again (`redactions`).
 //!
 //! This crate knows no protocol. The server runs [`Groups::run`], and reaches each group through
 //! [`Groups::leading`] and its [`Handle`].
@@ -32,6 +33,7 @@ mod journal;
 mod leader;
 mod measured;
 mod permission;
+mod redactions;
 mod registry;
 mod replay;
 mod requests;

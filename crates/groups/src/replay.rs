@@ -9,6 +9,8 @@
 //! request extends it by the messages parked since, and a truncation removes those of its messages
 //! that have not been read yet.
 
+use std::ops::Range;
+
 use annals_core::Revision;
 use annals_log::{Failure, broken};
 use annals_store::Store;
@@ -82,10 +84,10 @@ impl Replay {
         self.first == self.end && !self.busy
     }
 
-    /// Returns the number of messages in the replay. They are stored with the parked ones until all
-    /// of them are done.
-    pub(crate) fn len(&self) -> u64 {
-        self.end - self.first
+    /// Returns the revisions of the messages in the replay. They are stored with the parked ones until
+    /// all of them are done.
+    pub(crate) fn revisions(&self) -> Range<u64> {
+        self.first..self.end
     }
 
     /// Returns the next step, if one can run now. `room` is the free capacity of the group in
@@ -159,7 +161,7 @@ mod tests {
     fn all_are_read_as_there_is_room_and_dropped_when_they_are_done() {
         assert!(Replay::begin(4, 4).is_none());
         let mut replay = Replay::begin(4, 9).expect("five messages");
-        assert_eq!(replay.len(), 5);
+        assert_eq!(replay.revisions(), 4..9);
         assert_eq!(
             replay.step(3, 20, |_| true),
             Some(ReplayStep::Read { from: 4, end: 7 })
@@ -199,7 +201,7 @@ mod tests {
         replay.read_to(2);
         replay.extend_to(1);
         replay.extend_to(5);
-        assert_eq!(replay.len(), 5);
+        assert_eq!(replay.revisions(), 0..5);
         assert_eq!(
             replay.step(9, 20, |_| false),
             Some(ReplayStep::Read { from: 2, end: 5 })
@@ -231,7 +233,7 @@ mod tests {
         );
         replay.removed_before(6);
         replay.read_to(2);
-        assert_eq!(replay.len(), 3);
+        assert_eq!(replay.revisions(), 6..9);
         assert_eq!(
             replay.step(9, 20, |_| false),
             Some(ReplayStep::Read { from: 6, end: 9 })

@@ -10,6 +10,7 @@
 //!
 //! - [`parked`] parks (dead-letters), replays and truncates messages.
 //! - [`permissions`] decides which consumer may receive which message.
+//! - [`redacted`] discards the messages of redacted events.
 //! - [`withheld`] handles the messages that no consumer may receive.
 //! - [`statistics`] reports progress.
 //!
@@ -22,6 +23,7 @@
 
 mod parked;
 mod permissions;
+mod redacted;
 mod statistics;
 mod withheld;
 
@@ -43,8 +45,9 @@ use crate::consumers::Consumers;
 use crate::definition::Definition;
 use crate::feed::{Attempt, Feed};
 use crate::handle::{Deliveries, Handle, Request, Who};
-use crate::journal::{self, Checkpoint};
+use crate::journal::{self, Checkpoint, Parking};
 use crate::measured::Rate;
+use crate::redactions::{RedactionBatch, RedactionMark};
 use crate::replay::Replay;
 use crate::requests::Requests;
 use crate::source::{Loaded, SourceBatch};
@@ -68,8 +71,10 @@ pub const LOADED_BYTES_WITHHOLDING: usize = 4 * LOADED_BYTES;
 
 /// The result of background work.
 enum Completion {
-    /// The source was opened or read.
-    Read(Attempt),
+    /// The source was opened or read. The mark is that of the runner when the read started.
+    Read(Box<Attempt>, RedactionMark),
+    /// The next redactions were read.
+    Redactions(Result<RedactionBatch, Failure>),
     /// A checkpoint for the place `at` was appended.
     Checkpoint {
         at: u64,
@@ -78,11 +83,13 @@ enum Completion {
     /// A message was appended to the parked stream.
     Park {
         park: Park,
-        result: Result<(), Failure>,
+        result: Result<Parking, Failure>,
     },
     /// Parked messages before the revision `end` were read for a replay.
     ReplayRead {
         end: u64,
+        /// The mark of the runner when the read started.
+        redactions: RedactionMark,
         result: Result<Vec<(u64, Option<Loaded>)>, Failure>,
     },
     /// The replayed messages before the revision `end` were removed from the parked stream.
@@ -113,6 +120,9 @@ struct Runner {
     loaded: HashMap<Origin, Loaded>,
     /// The total size of `loaded`.
     loaded_bytes: usize,
+    /// No redaction up to this mark affects an event in `loaded`.
+    redactions: RedactionMark,
+    reading_redactions: bool,
     consumers: Consumers,
     /// The end of the log when the permissions of all consumers were last checked.
     permissions_as_of: Position,
@@ -193,6 +203,10 @@ impl Runner {
             let definition = definition.clone();
             blocking(move || journal::load_checkpoint(&store, &definition)).await?
         };
+        let redactions = {
+            let store = log.store().clone();
+            blocking(move || RedactionMark::current(&store)).await?
+        };
 
         let settings = definition.settings;
         let started = Instant::now();
@@ -217,6 +231,8 @@ impl Runner {
             feed: Feed::new(read_after),
             loaded: HashMap::new(),
             loaded_bytes: 0,
+            redactions,
+            reading_redactions: false,
             consumers: Consumers::new(settings.extra_statistics),
             permissions_as_of: Position::START,
             withheld_since: None,
@@ -248,6 +264,9 @@ impl Runner {
             tokio::task::consume_budget().await;
 
             // Act on the current state. None of these waits.
+            if self.redactions.is_behind(self.log.store()) {
+                self.read_redactions();
+            }
             self.deliver();
             self.start_read();
             self.advance_replay();
@@ -308,7 +327,8 @@ impl Runner {
                 continue;
             }
             if let Some(loaded) = self.loaded.get(&message.place) {
-                self.consumers.send(consumer, loaded, message.retries);
+                self.consumers
+                    .send(consumer, loaded, message.retries, self.redactions);
             }
         }
     }
@@ -328,7 +348,10 @@ impl Runner {
         if self.has_room()
             && let Some(read) = self.feed.read(&self.log, &self.definition)
         {
-            self.run_in_background(async move { Completion::Read(read.await) });
+            let redactions = self.redactions;
+            self.run_in_background(
+                async move { Completion::Read(Box::new(read.await), redactions) },
+            );
         }
     }
 
@@ -431,15 +454,24 @@ impl Runner {
     /// As [`Runner::finish_checkpoint`].
     fn handle_completion(&mut self, completion: Completion) -> Result<(), Failure> {
         match completion {
-            Completion::Read(attempt) => {
+            Completion::Read(attempt, redactions) => {
+                self.recheck_redactions_after(redactions);
                 let store = self.log.store();
-                if let Some(batch) = self.feed.finish(attempt, store, &self.definition.name) {
+                if let Some(batch) = self.feed.finish(*attempt, store, &self.definition.name) {
                     self.accept_batch(batch);
                 }
             }
             Completion::Checkpoint { at, result } => self.finish_checkpoint(at, result)?,
             Completion::Park { park, result } => self.finish_parking(park, result),
-            Completion::ReplayRead { end, result } => self.finish_replay_read(end, result),
+            Completion::Redactions(result) => self.discard_redacted(result),
+            Completion::ReplayRead {
+                end,
+                redactions,
+                result,
+            } => {
+                self.recheck_redactions_after(redactions);
+                self.finish_replay_read(end, result);
+            }
             Completion::ReplayDrop { end, result } => self.finish_replay_round(end, &result),
             Completion::Unreadable {
                 next_consumer,

@@ -207,6 +207,14 @@ pub(crate) fn unpark(
     definition: &Definition,
     message: &Record,
 ) -> Result<Option<Loaded>, Failure> {
+    // A link that led to a redacted event would otherwise be replayed without its target.
+    if let Some((revision, stream)) = link_target(&message.data())
+        && store.head(&stream)?.redacted_at > Some(message.position())
+        && store.record_at(&stream, revision)?.is_none()
+    {
+        return Ok(None);
+    }
+
     let ParkedMetadata { delivered_as, .. } =
         serde_json::from_slice(&message.metadata()).unwrap_or_default();
     let place = delivered_as.map_or_else(|| message.data(), Into::into);

@@ -88,6 +88,23 @@ impl Pinned {
         is_removed
     }
 
+    /// Removes a waiting message. The next one of its key takes its turn.
+    pub(super) fn remove(&mut self, place: Origin, key: u64) {
+        if let Some(places) = self.waiting.get_mut(&key) {
+            places.remove(&place);
+            if places.is_empty() {
+                self.waiting.remove(&key);
+            }
+        }
+        if self.busy.contains(&key) {
+            return;
+        }
+        if let Some(ready) = self.member_of(key) {
+            ready.remove(&(place, key));
+        }
+        self.make_ready(key);
+    }
+
     /// Records that no message of this key is in flight or being parked any more.
     pub(super) fn free(&mut self, key: u64) {
         self.busy.remove(&key);

@@ -56,6 +56,66 @@ fn consumers_take_turns_and_none_gets_more_than_it_has_slots() {
 }
 
 #[test]
+fn a_discarded_message_is_neither_delivered_nor_parked_and_the_checkpoint_passes_it() {
+    let mut group = group(with(Strategy::RoundRobin));
+    group.join(1, 2).expect("room");
+    for at in 0..3 {
+        group.push(message(at, at));
+    }
+    assert_eq!(delivered(&mut group, 0), [(1, 0), (1, 1)]);
+    assert!(group.nack(1, id(1), NackAction::Park, "why").is_some());
+
+    // One is in flight, one is being parked, and one waits.
+    for at in 0..3 {
+        group.discard(Origin::Source(at));
+    }
+    assert_eq!(group.nack(1, id(0), NackAction::Park, "why"), None);
+    assert_eq!(group.expire(seconds(1_000)), []);
+    assert_eq!(delivered(&mut group, 1_000), []);
+    assert_eq!(group.finished_to(), Some(2));
+    assert_eq!(group.take_left().len(), 3);
+    assert_eq!(group.slots(1), Some((2, 0)));
+}
+
+#[test]
+fn discarding_keeps_the_order_of_a_pinned_key() {
+    let mut group = group(with(Strategy::Pinned));
+    group.join(1, 9).expect("room");
+    for at in 0..5 {
+        group.push(message(at, 7));
+    }
+    group.discard(Origin::Source(0));
+    assert_eq!(delivered(&mut group, 0), [(1, 1)]);
+    group.discard(Origin::Source(2));
+    assert_eq!(delivered(&mut group, 0), [], "the key is still busy");
+    group.discard(Origin::Source(1));
+    assert_eq!(delivered(&mut group, 0), [(1, 3)]);
+}
+
+#[test]
+fn diverted_messages_can_be_discarded() {
+    let mut group = group(with(Strategy::DispatchToSingle));
+    group.join(1, 1).expect("room");
+    group.join(2, 1).expect("room");
+    for at in 0..3 {
+        group.push(message(at, at));
+    }
+
+    // Nobody may receive the first. The second fills the slot for which the third is then reserved.
+    let may_receive = |consumer, place| consumer == 2 && place != Origin::Source(0);
+    assert_eq!(group.deliver_permitted(seconds(0), may_receive).len(), 1);
+    assert_eq!(group.withheld(), 1);
+
+    group.discard(Origin::Source(2));
+    assert_eq!(group.withheld(), 1);
+    group.discard(Origin::Source(0));
+    assert_eq!(group.withheld(), 0);
+    group.ack(2, id(1));
+    assert_eq!(delivered(&mut group, 0), []);
+    assert_eq!(group.finished_to(), Some(2));
+}
+
+#[test]
 fn the_first_consumer_gets_all_until_its_slots_are_used() {
     let mut group = group(with(Strategy::DispatchToSingle));
     group.join(7, 2).expect("room");

@@ -4,8 +4,9 @@ use annals_core::filter::TooCostly;
 use annals_core::group::{Message, Origin, Park};
 use annals_log::{Failure, blocking};
 
-use super::{Completion, Runner, delay_on_error};
-use crate::journal;
+use super::{Completion, Runner, TICK, delay_on_error};
+use crate::backlog::Backlog;
+use crate::journal::{self, Parking};
 use crate::replay::{self, Replay, ReplayStep};
 use crate::source::Loaded;
 
@@ -22,9 +23,15 @@ impl Runner {
         }
         let log = self.log.clone();
         let definition = self.definition.clone();
+        let redactions = self.redactions;
         self.run_in_background(async move {
-            let result = journal::park(&log, &definition, place, &loaded, &park.reason).await;
-            let result = delay_on_error(result).await;
+            let result =
+                journal::park(&log, &definition, place, &loaded, &park.reason, redactions).await;
+
+            // The runner retries immediately, and must process the redactions first.
+            if !matches!(result, Ok(Parking::Committed)) {
+                tokio::time::sleep(TICK).await;
+            }
             Completion::Park { park, result }
         });
     }
@@ -48,10 +55,15 @@ impl Runner {
     }
 
     /// Handles the result of parking a message. A failure is retried.
-    pub(super) fn finish_parking(&mut self, park: Park, written: Result<(), Failure>) {
+    pub(super) fn finish_parking(&mut self, park: Park, written: Result<Parking, Failure>) {
         self.parking.remove(&park.message.place);
         match written {
-            Ok(()) => {
+            // This does nothing if the message was discarded meanwhile.
+            Ok(Parking::Fenced) => {
+                self.read_redactions();
+                self.park(park);
+            }
+            Ok(Parking::Committed) => {
                 self.group.parked(park.message.place);
                 self.release_finished();
             }
@@ -75,12 +87,17 @@ impl Runner {
         };
         let log = self.log.clone();
         let definition = self.definition.clone();
+        let redactions = self.redactions;
         match step {
             ReplayStep::Read { from, end } => self.run_in_background(async move {
                 let store = log.store().clone();
                 let result = blocking(move || replay::read(&store, &definition, from, end)).await;
                 let result = delay_on_error(result).await;
-                Completion::ReplayRead { end, result }
+                Completion::ReplayRead {
+                    end,
+                    redactions,
+                    result,
+                }
             }),
             ReplayStep::Drop(end) => self.run_in_background(async move {
                 let result = journal::drop_parked(&log, &definition, end).await;
@@ -102,7 +119,7 @@ impl Runner {
                     replay.read_to(end);
                 }
                 for (at, loaded) in messages {
-                    // If the event has been deleted, there is nothing to deliver.
+                    // If the event has been deleted or redacted, there is nothing to deliver.
                     if let Some(loaded) = loaded {
                         self.enqueue(Origin::Parked(at), loaded);
                     }
@@ -161,8 +178,12 @@ impl Runner {
         blocking(move || journal::parked(&store, &definition)).await
     }
 
-    /// Returns how many of the `stored` parked messages are not part of a replay.
-    pub(super) fn parked_outside_replay(&self, stored: u64) -> u64 {
-        stored.saturating_sub(self.replay.as_ref().map_or(0, Replay::len))
+    /// Returns how many of the stored parked messages are not part of a replay.
+    pub(super) fn parked_outside_replay(&self, backlog: &Backlog) -> u64 {
+        let replayed = match &self.replay {
+            Some(replay) => backlog.gaps.messages_in(replay.revisions()),
+            None => 0,
+        };
+        backlog.parked.saturating_sub(replayed)
     }
 }

@@ -32,7 +32,7 @@ impl Runner {
             lag,
             waiting,
             in_flight,
-            parked: self.parked_outside_replay(self.backlog.parked),
+            parked: self.parked_outside_replay(&self.backlog),
             oldest_parked: self.backlog.oldest_parked,
             consumers: self.consumers.len(),
             known: self.backlog.known,
@@ -49,7 +49,8 @@ impl Runner {
 
     pub(super) async fn info(&mut self) -> Info {
         let (waiting, retried, in_flight) = self.group.sizes();
-        let Backlog { known, parked, .. } = self.read_backlog().await.unwrap_or(self.backlog);
+        let backlog = self.read_backlog().await;
+        let backlog = backlog.unwrap_or_else(|_| self.backlog.clone());
         Info {
             definition: self.definition.clone(),
             stuck: self.feed.is_stuck(),
@@ -60,11 +61,11 @@ impl Runner {
             per_second: self.rate.per_second(),
             in_last: self.rate.in_last(),
             checkpoint: self.checkpoint_at(),
-            known,
+            known: backlog.known,
             waiting,
             retried,
             in_flight,
-            parked: self.parked_outside_replay(parked),
+            parked: self.parked_outside_replay(&backlog),
             consumers: self.consumers.report(&self.group),
         }
     }
@@ -72,7 +73,8 @@ impl Runner {
     fn read_backlog(&self) -> impl Future<Output = Result<Backlog, Failure>> + Send + use<> {
         let store = self.log.store().clone();
         let definition = self.definition.clone();
-        blocking(move || Backlog::read(&store, &definition))
+        let gaps = self.backlog.gaps.clone();
+        blocking(move || Backlog::read(&store, &definition, gaps))
     }
 
     fn checkpoint_at(&self) -> Option<u64> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use annals_core::system_streams::{self, StreamKind};
-use annals_core::{Command, Housekeeping, Principal, StreamName};
+use annals_core::{Command, Housekeeping, Principal, Role, StreamName};
 
 use crate::caller::Caller;
 
@@ -59,10 +59,11 @@ impl Component {
     /// Returns true if the command affects only what belongs to this component.
     pub(super) fn owns(self, command: &Command) -> bool {
         match command {
+            // A target that is only checked is not affected.
             Command::Append(append) => append
                 .targets
                 .iter()
-                .all(|target| self.owns_stream(&target.stream)),
+                .all(|target| target.role == Role::Check || self.owns_stream(&target.stream)),
             Command::Delete { stream, .. } => self.owns_stream(stream),
             Command::Housekeeping(housekeeping) => match housekeeping {
                 Housekeeping::StartScavenge { .. }

@@ -90,7 +90,7 @@ pub(super) fn delivered(
             let failure = match next {
                 Some(Ok(delivery)) => match consuming.permissions.of(delivery, ids).await {
                     Ok(Some(message)) => return Some((Ok(message), Some((consuming, ended)))),
-                    // The consumer may not see it, and the group has taken it back.
+                    // The consumer may not see it, and the group has taken it back or discards it.
                     Ok(None) => continue,
                     Err(failure) => failure,
                 },
@@ -142,9 +142,20 @@ pub(super) struct DeliveryPermissions {
 impl DeliveryPermissions {
     /// Returns the message for a delivery according to the consumer's current permissions. Returns
     /// `None` if it may not see the event; the group then reassigns it to another consumer.
+    /// Also returns `None` if the event was redacted.
     async fn of(&self, mut delivery: Delivery, ids: Ids) -> Result<Option<ReadResp>, Failure> {
         if !self.may_see(&mut delivery.event).await? {
             return Ok(None);
+        }
+
+        // The message may have waited for a slow consumer while its event was redacted.
+        let store = self.context.log.store();
+        if delivery.may_be_redacted(store) {
+            let store = store.clone();
+            let delivery = delivery.clone();
+            if blocking(move || delivery.is_redacted(&store)).await? {
+                return Ok(None);
+            }
         }
         message(&delivery, ids).map(Some)
     }
@@ -346,7 +357,12 @@ mod tests {
             event: written("order-1", "{}"),
             link: entry("$ce-order", "0@order-1"),
         };
-        let message = message(&Delivery { event, retries: 2 }, Ids::Text).expect("it fits");
+        let delivery = Delivery {
+            event,
+            retries: 2,
+            last_redaction: None,
+        };
+        let message = message(&delivery, Ids::Text).expect("it fits");
         let Some(Content::Event(ReadEvent {
             event,
             link,

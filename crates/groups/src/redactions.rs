@@ -1,0 +1,148 @@
+//! The redactions that a group has processed.
+//!
+//! A group keeps loaded events in memory, where a redaction does not reach them. So its runner follows
+//! `$redactions` and discards the messages whose events are named there. The runner may lag, and two
+//! checks cover that time:
+//!
+//! - A message is checked against the store before it is sent ([`Delivery::is_redacted`]).
+//! - Parking expects `$redactions` to end at the runner's [`RedactionMark`]. The reason of a parked
+//!   (dead-lettered) message may quote the event, and must not be written after the erasure has
+//!   searched for it.
+
+use std::collections::HashSet;
+
+use annals_core::erasure::{self, redactions_stream};
+use annals_core::{Expected, Position, Revision, Role, Target};
+use annals_log::Failure;
+use annals_reading::{RecordedEvent, ResolvedEvent};
+use annals_store::{Record, Store};
+
+use crate::handle::Delivery;
+
+/// The maximum number of events of `$redactions` that one read examines.
+const READ_EVENTS_MAX: u64 = 256;
+
+/// A point in `$redactions`: all events up to it are processed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RedactionMark {
+    /// The revision of the last processed event. `None` before the first.
+    revision: Option<Revision>,
+    /// The position of that event.
+    position: Option<Position>,
+}
+
+/// The redactions between two marks.
+pub(crate) struct RedactionBatch {
+    pub(crate) after: RedactionMark,
+    pub(crate) through: RedactionMark,
+    /// The positions of the redacted events.
+    positions: HashSet<Position>,
+}
+
+impl RedactionMark {
+    /// Returns the current end of `$redactions`. Blocking.
+    pub(crate) fn current(store: &Store) -> Result<RedactionMark, Failure> {
+        let stream = redactions_stream();
+        let revision = store.head(&stream)?.last;
+        let position = match revision {
+            Some(revision) => store.position_at(&stream, revision)?,
+            None => None,
+        };
+        Ok(RedactionMark { revision, position })
+    }
+
+    /// Returns the position of the last processed redaction.
+    pub(crate) fn position(self) -> Option<Position> {
+        self.position
+    }
+
+    /// True if the store has applied a later redaction.
+    pub(crate) fn is_behind(self, store: &Store) -> bool {
+        store.registers().last_redaction > self.position
+    }
+
+    /// Returns the condition that rejects an append if there is a later redaction. There is none while
+    /// the cluster version has no redactions.
+    pub(crate) fn fence(self, store: &Store) -> Option<Target> {
+        if store.registers().cluster_version() < erasure::MIN_CLUSTER_VERSION {
+            return None;
+        }
+        Some(Target {
+            stream: redactions_stream(),
+            expected: self.revision.map_or(Expected::NoStream, Expected::Exactly),
+            role: Role::Check,
+        })
+    }
+}
+
+impl RedactionBatch {
+    /// Reads the next redactions after a mark. Blocking.
+    pub(crate) fn read(store: &Store, after: RedactionMark) -> Result<RedactionBatch, Failure> {
+        let stream = redactions_stream();
+        let first = Revision::after(after.revision).get();
+        let len = Revision::after(store.head(&stream)?.last).get();
+
+        let mut through = after;
+        let mut positions = HashSet::new();
+        for revision in first..len.min(first + READ_EVENTS_MAX) {
+            let revision = Revision::saturating(revision);
+            let record = store.record_at(&stream, revision)?;
+            if let Some(redacted) = record.as_ref().and_then(Record::redaction) {
+                for event in &redacted.events {
+                    positions.insert(Position::new(event.position));
+                }
+            }
+            through = RedactionMark {
+                revision: Some(revision),
+                position: store.position_at(&stream, revision)?,
+            };
+        }
+        Ok(RedactionBatch {
+            after,
+            through,
+            positions,
+        })
+    }
+
+    /// True if the event was redacted. For a link, also if its target was.
+    pub(crate) fn affects(&self, event: &ResolvedEvent<Record>) -> bool {
+        parts(event).any(|part| self.positions.contains(&part.position()))
+    }
+}
+
+impl Delivery {
+    /// True if there was a redaction that the group had not processed when it assigned this message.
+    /// The caller must then check [`Delivery::is_redacted`] before it sends the message.
+    pub fn may_be_redacted(&self, store: &Store) -> bool {
+        store.registers().last_redaction > self.last_redaction
+    }
+
+    /// True if the event, or the target of its link, has been redacted. The message must not be sent,
+    /// and the group discards it. Blocking.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn is_redacted(&self, store: &Store) -> Result<bool, Failure> {
+        for part in parts(&self.event) {
+            // An entry that reports a deletion is delivered even if its event is a stub.
+            if matches!(part, RecordedEvent::Entry(entry) if entry.deleted.is_some()) {
+                continue;
+            }
+            let Some(stored) = store.stored_record(part.position())? else {
+                continue;
+            };
+
+            // A scavenge makes stubs too, but the group does not discard those messages.
+            if stored.is_reclaimed()
+                && store.head(&stored.stream_name())?.redacted_at > self.last_redaction
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn parts(event: &ResolvedEvent<Record>) -> impl Iterator<Item = &RecordedEvent<Record>> {
+    [&event.event, &event.link].into_iter().flatten()
+}
