@@ -71,6 +71,14 @@ impl Head {
         self.metadata = metadata;
     }
 
+    /// Records that the redaction at position `at` names the event with this revision. A redacted
+    /// snapshot no longer competes with later ones, which may cover fewer events.
+    pub fn redact(&mut self, revision: Revision, at: Position) {
+        self.redacted_at = Some(at);
+        self.furthest
+            .take_if(|furthest| furthest.revision == revision);
+    }
+
     /// Records that the last event of this snapshot stream covers its stream through a revision.
     /// `covered` is the head of that stream when the snapshot was written.
     ///

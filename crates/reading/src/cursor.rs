@@ -167,6 +167,14 @@ impl Cursor {
         }
     }
 
+    /// Returns the position of the latest redaction in the stream that a counted read looks at.
+    pub fn redacted_at(&self) -> Option<Position> {
+        let List::Stream { view, .. } = &self.list else {
+            return None;
+        };
+        view.as_ref()?.head.redacted_at
+    }
+
     /// As [`Cursor::last`], but of an index only as far as [`visible_len`](crate::visible_len)
     /// reveals it. Blocking.
     ///
@@ -490,7 +498,7 @@ impl Cursor {
         Ok(false)
     }
 
-    /// Adds the snapshot with which the read starts. If a scavenge has reclaimed it in the
+    /// Adds the snapshot with which the read starts. If it was scavenged or redacted in the
     /// meantime, the read starts with the first event of the stream.
     fn show_snapshot<S: Sink>(&mut self, page: &mut Page<'_, S>) -> Result<(), S::Error> {
         let is_wanted = |snapshot: &&mut Box<LoadedSnapshot>| snapshot.is_next && self.left > 0;

@@ -1,7 +1,8 @@
 //! Chooses the snapshot with which a load begins.
 //!
 //! A snapshot is usable if its stream still shows the last event that it covers. Then no event is
-//! missing between the snapshot and the events that the load returns after it.
+//! missing between the snapshot and the events that the load returns after it. It must also have
+//! been written after the latest redaction in that stream, or it may contain erased content.
 
 use std::ops::Range;
 
@@ -45,7 +46,7 @@ pub(crate) fn furthest(
         if furthest.revision.get() >= written {
             return search(store, snapshots, stream, 0..written);
         }
-        // A scavenge may have reclaimed it.
+        // It may have been scavenged.
         if let Some(record) = store.record_at(&snapshots.stream, furthest.revision)?
             && let Some(found) = usable(store, snapshots, stream, &record)?
         {
@@ -114,8 +115,11 @@ fn usable(
     if hides(snapshots, snapshot) || !(stream.first_visible..=last).contains(&through) {
         return Ok(None);
     }
+    if Some(snapshot.position()) < stream.head.redacted_at {
+        return Ok(None);
+    }
 
-    // Only a stream with metadata can have events that have expired or were reclaimed.
+    // Only a stream with metadata can have events that have expired or were scavenged.
     if stream.head.metadata.present {
         let last_covered = store.record_at(&stream.stream, through)?;
         if last_covered.is_none_or(|event| hides(stream, &event)) {

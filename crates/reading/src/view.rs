@@ -71,8 +71,8 @@ fn of_described(mut view: StreamView, described: Option<&Head>) -> StreamView {
     view
 }
 
-/// Hides the snapshots that were replaced, and those that have ended with their stream
-/// ([`annals_core::scavenge::Parent`]).
+/// Hides the snapshots that were replaced, those that have ended with their stream
+/// ([`annals_core::scavenge::Parent`]), and those that precede a redaction in it.
 fn of_snapshots(
     store: &Store,
     mut view: StreamView,
@@ -94,6 +94,10 @@ fn of_snapshots(
         (State::Live(_), None) | (State::SoftDeleted(_) | State::Tombstoned, _) => last.get() + 1,
     };
     view.first_visible = view.first_visible.max(Revision::saturating(ended));
+    if let Some(redaction) = parent.head.redacted_at {
+        let stale = store.stream_len_at(&view.stream, redaction)?;
+        view.first_visible = view.first_visible.max(Revision::saturating(stale));
+    }
     if view.first_visible > last {
         view.state = State::SoftDeleted(last);
     }

@@ -58,6 +58,8 @@ pub(crate) struct Effects<'s> {
     overflow: usize,
     /// Stubs of events of earlier entries.
     stubs: Vec<Record>,
+    /// The events that were redacted. Lookups find their whole records until the effects are committed.
+    redacted: Vec<Position>,
     lists: Lists,
     views: ViewWrites<'s>,
     /// True if the batch changes views.
@@ -121,6 +123,7 @@ impl<'s> Effects<'s> {
             record_bytes: 0,
             overflow: 0,
             stubs: Vec::new(),
+            redacted: Vec::new(),
             lists: Lists::default(),
             views: ViewWrites::new(&state.database, reach),
             folds: false,
@@ -218,8 +221,8 @@ impl<'s> Effects<'s> {
         if let Some(projection) = attached {
             for position in projection.live.checkpoint.position.get() + 1..=self.totals.tail.get() {
                 let record = self.record(Position::new(position))?;
-                // Stubs are here only after a catch-up, which has brought views with these events.
-                if !record.is_reclaimed() {
+                // A stub is of a redacted event, or of one that is in the views that a catch-up has brought.
+                if !record.is_reclaimed() && !self.redacted.contains(&record.position()) {
                     self.views
                         .event(std::slice::from_ref(&projection), &record)?;
                 }
@@ -466,8 +469,9 @@ impl<'s> Effects<'s> {
             // A copy of the name, because the head must not keep the redacted record in memory.
             let stream =
                 StreamName::new(record.stream().to_owned()).expect("a copy of a valid name");
-            self.touched(&stream)?.head.redacted_at = Some(at);
+            self.touched(&stream)?.head.redact(record.revision(), at);
             self.reclaim(&record);
+            self.redacted.push(record.position());
         }
         self.totals.registers.last_redaction = Some(at);
         Ok(())

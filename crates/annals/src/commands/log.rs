@@ -114,7 +114,7 @@ async fn locate(
     }
     if let Some(scavenged) = scavenged {
         output::line(&format!(
-            "complete  after position {scavenged}: a scavenge may have removed earlier events"
+            "complete  after position {scavenged}: a scavenge or an erasure may have removed earlier events"
         ))?;
     }
     Ok(())

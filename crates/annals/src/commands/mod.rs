@@ -169,15 +169,15 @@ pub(crate) fn cursor(text: &str) -> Result<Cursor, String> {
 /// Warns that a result is missing removed events. `first` is the position of the first of them.
 fn warn_incomplete(first: u64) {
     eprintln!(
-        "warning: the history is incomplete: events were truncated, deleted, expired or scavenged, the first at \
+        "warning: the history is incomplete: events were truncated, deleted, expired, scavenged or erased, the first at \
          position {first}"
     );
 }
 
-/// Warns that a result may lack events that a scavenge has removed, up to a position.
+/// Warns that a result may lack events that a scavenge or an erasure has removed, up to a position.
 fn warn_scavenged(through: u64) {
     eprintln!(
-        "warning: the history may be incomplete: a scavenge may have removed events up to position {through}"
+        "warning: the history may be incomplete: a scavenge or an erasure may have removed events up to position {through}"
     );
 }
 

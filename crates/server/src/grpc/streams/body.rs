@@ -21,18 +21,24 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::server::NamedService;
 
+use super::redaction_watch::RedactionWatch;
 use super::slow_readers::Reader;
 
 /// Pages in the extensions of a response. Extensions have to be cloneable.
 #[derive(Clone)]
-pub(super) struct ResponsePages(Arc<Mutex<Option<Arc<Reader>>>>);
+pub(super) struct ResponsePages(Arc<Mutex<Option<Framed>>>);
 
 impl ResponsePages {
-    pub(super) fn new(reader: Arc<Reader>) -> Self {
-        ResponsePages(Arc::new(Mutex::new(Some(reader))))
+    pub(super) fn new(reader: Arc<Reader>, redactions: RedactionWatch) -> Self {
+        let body = Framed {
+            reader,
+            redactions,
+            ended: false,
+        };
+        ResponsePages(Arc::new(Mutex::new(Some(body))))
     }
 
-    fn take(self) -> Option<Arc<Reader>> {
+    fn take(self) -> Option<Framed> {
         self.0
             .lock()
             .expect("nothing panics while it is held")
@@ -68,12 +74,7 @@ where
 fn replace_body(mut response: Response<Body>) -> Response<Body> {
     let pages: Option<ResponsePages> = response.extensions_mut().remove();
     match pages.and_then(ResponsePages::take) {
-        Some(reader) => response.map(|_| {
-            Body::new(Framed {
-                reader,
-                ended: false,
-            })
-        }),
+        Some(body) => response.map(|_| Body::new(body)),
         None => response,
     }
 }
@@ -81,6 +82,7 @@ fn replace_body(mut response: Response<Body>) -> Response<Body> {
 /// The body made of a reader's pages.
 struct Framed {
     reader: Arc<Reader>,
+    redactions: RedactionWatch,
     ended: bool,
 }
 
@@ -97,6 +99,11 @@ impl HttpBody for Framed {
             return Poll::Ready(None);
         }
         let mut sending = this.reader.sending.lock();
+
+        // The pages in memory may have erased content. Parking frees them, and they are read again.
+        if this.redactions.take_change() {
+            sending.park();
+        }
         let status = loop {
             if let Some(piece) = sending.next_piece() {
                 return Poll::Ready(Some(Ok(Frame::data(piece))));

@@ -27,6 +27,7 @@ mod pages;
 pub(crate) mod query;
 mod read;
 mod read_memory;
+mod redaction_watch;
 pub(crate) mod scan;
 pub(crate) mod slow_readers;
 pub(crate) mod span;

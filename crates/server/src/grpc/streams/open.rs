@@ -14,18 +14,24 @@ use super::body::ResponsePages;
 use super::pages::Opened;
 use super::query::{Amount, Query};
 use super::read_memory::ReadMemory;
+use super::redaction_watch::RedactionWatch;
 use super::span::partial_append;
 use super::{read, subscribe};
 use crate::consistency::{self, Freshness, Stamp};
 use crate::context::Context;
 use crate::web::ViaConsole;
 
-/// In point-in-time responses, the position up to which scavenges may have removed events.
+/// In point-in-time responses, the position up to which scavenges or redactions may have removed
+/// events.
 const SCAVENGED: &str = "annals-scavenged";
 
 /// The position of the first event that is missing from a point-in-time read or a state because it
 /// was removed.
 pub(crate) const INCOMPLETE: &str = "annals-incomplete";
+
+/// In reads of a stream, the position of its latest redaction. The revisions of such a stream have gaps,
+/// and whatever was derived from it before that position may contain erased content.
+const REDACTED_AT: &str = "annals-redacted-at";
 
 /// A bound of the read that is, or may be, inside an append: the response may have only a part of
 /// that append.
@@ -54,10 +60,11 @@ pub(crate) async fn answer<T>(
     request: Request<T>,
     parse: impl FnOnce(T, ReadScope) -> Result<Query, Failure>,
 ) -> Result<Response<Messages>, Status> {
+    let redactions = RedactionWatch::new(context.log.store());
     let opened = open(context, request, parse).await;
     let (stamp, opened, caveats, memory) =
         opened.map_err(|failure| consistency::reject_v1(context, &failure))?;
-    Ok(respond(context, stamp, opened, caveats, memory))
+    Ok(respond(context, stamp, opened, caveats, memory, redactions))
 }
 
 /// Returns the response to a reader: its headers, and its pages as the body.
@@ -67,6 +74,7 @@ pub(super) fn respond<T>(
     opened: Opened,
     caveats: Caveats,
     memory: ReadMemory,
+    redactions: RedactionWatch,
 ) -> Response<stream::Empty<T>> {
     let mut response = stamp.answer(stream::empty());
     if let Some(events) = opened.since_snapshot {
@@ -79,6 +87,11 @@ pub(super) fn respond<T>(
             .metadata_mut()
             .insert(INCOMPLETE, MetadataValue::from(first.get()));
     }
+    if let Some(redaction) = opened.redacted_at {
+        response
+            .metadata_mut()
+            .insert(REDACTED_AT, MetadataValue::from(redaction.get()));
+    }
     if let Some(scavenged) = caveats.scavenged {
         response
             .metadata_mut()
@@ -89,9 +102,10 @@ pub(super) fn respond<T>(
             .metadata_mut()
             .insert(PARTIAL_APPEND, MetadataValue::from(bound.get()));
     }
-    response.extensions_mut().insert(ResponsePages::new(
-        context.slow_readers.reader(opened, Some(memory)),
-    ));
+    let reader = context.slow_readers.reader(opened, Some(memory));
+    response
+        .extensions_mut()
+        .insert(ResponsePages::new(reader, redactions));
     response
 }
 
@@ -183,13 +197,10 @@ async fn open<T>(
     Ok((stamp, opened, caveats, memory))
 }
 
-/// Returns the position up to which scavenges may have removed events; none if there was no
-/// scavenge.
+/// Returns the position up to which scavenges or redactions may have removed events; none if there
+/// was neither.
 pub(crate) fn scavenged(context: &Context) -> Option<Position> {
-    context
-        .log
-        .store()
-        .registers()
-        .scavenge
-        .map(|last| last.point)
+    let registers = context.log.store().registers();
+    let scavenged = registers.scavenge.map(|last| last.point);
+    scavenged.max(registers.last_redaction)
 }

@@ -42,5 +42,7 @@ pub(super) struct Opened {
     /// For a point-in-time read, the position of the first event that is omitted because it was
     /// removed since.
     pub(super) first_missing: Option<Position>,
+    /// For a read of a stream, the position of its latest redaction.
+    pub(super) redacted_at: Option<Position>,
     pub(super) rest: Box<dyn Pages>,
 }

@@ -143,6 +143,7 @@ pub(super) async fn open(
             first,
             since_snapshot,
             first_missing,
+            redacted_at: reading.cursor.redacted_at(),
             rest: Box::new(Following {
                 reading,
                 ahead,

@@ -30,6 +30,7 @@ use super::open::{self, Caveats};
 use super::pages::Opened;
 use super::read::Measured;
 use super::read_memory::ReadMemory;
+use super::redaction_watch::RedactionWatch;
 use super::span::{RequestedSpan, partial_append};
 use crate::consistency::{self, Freshness};
 use crate::context::Shared;
@@ -89,6 +90,7 @@ async fn open(
         Permit::foreground()
     };
     let fields = query.fields;
+    let redactions = RedactionWatch::new(context.log.store());
     let scavenge = context.log.store().registers().scavenge;
     let planning = {
         let context = context.clone();
@@ -119,6 +121,7 @@ async fn open(
         first: columns::frame(&first),
         since_snapshot: None,
         first_missing: None,
+        redacted_at: None,
         rest: Box::new(ScanPages::new(producer, stamp, measured)),
     };
     Ok(open::respond(
@@ -127,6 +130,7 @@ async fn open(
         opened,
         planned.caveats,
         memory,
+        redactions,
     ))
 }
 

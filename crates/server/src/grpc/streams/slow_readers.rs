@@ -320,7 +320,7 @@ impl Sending {
     }
 
     /// Frees everything that can be read again.
-    fn park(&mut self) {
+    pub(super) fn park(&mut self) {
         self.parked = true;
         let unsent = self.page.get(self.at..).unwrap_or_default();
         if self.pages.take_back(unsent) {
@@ -492,6 +492,7 @@ mod tests {
                 first: Bytes::new(),
                 since_snapshot: None,
                 first_missing: None,
+                redacted_at: None,
                 rest,
             },
             PageBudget::new(1_000_000),
@@ -593,6 +594,7 @@ mod tests {
             first: Bytes::from_static(b"first"),
             since_snapshot: None,
             first_missing: None,
+            redacted_at: None,
             rest: sending(&[1], 1).pages,
         };
         let stalled = slow_readers.reader(opened(), None);

@@ -104,6 +104,7 @@ pub(super) async fn open(
         first: single_response_page(confirmation),
         since_snapshot: None,
         first_missing: None,
+        redacted_at: None,
         rest: Box::new(pages),
     })
 }
