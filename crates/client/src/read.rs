@@ -235,6 +235,8 @@ pub struct Reading {
     stream: Option<String>,
     as_of: Option<u64>,
     caveats: Caveats,
+    redacted_at: Option<u64>,
+    last_revision: Option<u64>,
     /// True from a `fell_behind` response until the next `caught_up`.
     pub(crate) is_behind: bool,
 }
@@ -243,9 +245,9 @@ pub struct Reading {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Caveats {
     /// The position of the stream's first event that is omitted because it has since been
-    /// truncated, deleted, expired or scavenged.
+    /// truncated, deleted, expired, scavenged or redacted.
     pub first_missing: Option<u64>,
-    /// Scavenges may have removed events up to this position.
+    /// Scavenges or redactions may have removed events up to this position.
     pub scavenged: Option<u64>,
     /// A bound of the read that is, or may be, inside an append. Only a part of that append is shown.
     pub partial_append: Option<u64>,
@@ -262,11 +264,14 @@ impl Reading {
             scavenged: position("annals-scavenged"),
             partial_append: position("annals-partial-append"),
         };
+        let redacted_at = position("annals-redacted-at");
         Reading {
             messages: response.into_inner(),
             stream,
             as_of,
             caveats,
+            redacted_at,
+            last_revision: None,
             is_behind: false,
         }
     }
@@ -279,6 +284,18 @@ impl Reading {
     /// Returns the log position that this read reflects. `None` on servers other than Annals.
     pub fn as_of(&self) -> Option<u64> {
         self.as_of
+    }
+
+    /// Returns the position of the latest redaction in the stream that is read. `None` if there was
+    /// none, and on servers other than Annals.
+    pub fn redacted_at(&self) -> Option<u64> {
+        self.redacted_at
+    }
+
+    /// Returns the last revision of the stream, which an append must expect. It is higher than that of
+    /// the last event if later ones were redacted. `None` until [`Reading::next`] has returned `None`.
+    pub fn last_revision(&self) -> Option<u64> {
+        self.last_revision
     }
 
     /// Returns all remaining events, except for links whose targets were deleted.
@@ -326,10 +343,12 @@ impl Reading {
                         self.stream.clone().unwrap_or_default(),
                     ));
                 }
+                Content::LastStreamPosition(revision) => {
+                    self.last_revision = Some(revision);
+                    continue;
+                }
                 // Of no use to a caller.
-                Content::FirstStreamPosition(_)
-                | Content::LastStreamPosition(_)
-                | Content::LastAllStreamPosition(_) => continue,
+                Content::FirstStreamPosition(_) | Content::LastAllStreamPosition(_) => continue,
             }));
         }
         Ok(None)

@@ -85,7 +85,7 @@ impl Snapshots {
     /// the snapshot with the highest revision, regardless of the order in which they were saved.
     ///
     /// # Errors
-    /// As [`Client::append`].
+    /// As [`Client::append`]. Snapshots are rejected for ten minutes after a redaction in their stream.
     pub async fn save(
         &self,
         stream: &str,
@@ -131,6 +131,12 @@ impl Loading {
     /// Returns the revision of the last event that [`Loading::next`] returned, if any.
     pub fn last(&self) -> Option<u64> {
         self.last
+    }
+
+    /// Returns the revision that the next append must expect, after [`Loading::next`] has returned
+    /// `None`. See [`Reading::last_revision`].
+    pub fn last_revision(&self) -> Option<u64> {
+        self.rest.last_revision()
     }
 
     async fn read(&mut self) -> Result<Option<Recorded>, Error> {

@@ -44,7 +44,8 @@ pub use loaded::Loaded;
 pub use repository::{Done, Error, Repository};
 pub use status::{Behind, Failure, Status};
 pub use store::{
-    Appended, Expected, Part, SavedState, Store, StoreError, Subscription, SubscriptionItem,
+    Appended, Expected, Part, SavedState, Store, StoreError, StreamEnd, Subscription,
+    SubscriptionItem,
 };
 #[cfg(feature = "annals")]
 pub use stores::annals::Annals;

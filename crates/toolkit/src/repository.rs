@@ -6,6 +6,7 @@
 //!   command is never decided on a state that already has its events.
 //! - Only events that can be decoded again are appended.
 //! - Snapshots are a cache. One that cannot be written or decoded only costs time.
+//! - No state is kept between commands, so an erased event is absent from every later load.
 
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -17,6 +18,7 @@ use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use crate::backoff::{Backoff, RETRY_TIMEOUT, with_retries};
+use crate::store::derived_metadata;
 use crate::stream_locks::StreamLocks;
 use crate::{
     Appended, BoxError, CodecError, Decider, Decoder, Envelope, Expected, Loaded, NewEvent, Part,
@@ -175,7 +177,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
         command: &D::Command,
         envelope: &Envelope,
     ) -> Result<Done<D>, Error<D::Rejection>> {
-        self.execute_command(id, command, envelope, || async { Ok(Vec::new()) })
+        self.execute_command(id, command, envelope, |_| async { Ok(Vec::new()) })
             .await
     }
 
@@ -195,10 +197,10 @@ impl<D: Decider, S: Store> Repository<D, S> {
         (others, other_id, other_command): (&Repository<E, S>, &str, &E::Command),
         envelope: &Envelope,
     ) -> Result<Done<D>, Error<D::Rejection>> {
-        let stream = E::stream(other_id);
-        let decide_other = || async {
-            let loaded = others.load_stream(&stream).await?;
-            others.save_if_due(&stream, loaded.replayed);
+        let stream = &E::stream(other_id);
+        let decide_other = |after_conflict: bool| async move {
+            let loaded = others.load_stream(stream).await?;
+            others.save_if_due(stream, loaded.replayed);
             let events = loaded
                 .state
                 .decide(other_command)
@@ -206,7 +208,18 @@ impl<D: Decider, S: Store> Repository<D, S> {
             if events.is_empty() {
                 return Ok(Vec::new());
             }
-            let (_, parts) = others.prepare(&stream, &loaded, &events, Uuid::new_v4(), envelope)?;
+            let mut revision = loaded.revision;
+            if after_conflict {
+                revision = others.skip_erased(stream, revision).await?;
+            }
+            let (_, parts) = others.prepare(
+                stream,
+                &loaded.state,
+                revision,
+                &events,
+                Uuid::new_v4(),
+                envelope,
+            )?;
             Ok(parts)
         };
         self.execute_command(id, command, envelope, decide_other)
@@ -215,13 +228,13 @@ impl<D: Decider, S: Store> Repository<D, S> {
 
     /// Executes a command. `decide_other` returns additional parts for the append. It runs before
     /// each read of this entity, so that if it has seen the effects of a duplicate of this command,
-    /// the read finds that duplicate.
+    /// the read finds that duplicate. Its argument is true after a conflict.
     async fn execute_command<F: Future<Output = Result<Vec<Part>, Error<D::Rejection>>>>(
         &self,
         id: &str,
         command: &D::Command,
         envelope: &Envelope,
-        decide_other: impl Fn() -> F,
+        decide_other: impl Fn(bool) -> F,
     ) -> Result<Done<D>, Error<D::Rejection>> {
         let stream = D::stream(id);
 
@@ -236,10 +249,12 @@ impl<D: Decider, S: Store> Repository<D, S> {
             .await
             .map_err(|_| Error::Busy)?;
 
-        let mut other = decide_other().await;
+        let mut other = decide_other(false).await;
         let (mut loaded, mut page) = self.first_page(&stream).await?;
         let mut backoff = Backoff::short();
         for attempt in 0.. {
+            let has_new_events = !page.is_empty();
+
             // Bring the state up to date. If it contains this command's last event, the command is
             // a duplicate. This check also follows the final conflict.
             if let Some(place) = self.replay(&stream, &mut loaded, page, last_id).await? {
@@ -264,10 +279,16 @@ impl<D: Decider, S: Store> Repository<D, S> {
                 });
             }
 
+            // The conflict may be due to erased events at the end of the stream, which no read returns.
+            let mut revision = loaded.revision;
+            if attempt > 0 && !has_new_events {
+                revision = self.skip_erased(&stream, revision).await?;
+            }
+
             // Append at the revision on which the decision was made. An error of the other entity
             // matters only now that this one has events.
             let (state, entity_parts) =
-                self.prepare(&stream, &loaded, &events, last_id, envelope)?;
+                self.prepare(&stream, &loaded.state, revision, &events, last_id, envelope)?;
             let mut parts = other?;
             parts.extend(entity_parts);
             match with_retries(|| self.store.append(&parts)).await {
@@ -280,7 +301,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
             }
 
             // Another writer appended first. Read its events, and try again.
-            other = decide_other().await;
+            other = decide_other(true).await;
             page = self.page_after(&stream, loaded.revision).await?;
         }
         Err(Error::Busy)
@@ -336,7 +357,8 @@ impl<D: Decider, S: Store> Repository<D, S> {
         Ok(events)
     }
 
-    /// Returns an [inline view](Repository::inline) of an entity, by reading one event.
+    /// Returns an [inline view](Repository::inline) of an entity, by reading one event. If that event
+    /// was erased, the view is computed from the entity, provided that this repository has the view.
     ///
     /// # Errors
     /// [`Error::Store`], [`Error::Codec`].
@@ -346,10 +368,37 @@ impl<D: Decider, S: Store> Repository<D, S> {
         id: &str,
     ) -> Result<Option<V>, Error<D::Rejection>> {
         let stream = view_stream(name, &D::stream(id));
-        match with_retries(|| self.store.last(&stream)).await? {
-            Some(view) => Ok(Some(view.body()?)),
-            None => Ok(None),
+        let end = with_retries(|| self.store.end(&stream)).await?;
+        if end.erased_through.is_none() {
+            return Ok(end.last.map(|view| view.body()).transpose()?);
         }
+
+        // An earlier document would be out of date.
+        let Some((_, view)) = self.views.iter().find(|(known, _)| *known == name) else {
+            return Ok(None);
+        };
+        let loaded = self.load(id).await?;
+        if loaded.revision.is_none() {
+            return Ok(None);
+        }
+        let document = view(&loaded.state)?;
+        let decoded = serde_json::from_slice(&document.data);
+        Ok(Some(decoded.map_err(CodecError::Encode)?))
+    }
+
+    /// Returns the revision to expect in a stream that was read through `read`: its last revision if all
+    /// later events were erased, and otherwise `read`.
+    async fn skip_erased(
+        &self,
+        stream: &str,
+        read: Option<u64>,
+    ) -> Result<Option<u64>, StoreError> {
+        let end = with_retries(|| self.store.end(stream)).await?;
+        let last_readable = end.last.map(|last| last.revision);
+        if last_readable > read {
+            return Ok(read);
+        }
+        Ok(end.erased_through.max(read))
     }
 
     async fn load_stream<R>(&self, stream: &str) -> Result<Loaded<D>, Error<R>> {
@@ -358,16 +407,17 @@ impl<D: Decider, S: Store> Repository<D, S> {
         Ok(loaded)
     }
 
-    /// Returns the state after some events, and the append that writes them.
+    /// Returns the state after some events, and the append that writes them after `revision`.
     fn prepare(
         &self,
         stream: &str,
-        loaded: &Loaded<D>,
+        state: &D,
+        revision: Option<u64>,
         events: &[D::Event],
         last_id: Uuid,
         envelope: &Envelope,
     ) -> Result<(D, Vec<Part>), CodecError> {
-        let mut state = loaded.state.clone();
+        let mut state = state.clone();
         let metadata = envelope.metadata_json();
         let mut encoded = Vec::with_capacity(events.len());
         for event in events {
@@ -386,10 +436,16 @@ impl<D: Decider, S: Store> Repository<D, S> {
 
         // The events follow the views, because an append returns the position of its last part.
         let mut parts = Vec::with_capacity(self.views.len() + 1);
+        let first = revision.map_or(0, |last| last + 1);
+        let through = first + (encoded.len() as u64 - 1);
         for (name, view) in &self.views {
-            parts.push(Part::replacing(view_stream(name, stream), view(&state)?));
+            let document = NewEvent {
+                metadata: derived_metadata(stream, through),
+                ..view(&state)?
+            };
+            parts.push(Part::replacing(view_stream(name, stream), document));
         }
-        parts.push(Part::new(stream, Expected::at(loaded.revision), encoded));
+        parts.push(Part::new(stream, Expected::at(revision), encoded));
         Ok((state, parts))
     }
 

@@ -29,6 +29,17 @@ pub trait Store: Clone + Send + Sync + 'static {
         stream: &str,
     ) -> impl Future<Output = Result<Option<Recorded>, StoreError>> + Send;
 
+    /// Like [`Store::last`], and also reports whether later events were erased. Both are as of one point
+    /// in time. The default is for stores that cannot erase single events.
+    fn end(&self, stream: &str) -> impl Future<Output = Result<StreamEnd, StoreError>> + Send {
+        async move {
+            Ok(StreamEnd {
+                last: self.last(stream).await?,
+                erased_through: None,
+            })
+        }
+    }
+
     /// Subscribes to the events of these types after a position. Each is delivered once, in order.
     /// If there are none, a checkpoint shows that the store is available. A subscription that is
     /// not being read must not block other calls.
@@ -48,7 +59,7 @@ pub trait Store: Clone + Send + Sync + 'static {
         name: &str,
         saved: SavedState,
     ) -> impl Future<Output = Result<(), StoreError>> + Send {
-        let metadata = format!(r#"{{"through":"{}"}}"#, saved.through).into();
+        let metadata = derived_metadata(stream, saved.through);
         let event = NewEvent {
             id: Uuid::new_v4(),
             event_type: "es.Snapshot".to_owned(),
@@ -60,12 +71,12 @@ pub trait Store: Clone + Send + Sync + 'static {
             // A conflict means that another writer has saved a snapshot since the comparison.
             let mut had_conflict = false;
             loop {
-                let stored = self.last(&part.stream).await?;
-                if stored.as_ref().and_then(through_of) > Some(saved.through) {
+                let stored = self.end(&part.stream).await?;
+                if stored.last.as_ref().and_then(through_of) > Some(saved.through) {
                     return Ok(());
                 }
-                part.expected = match stored {
-                    Some(stored) => Expected::Exactly(stored.revision),
+                part.expected = match stored.revision() {
+                    Some(revision) => Expected::Exactly(revision),
                     // The stream exists, but all its snapshots are truncated or have expired.
                     None if had_conflict => Expected::Any,
                     None => Expected::NoStream,
@@ -137,6 +148,15 @@ pub struct Appended {
     pub revision: u64,
     /// Its position.
     pub position: Position,
+}
+
+/// The end of a stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StreamEnd {
+    /// The last event that can be read.
+    pub last: Option<Recorded>,
+    /// The last revision of the stream, if its event was erased.
+    pub erased_through: Option<u64>,
 }
 
 /// A snapshot as a store keeps it.
@@ -212,6 +232,14 @@ impl Part {
     }
 }
 
+impl StreamEnd {
+    /// Returns the revision that the next append must expect.
+    pub fn revision(&self) -> Option<u64> {
+        let last = self.last.as_ref().map(|last| last.revision);
+        self.erased_through.or(last)
+    }
+}
+
 impl Expected {
     /// Expects that this revision is still the last one, or that there still is none.
     pub fn at(revision: Option<u64>) -> Self {
@@ -227,6 +255,13 @@ impl SubscriptionItem {
             SubscriptionItem::Checkpoint(position) => *position,
         }
     }
+}
+
+/// Returns the metadata of a snapshot or an inline view that covers a stream through a revision. When
+/// one of those events is erased, Annals finds the copy by `$derivedFrom`.
+pub(crate) fn derived_metadata(stream: &str, through: u64) -> Bytes {
+    let metadata = serde_json::json!({ "$derivedFrom": stream, "through": through.to_string() });
+    metadata.to_string().into()
 }
 
 /// Returns the last revision that a stored snapshot covers.

@@ -262,8 +262,9 @@ impl<P: Process, S: Store> Worker<P, S> {
         let stream = format!("process-{}@{id}", P::NAME);
         // After a conflict, the second attempt finds the step that another runner has written.
         for _ in 0..2 {
-            let last = with_retries(|| self.store.last(&stream)).await?;
-            let before = match &last {
+            // If the latest steps were erased, the instance continues from the step before them.
+            let end = with_retries(|| self.store.end(&stream)).await?;
+            let before = match &end.last {
                 Some(last) => last.body()?,
                 None => Step::default(),
             };
@@ -275,7 +276,7 @@ impl<P: Process, S: Store> Worker<P, S> {
             // Verify that the step can be decoded. One that cannot would block the process permanently.
             serde_json::from_slice::<Step<P, Vec<P::Command>>>(&event.data)?;
 
-            let expected = Expected::at(last.map(|last| last.revision));
+            let expected = Expected::at(end.revision());
             if self.append(&stream, expected, event).await? {
                 return Ok(());
             }

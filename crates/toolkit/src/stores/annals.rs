@@ -5,7 +5,8 @@ use annals_client::{Client, InvalidConnectionString};
 use serde_json::Value;
 
 use crate::{
-    Appended, Kurrent, Part, Position, Recorded, SavedState, Store, StoreError, Subscription,
+    Appended, Kurrent, Part, Position, Recorded, SavedState, Store, StoreError, StreamEnd,
+    Subscription,
 };
 
 /// An Annals node or cluster. Unlike with [`Kurrent`], reads are linearizable on any node. The
@@ -63,6 +64,10 @@ impl Store for Annals {
 
     async fn last(&self, stream: &str) -> Result<Option<Recorded>, StoreError> {
         self.protocol.last(stream).await
+    }
+
+    async fn end(&self, stream: &str) -> Result<StreamEnd, StoreError> {
+        self.protocol.end(stream).await
     }
 
     fn follow(&self, after: Position, types: &[&str]) -> Subscription {

@@ -6,8 +6,8 @@ use annals_client::{
 use futures_util::{StreamExt as _, stream};
 
 use crate::{
-    Appended, Expected, NewEvent, Part, Position, Recorded, Store, StoreError, Subscription,
-    SubscriptionItem,
+    Appended, Expected, NewEvent, Part, Position, Recorded, Store, StoreError, StreamEnd,
+    Subscription, SubscriptionItem,
 };
 
 /// Any server of the KurrentDB protocol. Inline views need appends to several streams, which KurrentDB has
@@ -34,13 +34,13 @@ impl Kurrent {
         Kurrent { client }
     }
 
-    async fn read_from(
+    async fn start_read(
         &self,
         stream: &str,
         from: Cursor,
         direction: Direction,
         max: usize,
-    ) -> Result<Vec<Recorded>, StoreError> {
+    ) -> Result<client::Reading, client::Error> {
         let source = Source::Stream {
             name: stream.to_owned(),
             from,
@@ -51,10 +51,25 @@ impl Kurrent {
             direction,
             count: max as u64,
         };
-        match async { self.client.read(options).await?.collect().await }.await {
-            Err(client::Error::StreamNotFound(_)) => Ok(Vec::new()),
-            events => Ok(events?.into_iter().map(Recorded::from).collect()),
+        self.client.read(options).await
+    }
+
+    async fn read_end(&self, stream: &str) -> Result<StreamEnd, client::Error> {
+        let mut reading = self
+            .start_read(stream, Cursor::End, Direction::Backwards, 1)
+            .await?;
+        let mut end = StreamEnd::default();
+        while let Some(item) = reading.next().await? {
+            if let Item::Event(resolved) = item {
+                end.last = resolved.event.map(Recorded::from);
+            }
         }
+
+        // Without a redaction, a missing last event is truncated or has expired.
+        if reading.redacted_at().is_some() && reading.last_revision() > end.revision() {
+            end.erased_through = reading.last_revision();
+        }
+        Ok(end)
     }
 
     /// Returns the last revision of each part, and the position.
@@ -123,14 +138,22 @@ impl Store for Kurrent {
         } else {
             Cursor::At(from)
         };
-        self.read_from(stream, from, Direction::Forwards, max).await
+        let reading = self.start_read(stream, from, Direction::Forwards, max);
+        match async { reading.await?.collect().await }.await {
+            Err(client::Error::StreamNotFound(_)) => Ok(Vec::new()),
+            events => Ok(events?.into_iter().map(Recorded::from).collect()),
+        }
     }
 
     async fn last(&self, stream: &str) -> Result<Option<Recorded>, StoreError> {
-        Ok(self
-            .read_from(stream, Cursor::End, Direction::Backwards, 1)
-            .await?
-            .pop())
+        Ok(self.end(stream).await?.last)
+    }
+
+    async fn end(&self, stream: &str) -> Result<StreamEnd, StoreError> {
+        match self.read_end(stream).await {
+            Err(client::Error::StreamNotFound(_)) => Ok(StreamEnd::default()),
+            end => Ok(end?),
+        }
     }
 
     fn follow(&self, after: Position, types: &[&str]) -> Subscription {

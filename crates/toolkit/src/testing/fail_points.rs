@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::{Appended, Part, Position, Recorded, SavedState, Store, StoreError, Subscription};
+use crate::{
+    Appended, Part, Position, Recorded, SavedState, Store, StoreError, StreamEnd, Subscription,
+};
 
 /// A store that calls a hook before and after each append. The hook may return an error, or exit
 /// the program. Every call also yields to other tasks, as a network request would.
@@ -47,6 +49,10 @@ impl<S: Store> Store for FailPoints<S> {
 
     async fn last(&self, stream: &str) -> Result<Option<Recorded>, StoreError> {
         yielding(self.store.last(stream)).await
+    }
+
+    async fn end(&self, stream: &str) -> Result<StreamEnd, StoreError> {
+        yielding(self.store.end(stream)).await
     }
 
     fn follow(&self, after: Position, types: &[&str]) -> Subscription {
