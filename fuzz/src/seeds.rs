@@ -1,5 +1,6 @@
 //! Real encodings that seed the corpora.
 
+use annals_core::erasure::{self, Hold, Protection, Request, Scope, Subject};
 use annals_core::origin::SaltSeed;
 use annals_core::projection::{
     self, Answer, Change, Checkpoint, KeyChange, Partition, Schema, Step, View,
@@ -24,6 +25,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let mut seeds = annals_store::fuzzing::samples();
     seeds.extend(annals_raft::fuzzing::samples());
     seeds.extend(of_the_log());
+    seeds.extend(of_erasures());
     seeds.extend(of_clients());
     seeds.extend(of_indexes());
     seeds.extend(of_people());
@@ -166,6 +168,54 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
         ("stream-name", b"$$orders-1".to_vec()),
         ("stream-name", "Größe/注文@7".as_bytes().to_vec()),
     ]
+}
+
+fn of_erasures() -> Vec<(&'static str, Vec<u8>)> {
+    let positions = vec![Position::new(3), Position::new(9)];
+    let start = |subject| {
+        erasure::Change::Start(Request {
+            id: uuid(7),
+            subject,
+            reason: "ticket 12".to_owned(),
+            rebuild: true,
+        })
+    };
+    let changes = [
+        start(Subject::Events(positions.clone())),
+        start(Subject::Stream {
+            stream: name(),
+            tombstone: true,
+        }),
+        erasure::Change::Redact {
+            erasure: uuid(7),
+            positions,
+        },
+        erasure::Change::PlaceHold(Hold {
+            name: "case-1".to_owned(),
+            scope: Scope::Prefix("orders-".to_owned()),
+            reason: "litigation".to_owned(),
+            immutable: true,
+        }),
+        erasure::Change::LiftHold("case-1".to_owned()),
+    ];
+    let answers = [
+        erasure::Answer::Applied(Position::new(12)),
+        erasure::Rejection::TooManyHolds.into(),
+        erasure::Rejection::Protected {
+            position: 3,
+            why: Protection::Tombstone,
+        }
+        .into(),
+    ];
+
+    let mut seeds = Vec::new();
+    for change in changes {
+        seeds.push(("command", Command::from(change).encode().to_vec()));
+    }
+    for answer in answers {
+        seeds.push(("outcome", Outcome::Erasure(answer).encode().to_vec()));
+    }
+    seeds
 }
 
 fn of_indexes() -> Vec<(&'static str, Vec<u8>)> {
