@@ -7,6 +7,7 @@ use std::convert::Infallible;
 
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, Placed, decide};
+use annals_core::erasure::Redacted;
 use annals_core::lease::Acquire;
 use annals_core::projection::{
     Change, Ending, Id, Mode, Name, Partition, Reason, Registry, Step, View,
@@ -68,6 +69,11 @@ impl Heads for Reference {
                 && described == *stream
             {
                 head.set_metadata(metadata);
+            }
+            for event in redaction_in(placed).iter().flat_map(|found| &found.events) {
+                if event.stream == stream.as_str() {
+                    head.redact(Revision::saturating(event.revision), placed.position);
+                }
             }
         }
         Ok(head)
@@ -175,6 +181,11 @@ impl Reference {
                 self.registers.raised_version = placed
                     .raised_cluster_version()
                     .or(self.registers.raised_version);
+                if let Some(redacted) = redaction_in(&placed) {
+                    self.registers.last_redaction = Some(placed.position);
+                    let positions = redacted.events.iter().map(|event| event.position);
+                    self.reclaimed.extend(positions.map(Position::new));
+                }
                 let own = own_times.next().unwrap_or(if is_held {
                     Timestamp::default()
                 } else {
@@ -284,6 +295,16 @@ impl Reference {
             })
             .collect()
     }
+}
+
+fn redaction_in(placed: &Placed) -> Option<Redacted> {
+    Redacted::in_event(
+        placed.stream.as_str(),
+        placed.position,
+        placed.event.id(),
+        placed.event.event_type().as_str(),
+        placed.event.data(),
+    )
 }
 
 /// The mark of the entry with this index.
@@ -850,7 +871,7 @@ fn boot(node: u64) -> Uuid {
     Uuid::from_u128(u128::from(node))
 }
 
-fn any_command() -> impl Strategy<Value = Command> {
+pub(crate) fn any_command() -> impl Strategy<Value = Command> {
     let plain = || any_stream().prop_filter("not a metastream", |stream| !stream.is_metastream());
     prop_oneof![
         20 => any_append(),
