@@ -72,9 +72,9 @@ Checks the hash of every file, the checksums of every event, and that no positio
 Also recomputes the cluster's chain hash, starting from the first event of the full backup,
 and compares it at the end of every file. Exits with code 4 if verification fails.
 
-With --search, also decodes every file and lists those that contain the text, for example to
+With --search, also decodes every file and lists those that contain a string, for example to
 confirm an erasure. It searches all backups in the location, including incomplete ones, unless
---backup names one. The exit code is 4 if a file has the text, and 1 if one cannot be decoded.
+--backup names one. The exit code is 4 if a file contains it, and 1 if one cannot be decoded.
 
 Examples:
   annals backup verify --from /var/backups/annals
@@ -87,7 +87,7 @@ Examples:
         /// Id of the backup. Default: the latest complete backup.
         #[arg(long, value_name = "ID")]
         backup: Option<String>,
-        /// Also search the decoded content of every file for this text.
+        /// List the files that contain this string. It is case-sensitive.
         #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         search: Option<String>,
     },

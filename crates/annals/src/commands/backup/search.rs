@@ -17,9 +17,9 @@ pub(crate) struct BackupSearch {
     backups: Vec<String>,
     /// Number of their files.
     files: u64,
-    /// Files that contain the text.
+    /// Files that contain the string.
     matches: Vec<String>,
-    /// Files that cannot be decoded, and may contain the text.
+    /// Files that cannot be decoded, and may contain the string.
     undecoded: Vec<UndecodedBackupFile>,
 }
 
@@ -28,9 +28,9 @@ pub(crate) struct BackupSearch {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct UndecodedBackupFile {
     /// Name of the file, with its location.
-    file: String,
+    path: String,
     /// Why it cannot be decoded.
-    problem: String,
+    reason: String,
 }
 
 impl From<Findings> for BackupSearch {
@@ -39,8 +39,8 @@ impl From<Findings> for BackupSearch {
             .undecoded
             .into_iter()
             .map(|undecoded| UndecodedBackupFile {
-                file: undecoded.file,
-                problem: undecoded.why,
+                path: undecoded.file,
+                reason: undecoded.why,
             });
         BackupSearch {
             backups: findings.backups,
@@ -53,32 +53,32 @@ impl From<Findings> for BackupSearch {
 
 impl BackupSearch {
     pub(super) fn print(&self) -> io::Result<()> {
-        output::line(&format!(
-            "search   {} files of {} backups, of which {} contain the text",
-            self.files,
-            self.backups.len(),
-            self.matches.len()
-        ))?;
+        output::line(&format!("searched {}", self.backups.join(", ")))?;
         for file in &self.matches {
-            output::line(&format!("match    {file}"))?;
+            output::line(&format!("FOUND IN: {file}"))?;
         }
-        for UndecodedBackupFile { file, problem } in &self.undecoded {
-            output::line(&format!("unknown  {file}: {problem}"))?;
+        for UndecodedBackupFile { path, reason } in &self.undecoded {
+            output::line(&format!("NOT SEARCHED: {path}: {reason}"))?;
+        }
+        if self.matches.is_empty() && self.undecoded.is_empty() {
+            output::line(&format!("the string is in none of {} files", self.files))?;
         }
         Ok(())
     }
 
-    /// Succeeds only if the text is certainly in none of the files.
+    /// Succeeds only if the string is certainly in none of the files.
     pub(super) fn verdict(&self) -> Result<(), Failure> {
         if !self.matches.is_empty() {
-            let error = anyhow::anyhow!("{} files contain the text", self.matches.len());
+            let error = anyhow::anyhow!(
+                "found the string in {} of {} files",
+                self.matches.len(),
+                self.files
+            );
             return Err(Failure::new(Code::Conflict, error));
         }
         if !self.undecoded.is_empty() {
-            let error = anyhow::anyhow!(
-                "{} files cannot be decoded, so they may contain the text",
-                self.undecoded.len()
-            );
+            let error =
+                anyhow::anyhow!("some files could not be searched, and may contain the string");
             return Err(Failure::new(Code::Failed, error));
         }
         Ok(())
