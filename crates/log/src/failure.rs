@@ -537,6 +537,7 @@ impl From<erasure::Rejection> for Failure {
                 needed: erasure::MIN_CLUSTER_VERSION,
             },
             Rejection::NoEvent { .. }
+            | Rejection::NoRevision { .. }
             | Rejection::NoStream { .. }
             | Rejection::NoErasure { .. }
             | Rejection::NoHold { .. } => Failure::ErasureNotFound(Box::new(rejection)),

@@ -63,10 +63,7 @@ impl Hold {
     /// # Errors
     /// [`InvalidHold`].
     pub fn check(&self) -> Result<(), InvalidHold> {
-        let has_valid_length = (1..=NAME_BYTES_MAX).contains(&self.name.len());
-        if !has_valid_length || self.name.chars().any(char::is_control) {
-            return Err(InvalidHold::Name);
-        }
+        Hold::check_name(&self.name)?;
         if self.reason.trim().is_empty() || self.reason.len() > REASON_BYTES_MAX {
             return Err(InvalidHold::Reason);
         }
@@ -74,6 +71,18 @@ impl Hold {
         let is_audit_trail = matches!(&self.scope, Scope::Stream(name) if name == names::AUDIT);
         if StreamName::new(name.as_str())?.is_system() && !is_audit_trail {
             return Err(InvalidHold::SystemStream);
+        }
+        Ok(())
+    }
+
+    /// Checks that a hold can have this name.
+    ///
+    /// # Errors
+    /// [`InvalidHold::Name`].
+    pub fn check_name(name: &str) -> Result<(), InvalidHold> {
+        let has_valid_length = (1..=NAME_BYTES_MAX).contains(&name.len());
+        if !has_valid_length || name.chars().any(char::is_control) {
+            return Err(InvalidHold::Name);
         }
         Ok(())
     }

@@ -15,6 +15,8 @@ pub struct Progress {
     pub copies: Vec<CopyStatus>,
     /// The position of the request in `$scrubs` that covers everything the job has removed.
     pub scrub: Option<u64>,
+    /// The highest position that the erasure has redacted. Set when the job has finished.
+    pub last_erased: Option<u64>,
     /// The ids of the nodes that were members at any time while the job ran.
     pub members: Vec<u64>,
     /// The id of the cluster to which `members` belong. A restored cluster has another one.

@@ -29,6 +29,14 @@ pub enum Rejection {
         /// The position.
         position: u64,
     },
+    /// A stream has no event at a revision.
+    #[error("Stream '{stream}' has no event at revision {revision}.")]
+    NoRevision {
+        /// The name of the stream.
+        stream: String,
+        /// The revision.
+        revision: u64,
+    },
     /// The stream to erase never had an event.
     #[error("Stream '{stream}' has no events.")]
     NoStream {

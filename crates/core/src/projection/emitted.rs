@@ -32,6 +32,15 @@ pub fn emitted_id(projection: Id, epoch: u32, cause: Position, number: u16) -> E
         .expect("a UUID with a version is not nil")
 }
 
+/// Returns the position that an id names as its cause, without checking which projection made it. The
+/// result is meaningful only for an event that a projection wrote.
+pub fn claimed_cause(id: EventId) -> Option<Position> {
+    if id.uuid().get_version_num() != 8 {
+        return None;
+    }
+    Some(Position::new(id.uuid().as_u64_pair().0 >> 16))
+}
+
 /// Returns the position of the cause if this projection has made the id in this epoch.
 pub fn cause_of(id: EventId, projection: Id, epoch: u32) -> Option<Position> {
     let bytes = id.uuid().into_bytes();
