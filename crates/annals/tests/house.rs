@@ -87,11 +87,24 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
             ]),
         ),
         (
+            "annals-erasure",
+            BTreeSet::from([
+                "annals-background",
+                "annals-core",
+                "annals-log",
+                "annals-projections",
+                "annals-raft",
+                "annals-reading",
+                "annals-store",
+            ]),
+        ),
+        (
             "annals-server",
             BTreeSet::from([
                 "annals-access",
                 "annals-background",
                 "annals-core",
+                "annals-erasure",
                 "annals-groups",
                 "annals-log",
                 "annals-projections",

@@ -1,0 +1,274 @@
+//! Recognizes the events that were derived from erased ones.
+//!
+//! A derived event never precedes the atomic write of its cause. So one pass in log order finds all of them,
+//! however long the chain, if each one that is found is added to the [`Causes`].
+
+use std::collections::{HashMap, HashSet};
+use std::sync::LazyLock;
+
+use annals_core::erasure::{CopyKind, RedactedEvent};
+use annals_core::{EventId, Position, Revision, projection, snapshot};
+use annals_reading::link_target;
+use annals_store::{Author, Record};
+use memchr::memmem::Finder;
+use serde::Deserialize;
+use uuid::Uuid;
+
+/// The metadata key with which an application declares that an event holds a copy of a stream's state.
+const DERIVED_FROM: &str = "$derivedFrom";
+
+/// The types of the toolkit's views and snapshots. The names of their streams end with `-<stream>`.
+const TOOLKIT_COPY_TYPES: [&[u8]; 2] = [b"es.View", b"es.Snapshot"];
+
+/// The start of the types of the steps of the toolkit's process managers.
+const PROCESS_STEP_PREFIX: &[u8] = b"es.Step.";
+
+/// The ends of the names of the system streams that hold dead letters.
+const DEAD_LETTER_SUFFIXES: [&str; 2] = ["-parked", "-failed"];
+
+/// The types of the events in result streams.
+const RESULT_TYPES: [&str; 2] = ["Result", "ResultRemoved"];
+
+/// The length of a UUID with hyphens.
+const UUID_BYTES: usize = 36;
+
+/// The maximum distance from [`CAUSATION`] to the id that follows it, in bytes.
+const CAUSATION_GAP_MAX: usize = 24;
+
+static DERIVED_FROM_KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(DERIVED_FROM));
+
+/// Matches `$causationId`, and the spellings of other frameworks, such as `CausationId` and `causation_id`.
+static CAUSATION: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("ausation"));
+
+/// The relation of an event to the erased ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Relation {
+    /// It is a copy of this kind, and must be redacted.
+    Copy(CopyKind),
+    /// An application wrote it, and it may repeat erased content. Only an operator can decide that.
+    Suspect,
+}
+
+/// The metadata of a consumer group's dead letter for a link.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct DeadLetter {
+    delivered_as: String,
+}
+
+/// The data of a step of one of the toolkit's process managers.
+#[derive(Deserialize)]
+struct ProcessStep {
+    /// The position of the event to which it reacted.
+    input: u64,
+}
+
+/// The erased events of one stream.
+#[derive(Debug)]
+struct ErasedInStream {
+    revisions: HashSet<u64>,
+    /// Whatever was derived from the stream up to this position has none of them.
+    clean_through: Position,
+    /// What is derived from the stream after this position has none of them. `None` while they still
+    /// have to be redacted.
+    redacted_at: Option<Position>,
+}
+
+/// The erased events whose derived events are sought.
+#[derive(Debug, Default)]
+pub(crate) struct Causes {
+    positions: HashSet<u64>,
+    ids: HashSet<Uuid>,
+    streams: HashMap<String, ErasedInStream>,
+}
+
+impl Causes {
+    /// Adds an event. `before_write` is the last position before its atomic write, which may also
+    /// contain a snapshot or a view. `redacted_at` is the position of the latest redaction in its stream,
+    /// or `None` if the event is not redacted yet.
+    pub(crate) fn add(
+        &mut self,
+        event: &RedactedEvent,
+        before_write: Position,
+        redacted_at: Option<Position>,
+    ) {
+        self.positions.insert(event.position);
+        self.ids.insert(event.id);
+        let erased = self
+            .streams
+            .entry(event.stream.clone())
+            .or_insert_with(|| ErasedInStream {
+                revisions: HashSet::new(),
+                clean_through: before_write,
+                redacted_at,
+            });
+        erased.revisions.insert(event.revision);
+        erased.clean_through = erased.clean_through.min(before_write);
+        if redacted_at.is_none() {
+            erased.redacted_at = None;
+        }
+    }
+
+    /// Returns how a record or stub relates to these events, if it does.
+    pub(crate) fn relation_of(&self, record: &Record) -> Option<Relation> {
+        if record.stream_slice().starts_with(b"$")
+            && let Some(kind) = self.copy_in_system_stream(record)
+        {
+            return Some(Relation::Copy(kind));
+        }
+        match record.marks().author {
+            Author::Projection => self.copy_by_projection(record).map(Relation::Copy),
+            Author::Caller | Author::Import => self.relation_of_application_event(record),
+        }
+    }
+
+    fn copy_in_system_stream(&self, record: &Record) -> Option<CopyKind> {
+        // A snapshot is a copy even as a stub, whose file may not be rewritten yet.
+        if let Some(covered) = record.stream_name().snapshot_of() {
+            let is_copy = record.revision() != Revision::TOMBSTONE
+                && self.may_include(covered.as_str(), record);
+            return is_copy.then_some(CopyKind::Snapshots);
+        }
+
+        // The reason of a dead letter may quote the event.
+        let stream = record.stream();
+        if !DEAD_LETTER_SUFFIXES.iter().any(|end| stream.ends_with(end)) {
+            return None;
+        }
+        // If a consumer group delivered a link, the data names the link's target.
+        let link = serde_json::from_slice::<DeadLetter>(record.metadata_slice());
+        let is_copy = self.is_erased(record.data_slice())
+            || link.is_ok_and(|link| self.is_erased(link.delivered_as.as_bytes()));
+        is_copy.then_some(CopyKind::ParkedEvents)
+    }
+
+    /// True if a reference of the form `revision@stream` names an erased event.
+    fn is_erased(&self, reference: &[u8]) -> bool {
+        let Some((revision, stream)) = link_target(reference) else {
+            return false;
+        };
+        let erased = self.streams.get(stream.as_str());
+        erased.is_some_and(|erased| erased.revisions.contains(&revision.get()))
+    }
+
+    /// The id of an emitted event names its cause, and a stub keeps the id. So a chain is followed
+    /// through events that were scavenged, and after its projection was deleted.
+    fn copy_by_projection(&self, record: &Record) -> Option<CopyKind> {
+        let cause = projection::claimed_cause(record.id())?;
+        if !self.positions.contains(&cause.get()) {
+            return None;
+        }
+        Some(kind_of(&describe(record)))
+    }
+
+    fn relation_of_application_event(&self, record: &Record) -> Option<Relation> {
+        let metadata = record.metadata_slice();
+        if DERIVED_FROM_KEY.find(metadata).is_some() {
+            let sources = derived_from(metadata);
+            if sources.iter().any(|name| self.may_include(name, record)) {
+                return Some(Relation::Copy(CopyKind::DerivedEvents));
+            }
+        } else if self.is_unmarked_view(record) {
+            return Some(Relation::Copy(CopyKind::DerivedEvents));
+        }
+        let is_suspect = self.is_process_step(record) || self.names_cause(metadata);
+        is_suspect.then_some(Relation::Suspect)
+    }
+
+    /// True if a record that was derived from a whole stream may include one of its erased events.
+    fn may_include(&self, stream: &str, record: &Record) -> bool {
+        self.streams.get(stream).is_some_and(|erased| {
+            let position = record.position();
+            let is_before_redaction = erased.redacted_at.is_none_or(|at| position < at);
+            erased.clean_through < position && is_before_redaction
+        })
+    }
+
+    /// True if the record may be a view or a snapshot that an earlier release of the toolkit wrote
+    /// without [`DERIVED_FROM`]. Names are ambiguous, but the toolkit computes a missing one again.
+    fn is_unmarked_view(&self, record: &Record) -> bool {
+        if !TOOLKIT_COPY_TYPES.contains(&record.event_type_slice()) || record.is_reclaimed() {
+            return false;
+        }
+        let name = record.stream();
+        name.match_indices('-')
+            .any(|(at, _)| self.may_include(&name[at + 1..], record))
+    }
+
+    /// True if a process manager wrote the record in reaction to an erased event. It is the only copy of
+    /// that process's state, so it is not redacted automatically.
+    fn is_process_step(&self, record: &Record) -> bool {
+        record.event_type_slice().starts_with(PROCESS_STEP_PREFIX)
+            && serde_json::from_slice::<ProcessStep>(record.data_slice())
+                .is_ok_and(|step| self.positions.contains(&step.input))
+    }
+
+    /// True if the metadata names an erased event as its cause. The bytes are searched and not parsed,
+    /// which covers JSON and Protobuf alike.
+    fn names_cause(&self, metadata: &[u8]) -> bool {
+        CAUSATION.find_iter(metadata).any(|key_at| {
+            metadata[key_at..]
+                .windows(UUID_BYTES)
+                .take(CAUSATION_GAP_MAX)
+                // Most windows are rejected here, without parsing.
+                .filter(|window| window[8] == b'-' && window[23] == b'-')
+                .filter_map(|window| Uuid::try_parse_ascii(window).ok())
+                .any(|id| self.ids.contains(&id))
+        })
+    }
+}
+
+/// Returns the row of the report that covers a derived event. It depends only on what a stub keeps, so a
+/// job that starts again counts as its predecessor did.
+pub(crate) fn kind_of(event: &RedactedEvent) -> CopyKind {
+    let stream = event.stream.as_str();
+    let is_system = stream.starts_with('$');
+    if stream.starts_with(snapshot::PREFIX) {
+        CopyKind::Snapshots
+    } else if is_system && DEAD_LETTER_SUFFIXES.iter().any(|end| stream.ends_with(end)) {
+        CopyKind::ParkedEvents
+    } else if is_system || RESULT_TYPES.contains(&event.event_type.as_str()) {
+        CopyKind::ResultStreams
+    } else if EventId::new(event.id)
+        .and_then(projection::claimed_cause)
+        .is_some_and(|cause| cause.get() < event.position)
+    {
+        CopyKind::EmittedEvents
+    } else {
+        CopyKind::DerivedEvents
+    }
+}
+
+/// Returns the parts of a record that its stub keeps.
+pub(crate) fn describe(record: &Record) -> RedactedEvent {
+    RedactedEvent {
+        stream: record.stream().to_owned(),
+        revision: record.revision().get(),
+        position: record.position().get(),
+        id: record.id().uuid(),
+        event_type: record.event_type().to_owned(),
+    }
+}
+
+/// Returns the streams that [`DERIVED_FROM`] names in JSON metadata.
+fn derived_from(metadata: &[u8]) -> Vec<String> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Sources {
+        One(String),
+        Several(Vec<String>),
+    }
+    #[derive(Deserialize)]
+    struct Marked {
+        #[serde(rename = "$derivedFrom")]
+        sources: Sources,
+    }
+    match serde_json::from_slice::<Marked>(metadata).map(|marked| marked.sources) {
+        Ok(Sources::One(stream)) => vec![stream],
+        Ok(Sources::Several(streams)) => streams,
+        Err(_) => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,178 @@
+use annals_core::decide::Placed;
+use annals_core::projection::{Id, emitted_id};
+use annals_core::{Content, Event, EventType, Properties, StreamName, Timestamp};
+use annals_store::Marks;
+use bytes::BytesMut;
+
+use super::*;
+
+const ERASED_ID: Uuid = Uuid::from_u128(0x1234_5678_9abc_4def_8123_4567_89ab_cdef);
+
+/// Revision 2 of `user-a-1` at position 10, which was redacted at position 100.
+fn causes() -> Causes {
+    let erased = RedactedEvent {
+        stream: "user-a-1".to_owned(),
+        revision: 2,
+        position: 10,
+        id: ERASED_ID,
+        event_type: "Registered".to_owned(),
+    };
+    let mut causes = Causes::default();
+    causes.add(&erased, Position::new(9), Some(Position::new(100)));
+    causes
+}
+
+struct Candidate {
+    stream: &'static str,
+    position: u64,
+    id: EventId,
+    event_type: &'static str,
+    metadata: String,
+    data: &'static str,
+    author: Author,
+}
+
+impl Candidate {
+    fn in_stream(stream: &'static str) -> Candidate {
+        Candidate {
+            stream,
+            position: 50,
+            id: EventId::new(Uuid::from_u128(7)).expect("not nil"),
+            event_type: "Other",
+            metadata: String::new(),
+            data: "{}",
+            author: Author::Caller,
+        }
+    }
+
+    fn relation(self) -> Option<Relation> {
+        let event = Event::new(
+            self.id,
+            EventType::new(self.event_type).expect("valid"),
+            Content::Json,
+            Properties::Opaque,
+            self.metadata.into(),
+            self.data.into(),
+        );
+        let placed = Placed {
+            stream: StreamName::new(self.stream).expect("valid"),
+            revision: Revision::FIRST,
+            position: Position::new(self.position),
+            event,
+        };
+        let marks = Marks {
+            author: self.author,
+            ..Marks::default()
+        };
+        let mut memory = BytesMut::new();
+        let record = Record::encode_marked(&placed, Timestamp::default(), marks, &mut memory);
+        causes().relation_of(&record)
+    }
+}
+
+#[test]
+fn a_snapshot_is_a_copy_only_between_the_event_and_its_redaction() {
+    let snapshot_at = |position| {
+        let candidate = Candidate::in_stream("$snapshot-cart@user-a-1");
+        Candidate {
+            position,
+            ..candidate
+        }
+        .relation()
+    };
+    assert_eq!(snapshot_at(9), None);
+    assert_eq!(snapshot_at(50), Some(Relation::Copy(CopyKind::Snapshots)));
+    assert_eq!(snapshot_at(101), None);
+    assert_eq!(
+        Candidate::in_stream("$snapshot-cart@user-a-11").relation(),
+        None
+    );
+}
+
+#[test]
+fn an_emitted_id_counts_only_if_a_projection_wrote_it() {
+    let emitted = |cause, author| {
+        let id = emitted_id(Id::new(3), 1, Position::new(cause), 0);
+        let candidate = Candidate::in_stream("mail-1");
+        Candidate {
+            id,
+            author,
+            ..candidate
+        }
+        .relation()
+    };
+    let copy = Some(Relation::Copy(CopyKind::EmittedEvents));
+    assert_eq!(emitted(10, Author::Projection), copy);
+    assert_eq!(emitted(11, Author::Projection), None);
+    assert_eq!(emitted(10, Author::Caller), None);
+    assert_eq!(emitted(10, Author::Import), None);
+}
+
+#[test]
+fn only_dead_letters_of_the_erased_revision_are_copies() {
+    let link = |stream, data| {
+        let candidate = Candidate::in_stream(stream);
+        Candidate {
+            event_type: EventType::LINK,
+            data,
+            ..candidate
+        }
+        .relation()
+    };
+    let copy = Some(Relation::Copy(CopyKind::ParkedEvents));
+    assert_eq!(link("$connector-crm-parked", "2@user-a-1"), copy);
+    assert_eq!(link("$connector-crm-parked", "3@user-a-1"), None);
+    assert_eq!(link("cars-parked", "2@user-a-1"), None);
+}
+
+#[test]
+fn an_application_event_is_redacted_only_if_it_declares_its_source() {
+    let with_metadata = |metadata: String| {
+        let candidate = Candidate::in_stream("summary-1");
+        Candidate {
+            metadata,
+            ..candidate
+        }
+        .relation()
+    };
+    let copy = Some(Relation::Copy(CopyKind::DerivedEvents));
+    assert_eq!(with_metadata(r#"{"$derivedFrom":"user-a-1"}"#.into()), copy);
+    assert_eq!(
+        with_metadata(r#"{"$derivedFrom":["x","user-a-1"]}"#.into()),
+        copy
+    );
+    assert_eq!(with_metadata(r#"{"$derivedFrom":"user-b"}"#.into()), None);
+
+    let suspect = Some(Relation::Suspect);
+    for key in ["$causationId", "causation_id", "CausationId"] {
+        assert_eq!(
+            with_metadata(format!(r#"{{"{key}": "{ERASED_ID}"}}"#)),
+            suspect
+        );
+    }
+    assert_eq!(
+        with_metadata(format!(r#"{{"$causationId":"{}"}}"#, Uuid::max())),
+        None
+    );
+}
+
+#[test]
+fn events_of_the_toolkit_are_recognized_by_their_types() {
+    let written = |stream, event_type, data| {
+        let candidate = Candidate::in_stream(stream);
+        Candidate {
+            event_type,
+            data,
+            ..candidate
+        }
+        .relation()
+    };
+    let copy = Some(Relation::Copy(CopyKind::DerivedEvents));
+    assert_eq!(written("view-by-name-user-a-1", "es.View", "{}"), copy);
+    assert_eq!(written("view-by-name-user-a-2", "es.View", "{}"), None);
+    assert_eq!(written("view-by-name-user-a-1", "Viewed", "{}"), None);
+
+    let step = |data| written("process-mail@1", "es.Step.Sent", data);
+    assert_eq!(step(r#"{"input":10}"#), Some(Relation::Suspect));
+    assert_eq!(step(r#"{"input":11}"#), None);
+}

@@ -1,0 +1,442 @@
+//! The job of one erasure.
+//!
+//! Its work queue is `$redactions`: every event that the erasure has redacted, whether the request
+//! named it or the job found it. For each batch from that queue, the job
+//!
+//! 1. has the projections correct their states, after which no runner writes anything further that it
+//!    derived from the batch;
+//! 2. scans the log for the events that were derived from the batch, and redacts them, which adds them
+//!    to the queue.
+//!
+//! When the queue is empty, it requests a scrub. Every step can be repeated, so after a failure or a
+//! change of leader the job simply starts again at the head of its queue.
+
+mod findings;
+
+use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use annals_background::{Kind, StepSize, Task};
+use annals_core::erasure::{self, Change, CopyKind, EVENTS_MAX, Progress, RedactedEvent};
+use annals_core::{Position, Revision, StreamName};
+use annals_log::{Author, Component, Failure, blocking};
+use annals_raft::Route;
+use annals_store::{Direction, PageLimit, Store};
+use uuid::Uuid;
+
+use self::findings::Findings;
+use crate::derived::{self, Causes, Relation};
+use crate::journal::{self, COMMAND_TIMEOUT, Recorded};
+use crate::{Erasures, scrub};
+
+const AUTHOR: Author<'static> = Author::Component(Component::Erasure);
+
+/// The number of events that one batch takes from the queue. It bounds the memory of a scan.
+const BATCH_EVENTS: usize = 100_000 - EVENTS_MAX;
+
+/// The maximum number of times that a job finds its queue refilled after it has reached the end. Only
+/// projections that read each other's results in a cycle can get this far.
+const ROUNDS_MAX: usize = 100;
+
+/// The most that one step of a scan reads.
+const SCAN_STEP: StepSize = StepSize {
+    entries: 20_000,
+    bytes: 4 * 1024 * 1024,
+};
+
+/// The interval at which a long job records its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Runs the job of an erasure to its end, unless it is finished already.
+pub(crate) async fn run(erasures: &Arc<Erasures>, id: Uuid) -> Result<(), Failure> {
+    let store = erasures.log.store().clone();
+    let Some(recorded) = blocking(move || journal::erasure(&store, id)).await? else {
+        return Ok(());
+    };
+    if recorded.progress.is_finished {
+        return Ok(());
+    }
+
+    tracing::info!(erasure = %id, rebuild = recorded.progress.rebuild, "erasure job started");
+    let started = Instant::now();
+    let mut job = Job {
+        erasures,
+        task: Task::new(erasures.log.background(), Kind::Scavenge, ""),
+        findings: Findings::new(&recorded.request),
+        recorded,
+        recorded_at: started,
+        redacted: HashSet::new(),
+        scanned_through: HashMap::new(),
+    };
+    job.load_earlier_redactions().await?;
+    job.record("starting").await?;
+    job.redact_stream().await?;
+    job.follow_queue().await?;
+    job.finish().await?;
+    tracing::info!(
+        erasure = %id, events = job.findings.total(), seconds = started.elapsed().as_secs(),
+        "erasure job finished; the nodes now scrub their files"
+    );
+    Ok(())
+}
+
+struct Job<'a> {
+    erasures: &'a Erasures,
+    task: Task,
+    recorded: Recorded,
+    /// The time of the last progress event.
+    recorded_at: Instant,
+    findings: Findings,
+    /// The positions of the derived events that this erasure has redacted.
+    redacted: HashSet<u64>,
+    /// For derived events: the position up to which a scan has already looked for their own effects.
+    scanned_through: HashMap<u64, Position>,
+}
+
+/// An event that a scan has found.
+struct Found {
+    event: RedactedEvent,
+    relation: Relation,
+}
+
+impl Job<'_> {
+    fn id(&self) -> Uuid {
+        self.recorded.request.id
+    }
+
+    /// Runs a read of the store on a blocking thread.
+    async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Store) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let store = self.erasures.log.store().clone();
+        blocking(move || read(&store)).await
+    }
+
+    /// Reads a batch from the queue, and returns it with the place at which the queue continues.
+    async fn batch_at(&self, from: u64) -> Result<(Vec<RedactedEvent>, u64), Failure> {
+        let id = self.id();
+        self.read(move |store| journal::redacted_events(store, id, from, BATCH_EVENTS))
+            .await
+    }
+
+    /// Notes what the request and earlier runs of this job have redacted, so that it is not repeated.
+    async fn load_earlier_redactions(&mut self) -> Result<(), Failure> {
+        let mut from = self.recorded.request.first_redaction;
+        loop {
+            let (events, next) = self.batch_at(from).await?;
+            if events.is_empty() {
+                return Ok(());
+            }
+            from = next;
+            for event in &events {
+                self.note_redacted(event);
+            }
+        }
+    }
+
+    fn note_redacted(&mut self, event: &RedactedEvent) {
+        if self.findings.is_requested(event) {
+            self.findings.note_requested(event);
+        } else if self.redacted.insert(event.position) {
+            self.findings.note_derived(event);
+        }
+    }
+
+    /// Redacts the events of the stream that the request names, in the order of their revisions.
+    async fn redact_stream(&mut self) -> Result<(), Failure> {
+        let request = &self.recorded.request;
+        let (Some(name), Some(last)) = (&request.stream, request.last_revision) else {
+            return Ok(());
+        };
+        let stream = StreamName::new(name.as_str())?;
+
+        while self.findings.next_revision() <= last {
+            let from = self.findings.next_revision();
+            let until = (from + EVENTS_MAX as u64).min(last + 1);
+            let permit = self.task.admit().await;
+            let stream = stream.clone();
+            let read = move |store: &Store| {
+                permit.run(|| {
+                    let positions =
+                        store.stream_positions(&stream, from..until, Direction::Forward)?;
+                    describe_at(store, &positions)
+                })
+            };
+            let events = self.read(read).await?;
+            let events = events
+                .into_iter()
+                .map(|(event, _)| (event, CopyKind::Events));
+            self.redact(events.collect()).await?;
+
+            // A hold that was placed after the request covers the rest of the stream too.
+            if self.findings.next_revision() < until {
+                return Ok(());
+            }
+            self.record_if_due(|| format!("redacted {until} of {} events", last + 1))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Processes the queue until it is empty.
+    async fn follow_queue(&mut self) -> Result<(), Failure> {
+        let mut from = self.recorded.request.first_redaction;
+        let mut rounds = 0;
+        while rounds < ROUNDS_MAX {
+            let (mut batch, next) = self.batch_at(from).await?;
+            if batch.is_empty() {
+                return Ok(());
+            }
+            from = next;
+            if batch.len() < BATCH_EVENTS {
+                rounds += 1;
+            }
+            batch.sort_by_key(|event| event.position);
+            batch.dedup();
+
+            let stale_results = self.correct_projections(&batch).await?;
+            batch.extend(stale_results);
+            self.scan_for_copies(batch).await?;
+        }
+        self.findings.note_endless_chain();
+        Ok(())
+    }
+
+    /// Has the projections correct their states, and redacts their stale results. Returns those.
+    async fn correct_projections(
+        &mut self,
+        batch: &[RedactedEvent],
+    ) -> Result<Vec<RedactedEvent>, Failure> {
+        let projections = &self.erasures.projections;
+        let rebuild = self.recorded.progress.rebuild;
+        let mut correction = std::pin::pin!(annals_projections::erasure::erase(
+            projections,
+            batch,
+            rebuild
+        ));
+        let erased = match tokio::time::timeout(PROGRESS_INTERVAL, &mut correction).await {
+            Ok(erased) => erased?,
+            Err(_elapsed) => {
+                self.record("waiting for projections to correct their states")
+                    .await?;
+                correction.await?
+            }
+        };
+        self.findings.note_projections(erased.copies);
+
+        let mut stale = Vec::new();
+        for positions in erased.redact.chunks(EVENTS_MAX) {
+            let positions = positions.to_vec();
+            let events = self
+                .read(move |store| describe_at(store, &positions))
+                .await?;
+            stale.extend(events.iter().map(|(event, _)| event.clone()));
+            self.redact(events).await?;
+        }
+        Ok(stale)
+    }
+
+    /// Scans the log for the events that were derived from these, and redacts them.
+    async fn scan_for_copies(&mut self, events: Vec<RedactedEvent>) -> Result<(), Failure> {
+        let end = self.erasures.log.store().tail();
+        let mut followed: Vec<u64> = events.iter().map(|event| event.position).collect();
+        let (mut causes, write_starts) = self.read(move |store| causes_of(store, &events)).await?;
+
+        // Start at the earliest position that has not been searched for one of these events.
+        let mut scanned = end;
+        for (position, before_write) in followed.iter().zip(write_starts) {
+            let known = self.scanned_through.get(position).copied();
+            scanned = scanned.min(known.unwrap_or(before_write));
+        }
+
+        while scanned < end {
+            let permit = self.task.admit().await;
+            let size = permit.size(SCAN_STEP);
+            let limit = PageLimit {
+                records: size.entries,
+                bytes: size.bytes,
+            };
+            let step = move |store: &Store| {
+                let page = permit.run(|| scan_page(store, &mut causes, scanned, limit))?;
+                Ok((page, causes))
+            };
+            let ((found, through), extended_causes) = self.read(step).await?;
+            assert!(through > scanned, "a page before the tail is not empty");
+            scanned = through;
+            causes = extended_causes;
+
+            let mut copies = Vec::new();
+            for Found { event, relation } in found {
+                match relation {
+                    Relation::Copy(kind) => {
+                        followed.push(event.position);
+                        copies.push((event, kind));
+                    }
+                    Relation::Suspect => self.findings.note_suspect(event.position),
+                }
+            }
+            for chunk in copies.chunks(EVENTS_MAX) {
+                self.redact(chunk.to_vec()).await?;
+            }
+            self.record_if_due(|| format!("searched the log up to position {scanned} of {end}"))
+                .await?;
+        }
+
+        // The derived events return through the queue. Their next scan need not repeat this range.
+        for position in followed {
+            if self.redacted.contains(&position) {
+                self.scanned_through.insert(position, scanned);
+            }
+        }
+        Ok(())
+    }
+
+    /// Redacts up to [`EVENTS_MAX`] events. Those that a hold or a rule protects are noted for the report.
+    async fn redact(&mut self, events: Vec<(RedactedEvent, CopyKind)>) -> Result<(), Failure> {
+        let store = self.erasures.log.store();
+        let holds = self.read(|store| Ok(store.holds()?)).await?;
+        let projections = store.projections();
+
+        let mut allowed = Vec::new();
+        for (event, kind) in events {
+            let is_requested = self.findings.is_requested(&event);
+            if kind != CopyKind::Events && (is_requested || self.redacted.contains(&event.position))
+            {
+                continue;
+            }
+            let position = Position::new(event.position);
+            let stream = StreamName::new(event.stream.as_str())?;
+            let revision = Revision::saturating(event.revision);
+            match erasure::obstacle(position, &stream, revision, &holds, &projections) {
+                Some(rejection) => self.findings.note_blocked(kind, event.position, &rejection),
+                None => allowed.push(event),
+            }
+        }
+        if allowed.is_empty() {
+            return Ok(());
+        }
+
+        // If a hold was placed since the check, this fails, and the job starts again and sees it.
+        let change = Change::Redact {
+            erasure: self.id(),
+            positions: allowed
+                .iter()
+                .map(|event| Position::new(event.position))
+                .collect(),
+        };
+        let deadline = Instant::now() + COMMAND_TIMEOUT;
+        let log = &self.erasures.log;
+        log.propose(AUTHOR, change.into(), Route::LeaderOnly, deadline)
+            .await?;
+        for event in &allowed {
+            self.note_redacted(event);
+        }
+        Ok(())
+    }
+
+    async fn record_if_due(&mut self, activity: impl FnOnce() -> String) -> Result<(), Failure> {
+        if self.recorded_at.elapsed() < PROGRESS_INTERVAL {
+            return Ok(());
+        }
+        self.record(&activity()).await
+    }
+
+    /// Records that the job is still running, and what it is doing.
+    async fn record(&mut self, activity: &str) -> Result<(), Failure> {
+        let progress = Progress {
+            copies: self.findings.while_running(activity),
+            ..self.recorded.progress.clone()
+        };
+        self.write(progress).await
+    }
+
+    /// Requests the scrub, and records the final state of each copy.
+    async fn finish(&mut self) -> Result<(), Failure> {
+        let scrub = scrub::request(&self.erasures.log).await?;
+        let progress = Progress {
+            is_finished: true,
+            copies: self.findings.at_end(),
+            scrub: Some(scrub.get()),
+            last_erased: self.findings.last_position(),
+            ..self.recorded.progress.clone()
+        };
+        self.write(progress).await
+    }
+
+    async fn write(&mut self, mut progress: Progress) -> Result<(), Failure> {
+        let log = &self.erasures.log;
+        scrub::add_members(&mut progress, &log.status());
+
+        let after = self.recorded.revision;
+        let written = journal::write_progress(log, AUTHOR, self.id(), after, &progress).await?;
+        // Another leader has continued, or an administrator has requested a retry.
+        self.recorded.revision = written.ok_or(Failure::NotReady)?;
+        self.recorded.progress = progress;
+        self.recorded_at = Instant::now();
+        Ok(())
+    }
+}
+
+/// Describes the events at existing positions, each with its kind if a projection wrote it.
+fn describe_at(
+    store: &Store,
+    positions: &[Position],
+) -> Result<Vec<(RedactedEvent, CopyKind)>, Failure> {
+    let mut events = Vec::with_capacity(positions.len());
+    for &position in positions {
+        let record = store.stored_record(position)?.ok_or(Failure::NotReady)?;
+        let event = derived::describe(&record);
+        let kind = derived::kind_of(&event);
+        events.push((event, kind));
+    }
+    Ok(events)
+}
+
+/// Returns the events as causes, and for each of them the position after which its copies can be.
+fn causes_of(store: &Store, events: &[RedactedEvent]) -> Result<(Causes, Vec<Position>), Failure> {
+    let mut causes = Causes::default();
+    let mut starts = Vec::with_capacity(events.len());
+    let mut redacted_at: HashMap<&str, Option<Position>> = HashMap::new();
+    for event in events {
+        let stream = event.stream.as_str();
+        let mut start = Position::new(event.position - 1);
+
+        // A view can precede the event in its write. Only the first event of a stream can move that
+        // start, and finding it reads the whole write.
+        if !redacted_at.contains_key(stream) {
+            let head = store.head(&StreamName::new(stream)?)?;
+            redacted_at.insert(stream, head.redacted_at);
+            start = store.cut_at(start)?.map_or(start, |cut| cut.before);
+        }
+        causes.add(event, start, redacted_at[stream]);
+        starts.push(start);
+    }
+    Ok((causes, starts))
+}
+
+/// Examines one page of the log after a position, and adds the copies in it to the causes. Returns what
+/// it has found, and the position of the page's last event.
+fn scan_page(
+    store: &Store,
+    causes: &mut Causes,
+    after: Position,
+    limit: PageLimit,
+) -> Result<(Vec<Found>, Position), Failure> {
+    let mut found = Vec::new();
+    let mut through = after;
+    store.scan_all(after.next(), limit, |record| {
+        through = record.position();
+        if let Some(relation) = causes.relation_of(record) {
+            let event = derived::describe(record);
+            if let Relation::Copy(_) = relation {
+                causes.add(&event, through, None);
+            }
+            found.push(Found { event, relation });
+        }
+        ControlFlow::<()>::Continue(())
+    })?;
+    Ok((found, through))
+}

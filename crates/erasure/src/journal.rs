@@ -1,0 +1,155 @@
+//! Reads and writes the events that record erasures.
+//!
+//! Reads go by revision and not through a cursor, because no ACL or retention policy applies to the
+//! server's own bookkeeping. All reads block.
+
+use std::time::{Duration, Instant};
+
+use annals_core::erasure::{self, Progress, RedactedEvent, Started};
+use annals_core::{
+    Append, Appended, Command, Content, Event, EventId, EventType, Expected, Position, Properties,
+    Revision, StreamName, Timestamp,
+};
+use annals_log::{Author, Failure, Log};
+use annals_raft::Route;
+use annals_reading::link_target;
+use annals_store::{Record, Store};
+use bytes::Bytes;
+use uuid::Uuid;
+
+/// The longest time to wait for one command.
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// An erasure, as its stream records it.
+#[derive(Clone, Debug)]
+pub(crate) struct Recorded {
+    pub(crate) request: Started,
+    /// The author of the request; `None` without authentication.
+    pub(crate) requested_by: Option<String>,
+    pub(crate) requested_at: Timestamp,
+    /// The position of the request.
+    pub(crate) position: Position,
+    /// The latest progress. Before the job's first report, this is derived from the request.
+    pub(crate) progress: Progress,
+    /// The last revision of the erasure's stream.
+    pub(crate) revision: Revision,
+}
+
+/// Reads an erasure. Returns `None` if there is none with the id.
+pub(crate) fn erasure(store: &Store, id: Uuid) -> Result<Option<Recorded>, Failure> {
+    let stream = erasure::stream_of(id);
+    let Some(revision) = store.head(&stream)?.last else {
+        return Ok(None);
+    };
+    let first = store.record_at(&stream, Revision::FIRST)?;
+    let Some(first) = first.filter(|record| record.event_type() == Started::TYPE) else {
+        return Ok(None);
+    };
+    let request: Started = parse(&first)?;
+
+    let progress = match store.record_at(&stream, revision)? {
+        Some(latest) if revision > Revision::FIRST => parse(&latest)?,
+        Some(_) | None => Progress {
+            rebuild: request.rebuild,
+            ..Progress::default()
+        },
+    };
+    Ok(Some(Recorded {
+        request,
+        requested_by: first.created_by().map(str::to_owned),
+        requested_at: first.created(),
+        position: first.position(),
+        progress,
+        revision,
+    }))
+}
+
+/// Returns the id of the erasure at a revision of `$erasures`. `None` for an event that an administrator
+/// wrote before the stream was reserved.
+pub(crate) fn listed_at(store: &Store, revision: u64) -> Result<Option<Uuid>, Failure> {
+    let link = store.record_at(&erasure::erasures_stream(), Revision::saturating(revision))?;
+    let Some((_, stream)) = link.and_then(|link| link_target(link.data_slice())) else {
+        return Ok(None);
+    };
+    let id = stream
+        .as_str()
+        .strip_prefix(annals_core::system_streams::names::ERASURE);
+    Ok(id.and_then(|id| Uuid::try_parse(id).ok()))
+}
+
+/// Returns the number of events that a stream ever had.
+pub(crate) fn length(store: &Store, stream: &StreamName) -> Result<u64, Failure> {
+    Ok(Revision::after(store.head(stream)?.last).get())
+}
+
+/// Reads the events that an erasure has redacted, from a revision of `$redactions` on, until it has
+/// `wanted` of them or reaches the end. Returns them with the revision at which to continue.
+pub(crate) fn redacted_events(
+    store: &Store,
+    erasure: Uuid,
+    from: u64,
+    wanted: usize,
+) -> Result<(Vec<RedactedEvent>, u64), Failure> {
+    let stream = erasure::redactions_stream();
+    let end = length(store, &stream)?;
+    let mut events = Vec::new();
+    let mut next = from;
+    while next < end && events.len() < wanted {
+        let record = store.record_at(&stream, Revision::saturating(next))?;
+        if let Some(redacted) = record.as_ref().and_then(Record::redaction)
+            && redacted.erasure == erasure
+        {
+            events.extend(redacted.events);
+        }
+        next += 1;
+    }
+    Ok((events, next))
+}
+
+/// Appends the progress of an erasure, unless its stream has changed since `after`. Returns the new
+/// revision, or `None` if it has changed.
+pub(crate) async fn write_progress(
+    log: &Log,
+    author: Author<'_>,
+    erasure: Uuid,
+    after: Revision,
+    progress: &Progress,
+) -> Result<Option<Revision>, Failure> {
+    let stream = erasure::stream_of(erasure);
+    let event = json_event(Progress::TYPE, progress.to_json());
+    let appended = append(log, author, stream, Expected::Exactly(after), event).await?;
+    Ok(appended.map(|_| after.next()))
+}
+
+/// Appends one event. Returns `None` if the stream is not as expected.
+pub(crate) async fn append(
+    log: &Log,
+    author: Author<'_>,
+    stream: StreamName,
+    expected: Expected,
+    event: Event,
+) -> Result<Option<Appended>, Failure> {
+    let command = Command::Append(Append::single(stream, expected, vec![event]));
+    let deadline = Instant::now() + COMMAND_TIMEOUT;
+    let outcome = log
+        .propose(author, command, Route::Forward, deadline)
+        .await?;
+    Ok(outcome.into_append()?.ok())
+}
+
+/// Creates an event with a random id.
+pub(crate) fn json_event(event_type: &'static str, data: Bytes) -> Event {
+    Event::new(
+        EventId::new(Uuid::new_v4()).expect("a random id is not nil"),
+        EventType::new(event_type).expect("our own types are valid"),
+        Content::Json,
+        Properties::Opaque,
+        Bytes::new(),
+        data,
+    )
+}
+
+fn parse<T: serde::de::DeserializeOwned>(record: &Record) -> Result<T, Failure> {
+    serde_json::from_slice(record.data_slice())
+        .map_err(|error| Failure::broken("reading the record of an erasure", &error))
+}

@@ -1,0 +1,72 @@
+//! Erasure jobs: following redacted events into every copy, and reporting what is left.
+//!
+//! The rules are in [`annals_core::erasure`]. This crate has the work that continues after a request:
+//!
+//! | module | runs on | task |
+//! |---|---|---|
+//! | `leader`, `job` | the leader | redacts derived events, and has projections correct their states |
+//! | `derived` | the leader | recognizes the events that were derived from erased ones |
+//! | `scrub` | every node | removes the replaced bytes from the node's files, and reports that |
+//! | `report`, `preview` | any node | answers what is left, and what an erasure would do |
+//!
+//! # Invariants
+//! - All progress is in the log (`journal`). A job can start again at any point, on any node.
+//! - A copy is reported as done only after the step that removes it was applied. Whatever cannot be
+//!   reached is pending or manual.
+//! - Nothing that this crate writes or logs contains the content of an event.
+#![forbid(unsafe_code)]
+
+mod derived;
+mod job;
+mod journal;
+mod leader;
+mod preview;
+mod report;
+mod scrub;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use annals_log::Log;
+use annals_projections::Projections;
+
+pub use self::preview::Preview;
+pub use self::report::{Report, ReportPage};
+
+/// The erasures of a cluster, as one node runs and reports them.
+pub struct Erasures {
+    log: Arc<Log>,
+    projections: Arc<Projections>,
+    /// What this node has read of `$scrubs`.
+    scrubs: parking_lot::Mutex<scrub::Scrubs>,
+    /// The jobs that are running or waiting on this node.
+    unfinished_jobs: AtomicUsize,
+}
+
+impl Erasures {
+    /// Creates the handle. The caller must run [`Erasures::run`].
+    pub fn new(log: Arc<Log>, projections: Arc<Projections>) -> Erasures {
+        Erasures {
+            log,
+            projections,
+            scrubs: parking_lot::Mutex::default(),
+            unfinished_jobs: AtomicUsize::new(0),
+        }
+    }
+
+    /// Runs the jobs whenever this node leads, and scrubs its files on request. Returns when the process
+    /// stops.
+    pub async fn run(self: Arc<Self>) {
+        tokio::join!(leader::run(&self), scrub::run(&self));
+    }
+
+    /// Returns the number of jobs that are running or waiting on this node. It is 0 on a follower.
+    pub fn unfinished_jobs(&self) -> usize {
+        self.unfinished_jobs.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of members that have not reported the latest scrub, as far as this node knows.
+    pub fn unscrubbed_members(&self) -> usize {
+        self.scrubs.lock().unscrubbed_members(&self.log.status())
+    }
+}

@@ -1,0 +1,300 @@
+//! The report of an erasure, and the request to run its job again.
+//!
+//! The job records the rows about the log and the projections. The rows about nodes and backups are
+//! computed for each report, because both can change after the job has finished.
+
+use std::time::Instant;
+
+use annals_core::backup::Completed;
+use annals_core::erasure::{self, CopyKind, CopyState, CopyStatus, Progress, Rejection, Started};
+use annals_core::system_streams::names;
+use annals_core::{
+    Append, Command, Content, Event, EventId, EventType, Expected, Position, Properties, Revision,
+    Role, StreamName, Target, Timestamp,
+};
+use annals_log::{Author, Caller, Component, Failure, blocking};
+use annals_raft::{Route, Status};
+use annals_store::Store;
+use bytes::Bytes;
+use uuid::Uuid;
+
+use crate::Erasures;
+use crate::journal::{self, Recorded};
+use crate::scrub::{self, Scrubs};
+
+/// The maximum number of backups that a report lists by name.
+const BACKUPS_LISTED_MAX: usize = 100;
+
+/// The state of an erasure.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// The request.
+    pub request: Started,
+    /// The author of the request; `None` without authentication.
+    pub requested_by: Option<String>,
+    /// The time of the request.
+    pub requested_at: Timestamp,
+    /// The position of the request.
+    pub position: Position,
+    /// True if the request or a retry allows rebuilding projections.
+    pub rebuild: bool,
+    /// The state of each copy, except for the targets of connectors.
+    pub copies: Vec<CopyStatus>,
+    /// False while the job may still redact further events.
+    pub is_job_finished: bool,
+    /// The revision of `$redactions` before which all redactions of this erasure are, so far.
+    pub redactions_until: u64,
+}
+
+/// A page of reports, the latest request first.
+#[derive(Clone, Debug)]
+pub struct ReportPage {
+    /// The reports.
+    pub reports: Vec<Report>,
+    /// The value of `before` for the next page, if there is one.
+    pub next: Option<u64>,
+}
+
+impl Erasures {
+    /// Returns the report of an erasure, from this node's state.
+    ///
+    /// # Errors
+    /// [`Failure::ErasureNotFound`], or the failure of a read.
+    pub async fn report(&self, id: Uuid) -> Result<Report, Failure> {
+        let scrubs = scrub::current(self).await?;
+        let status = self.log.status();
+        let store = self.log.store().clone();
+        blocking(move || report_of(&store, existing(&store, id)?, &scrubs, &status)).await
+    }
+
+    /// Returns up to `limit` reports, starting before a place that an earlier page has returned.
+    ///
+    /// # Errors
+    /// The failure of a read.
+    pub async fn reports(&self, before: Option<u64>, limit: usize) -> Result<ReportPage, Failure> {
+        let scrubs = scrub::current(self).await?;
+        let status = self.log.status();
+        let store = self.log.store().clone();
+        blocking(move || {
+            let list = erasure::erasures_stream();
+            let length = journal::length(&store, &list)?;
+            let mut revision = before.map_or(length, |before| before.min(length));
+            let mut reports = Vec::new();
+            while revision > 0 && reports.len() < limit {
+                revision -= 1;
+                let Some(id) = journal::listed_at(&store, revision)? else {
+                    continue;
+                };
+                let Some(recorded) = journal::erasure(&store, id)? else {
+                    continue;
+                };
+                // A retry adds another link. That of the request directly follows the request.
+                let link = store.position_at(&list, Revision::saturating(revision))?;
+                if link == Some(recorded.position.next()) {
+                    reports.push(report_of(&store, recorded, &scrubs, &status)?);
+                }
+            }
+            let next = (revision > 0).then_some(revision);
+            Ok(ReportPage { reports, next })
+        })
+        .await
+    }
+
+    /// Makes the job of an erasure run again from its start. Returns the position of that request.
+    ///
+    /// # Errors
+    /// [`Failure::ErasureNotFound`], or the failure of the command.
+    pub async fn retry(
+        &self,
+        caller: &Caller,
+        id: Uuid,
+        rebuild: bool,
+    ) -> Result<Position, Failure> {
+        let store = self.log.store().clone();
+        let recorded = blocking(move || existing(&store, id)).await?;
+        let progress = Progress {
+            rebuild: rebuild || recorded.progress.rebuild,
+            members: recorded.progress.members,
+            cluster: recorded.progress.cluster,
+            ..Progress::default()
+        };
+
+        // The progress stops a job that is running. The link makes the leader start a new one.
+        let stream = erasure::stream_of(id);
+        let link = Event::new(
+            EventId::new(Uuid::new_v4()).expect("a random id is not nil"),
+            EventType::new(EventType::LINK).expect("our own types are valid"),
+            Content::Binary,
+            Properties::Opaque,
+            Bytes::new(),
+            format!("{}@{stream}", Revision::FIRST).into(),
+        );
+        let target = |stream| Target {
+            stream,
+            expected: Expected::Any,
+            role: Role::Write,
+        };
+        let append = Append {
+            targets: vec![target(stream), target(erasure::erasures_stream())],
+            events: vec![
+                (0, journal::json_event(Progress::TYPE, progress.to_json())),
+                (1, link),
+            ],
+        };
+
+        let author = Author::ComponentFor(Component::Erasure, caller);
+        let deadline = Instant::now() + journal::COMMAND_TIMEOUT;
+        let command = Command::Append(append);
+        let outcome = self
+            .log
+            .propose(author, command, Route::Forward, deadline)
+            .await?;
+        let appended = outcome.into_append()?.map_err(Failure::from_rejection)?;
+        Ok(appended.position)
+    }
+}
+
+fn existing(store: &Store, id: Uuid) -> Result<Recorded, Failure> {
+    let not_found = || Rejection::NoErasure { id: id.to_string() }.into();
+    journal::erasure(store, id)?.ok_or_else(not_found)
+}
+
+fn report_of(
+    store: &Store,
+    recorded: Recorded,
+    scrubs: &Scrubs,
+    status: &Status,
+) -> Result<Report, Failure> {
+    let progress = &recorded.progress;
+    let mut copies = progress.copies.clone();
+    if copies.is_empty() {
+        copies = pending_rows(&recorded.request, "waiting to start");
+    }
+    copies.extend(scrubs.rows(progress, status));
+    copies.extend(backup_rows(store, &recorded)?);
+
+    // Redactions after the end of the job belong to other erasures, which connectors need not finish first.
+    let redactions = erasure::redactions_stream();
+    let redactions_until = match progress.scrub.filter(|_| progress.is_finished) {
+        Some(end) => store.stream_len_at(&redactions, Position::new(end))?,
+        None => journal::length(store, &redactions)?,
+    };
+    Ok(Report {
+        rebuild: progress.rebuild,
+        is_job_finished: progress.is_finished,
+        request: recorded.request,
+        requested_by: recorded.requested_by,
+        requested_at: recorded.requested_at,
+        position: recorded.position,
+        copies,
+        redactions_until,
+    })
+}
+
+/// Returns the rows of a job that has not finished. The first one is about the requested events.
+pub(crate) fn pending_rows(request: &Started, activity: &str) -> Vec<CopyStatus> {
+    let detail = format!("The job is not finished: {activity}.");
+    let kinds = [
+        CopyKind::Events,
+        CopyKind::Snapshots,
+        CopyKind::ProjectionStates,
+        CopyKind::ResultStreams,
+        CopyKind::EmittedEvents,
+        CopyKind::DerivedEvents,
+        CopyKind::ParkedEvents,
+    ];
+    let mut rows =
+        Vec::from(kinds.map(|kind| CopyStatus::new(kind, "", CopyState::Pending, &detail)));
+
+    // The request itself redacts the events that it names one by one.
+    if request.stream.is_none() {
+        rows[0] = CopyStatus::new(CopyKind::Events, "", CopyState::Done, "They were redacted.");
+    }
+    rows
+}
+
+/// Returns a row for each recorded backup that may have erased content, the latest first.
+fn backup_rows(store: &Store, recorded: &Recorded) -> Result<Vec<CopyStatus>, Failure> {
+    let first_erased = first_erased(store, &recorded.request)?;
+    let stream = StreamName::new(names::BACKUPS)?;
+
+    // A backup is reported after its last event, so the earlier reports need not be read.
+    let first_report = store.stream_len_at(&stream, Position::new(first_erased))?;
+    let mut rows = Vec::new();
+    let mut unlisted = 0;
+    let mut unreadable = 0;
+    for revision in (first_report..journal::length(store, &stream)?).rev() {
+        let record = store.record_at(&stream, Revision::saturating(revision))?;
+        let parsed = record.and_then(|record| serde_json::from_slice(record.data_slice()).ok());
+        let Some(report) = parsed else {
+            unreadable += 1;
+            continue;
+        };
+        if !may_have_content(&report, first_erased, &recorded.progress) {
+            continue;
+        }
+        if rows.len() == BACKUPS_LISTED_MAX {
+            unlisted += 1;
+            continue;
+        }
+        let detail = format!(
+            "This {} backup up to position {} may contain the content. Delete it when you can, and until \
+             then restore it only with --erasures-from.",
+            report.kind, report.through
+        );
+        rows.push(CopyStatus::new(
+            CopyKind::Backup,
+            name_of(&report),
+            CopyState::Manual,
+            detail,
+        ));
+    }
+
+    let summary = |state, detail: String| CopyStatus::new(CopyKind::Backup, "", state, detail);
+    if unlisted > 0 {
+        let detail = format!("{unlisted} earlier backups may contain the content too.");
+        rows.push(summary(CopyState::Manual, detail));
+    }
+    if unreadable > 0 {
+        let detail = format!("The reports of {unreadable} backups were deleted or cannot be read.");
+        rows.push(summary(CopyState::Manual, detail));
+    }
+    if rows.is_empty() {
+        let detail = "No recorded backup contains the content. The cluster has no record of exports, \
+                      volume snapshots, interrupted backups and the backup from which it was restored.";
+        rows.push(summary(CopyState::Done, detail.to_owned()));
+    }
+    Ok(rows)
+}
+
+fn name_of(backup: &Completed) -> String {
+    match &backup.location {
+        Some(location) => format!("{}/{}", location.trim_end_matches('/'), backup.backup),
+        None => backup.backup.clone(),
+    }
+}
+
+/// Returns the position of the earliest event that a request names.
+fn first_erased(store: &Store, request: &Started) -> Result<u64, Failure> {
+    let Some(stream) = &request.stream else {
+        return Ok(request.positions.first().copied().unwrap_or_default());
+    };
+    let first = store.position_at(&StreamName::new(stream.as_str())?, Revision::FIRST)?;
+    Ok(first.unwrap_or_default().get())
+}
+
+/// True unless the backup certainly has neither an erased event nor a state that was folded from one.
+fn may_have_content(report: &Completed, first_erased: u64, progress: &Progress) -> bool {
+    if report.through < first_erased {
+        return false;
+    }
+    let Some(job_end) = progress.scrub.filter(|_| progress.is_finished) else {
+        return true;
+    };
+    let started_at = report.started_at.unwrap_or(report.through);
+    if started_at >= job_end {
+        return false;
+    }
+    let has_only_later_events = report.after.is_some() && report.after >= progress.last_erased;
+    !has_only_later_events || report.has_states != Some(false)
+}

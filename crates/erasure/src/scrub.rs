@@ -1,0 +1,244 @@
+//! Scrubs: removing erased content from the files of every node.
+//!
+//! A redaction replaces an event for readers, but its bytes stay in a RocksDB file and in the Raft log.
+//! A job ends by appending a request to `$scrubs`. Each node then rewrites its own files
+//! ([`Log::scrub`]) and appends a report. One scrub satisfies all requests before it.
+//!
+//! A node that is down sees the request when it returns. So does a node that joins later, or that is
+//! restored from a backup: it has no report under its own ids.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use annals_core::erasure::{self, CopyKind, CopyState, CopyStatus, Progress};
+use annals_core::{Expected, Position, Revision};
+use annals_log::{Author, Component, Failure, Log, blocking};
+use annals_raft::{Phase, Status};
+use annals_store::Store;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::{Erasures, journal};
+
+const REQUESTED: &str = "$scrubRequested";
+const SCRUBBED: &str = "$scrubbed";
+
+const AUTHOR: Author<'static> = Author::Component(Component::Erasure);
+
+/// The delay before a failed scrub or report is repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The data of a node's report.
+#[derive(Debug, Serialize, Deserialize)]
+struct Scrubbed {
+    /// Node ids start again in a restored cluster, so the report names its cluster too.
+    cluster: Uuid,
+    node: u64,
+    /// The position of the latest request that the scrub covers.
+    through: u64,
+}
+
+/// The state of `$scrubs`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Scrubs {
+    /// The number of events that were read.
+    length: u64,
+    /// The position of the latest request.
+    requested: Position,
+    /// The latest request that each node has reported, by the ids of its cluster and itself.
+    reported: HashMap<(Uuid, u64), Position>,
+}
+
+impl Scrubs {
+    /// Reads the events that were added since the last call. Blocking.
+    fn catch_up(&mut self, store: &Store) -> Result<(), Failure> {
+        let stream = erasure::scrubs_stream();
+        for revision in self.length..journal::length(store, &stream)? {
+            if let Some(record) = store.record_at(&stream, Revision::saturating(revision))? {
+                if record.event_type() == REQUESTED {
+                    self.requested = record.position();
+                } else if let Ok(report) = serde_json::from_slice::<Scrubbed>(record.data_slice()) {
+                    let known = self
+                        .reported
+                        .entry((report.cluster, report.node))
+                        .or_default();
+                    *known = Position::new(report.through).max(*known);
+                }
+            }
+            self.length = revision + 1;
+        }
+        Ok(())
+    }
+
+    fn reported_by(&self, status: &Status, node: u64) -> Position {
+        let key = (status.cluster.unwrap_or_default(), node);
+        self.reported.get(&key).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn unscrubbed_members(&self, status: &Status) -> usize {
+        let members = status.members.iter();
+        members
+            .filter(|member| self.reported_by(status, member.id) < self.requested)
+            .count()
+    }
+
+    /// Returns the rows of an erasure's report about the files of each node.
+    pub(crate) fn rows(&self, progress: &Progress, status: &Status) -> Vec<CopyStatus> {
+        let requested = progress.scrub.filter(|_| progress.is_finished);
+        let has_scrubbed =
+            |node| requested.is_some_and(|at| self.reported_by(status, node).get() >= at);
+        let row = |node: u64, state, detail: String| {
+            let name = match status.members.iter().find(|member| member.id == node) {
+                Some(member) => format!("node {node} ({})", member.address),
+                None => format!("node {node}"),
+            };
+            CopyStatus::new(CopyKind::NodeFiles, name, state, detail)
+        };
+        const DONE: &str = "Its RocksDB files were rewritten, and its Raft log was purged.";
+
+        let mut rows = Vec::new();
+        for member in &status.members {
+            rows.push(if has_scrubbed(member.id) {
+                row(member.id, CopyState::Done, DONE.to_owned())
+            } else if requested.is_none() {
+                row(
+                    member.id,
+                    CopyState::Pending,
+                    "Waiting for the job.".to_owned(),
+                )
+            } else {
+                let detail =
+                    "Waiting for it to rewrite its files. If it is down, start it or remove it.";
+                row(member.id, CopyState::Pending, detail.to_owned())
+            });
+        }
+
+        if progress.cluster != cluster_of(status) {
+            return rows;
+        }
+        for &node in &progress.members {
+            if status.members.iter().any(|member| member.id == node) {
+                continue;
+            }
+            rows.push(if has_scrubbed(node) {
+                row(node, CopyState::Done, DONE.to_owned())
+            } else {
+                let detail = "It was removed from the cluster before it had rewritten its files. \
+                              Delete its data directory.";
+                row(node, CopyState::Manual, detail.to_owned())
+            });
+        }
+        rows
+    }
+}
+
+/// Adds the current members to those that an erasure has to reach.
+pub(crate) fn add_members(progress: &mut Progress, status: &Status) {
+    let cluster = cluster_of(status);
+    if progress.cluster != cluster {
+        progress.cluster = cluster;
+        progress.members.clear();
+    }
+    progress
+        .members
+        .extend(status.members.iter().map(|member| member.id));
+    progress.members.sort_unstable();
+    progress.members.dedup();
+}
+
+fn cluster_of(status: &Status) -> String {
+    status.cluster.unwrap_or_default().to_string()
+}
+
+/// Returns the current state of `$scrubs` on this node.
+pub(crate) async fn current(erasures: &Erasures) -> Result<Scrubs, Failure> {
+    // A copy is updated, so that nobody waits for the lock while the disk is read.
+    let mut scrubs = erasures.scrubs.lock().clone();
+    let store = erasures.log.store().clone();
+    let scrubs = blocking(move || scrubs.catch_up(&store).map(|()| scrubs)).await?;
+
+    let mut shared = erasures.scrubs.lock();
+    if shared.length < scrubs.length {
+        shared.clone_from(&scrubs);
+    }
+    Ok(scrubs)
+}
+
+/// Requests a scrub of everything that was replaced so far. Returns the position of the request.
+pub(crate) async fn request(log: &Log) -> Result<Position, Failure> {
+    append(log, REQUESTED, Bytes::from_static(b"{}")).await
+}
+
+async fn append(log: &Log, event_type: &'static str, data: Bytes) -> Result<Position, Failure> {
+    let event = journal::json_event(event_type, data);
+    let stream = erasure::scrubs_stream();
+    let appended = journal::append(log, AUTHOR, stream, Expected::Any, event).await?;
+    let appended =
+        appended.ok_or_else(|| Failure::invalid("stream", "the stream of scrubs is tombstoned"))?;
+    Ok(appended.position)
+}
+
+/// Scrubs this node's files whenever that is requested. Returns when the process stops.
+pub(crate) async fn run(erasures: &Arc<Erasures>) {
+    let log = &erasures.log;
+    let work = async {
+        let mut watch = log.store().watch_stream(&erasure::scrubs_stream());
+        let mut scrubbed = Position::START;
+        loop {
+            // A node that is still applying its log would scrub for requests that it has already reported.
+            let mut status = log.watch_status();
+            if status
+                .wait_for(|status| status.phase == Phase::Ready)
+                .await
+                .is_err()
+            {
+                return;
+            }
+
+            watch.look();
+            match scrub_if_requested(erasures, &mut scrubbed).await {
+                Ok(()) => watch.changed().await,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot finish removing erased content; retrying");
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    };
+    log.stopping().run_until_cancelled(work).await;
+}
+
+/// Scrubs and reports, unless this node has reported the latest request. `scrubbed` is the latest request
+/// for which this process has scrubbed, so that a failed report does not repeat the work.
+async fn scrub_if_requested(erasures: &Erasures, scrubbed: &mut Position) -> Result<(), Failure> {
+    let log = &erasures.log;
+    let scrubs = current(erasures).await?;
+    let status = log.status();
+    let reported = scrubs.reported_by(&status, status.node);
+    let through = scrubs.requested;
+    if reported >= through {
+        return Ok(());
+    }
+
+    if *scrubbed < through {
+        let started = Instant::now();
+        tracing::info!(%through, "removing erased content from this node's files");
+        log.scrub(reported.max(*scrubbed), through).await?;
+        tracing::info!(%through, seconds = started.elapsed().as_secs(), "removed erased content");
+        *scrubbed = through;
+    }
+
+    let report = Scrubbed {
+        cluster: status.cluster.unwrap_or_default(),
+        node: status.node,
+        through: through.get(),
+    };
+    let data = serde_json::to_vec(&report).expect("numbers and an id are always JSON");
+    let position = append(log, SCRUBBED, data.into()).await?;
+
+    // On a follower, the next call must see this report.
+    let deadline = Instant::now() + journal::COMMAND_TIMEOUT;
+    Ok(log.wait_for(position, deadline).await?)
+}
