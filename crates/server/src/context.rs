@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use annals_access::Access;
 use annals_core::StreamName;
+use annals_erasure::Erasures;
 use annals_groups::Groups;
 use annals_log::Log;
 use annals_projections::Projections;
@@ -52,6 +53,8 @@ pub struct Context {
     pub(crate) groups: Arc<Groups>,
     /// The projections that this node runs.
     pub(crate) projections: Arc<Projections>,
+    /// The jobs and reports of erasures.
+    pub(crate) erasures: Arc<Erasures>,
     /// The memory budget for large responses with a state: one permit for each byte.
     pub(crate) state_responses: Arc<Semaphore>,
     /// The quotas of callers.

@@ -13,6 +13,7 @@ mod backups;
 mod compat;
 mod declare;
 mod disk;
+mod erasure;
 mod groups;
 mod observer;
 mod operation;
@@ -44,6 +45,7 @@ use self::compat::Compat;
 pub use self::declare::Declaration;
 use self::declare::{Declarator, EVENTS};
 use self::disk::DiskMetrics;
+use self::erasure::ErasureMetrics;
 use self::groups::GroupMetrics;
 use self::operation::Operation;
 use self::otlp::Otlp;
@@ -96,6 +98,7 @@ struct Inner {
     raft: RaftMetrics,
     disk: DiskMetrics,
     scavenge: Scavenges,
+    erasure: ErasureMetrics,
     background: Background,
     operation: Operation,
     users_file: UsersFileGauges,
@@ -253,6 +256,7 @@ impl Metrics {
         let raft = RaftMetrics::declare(&mut d);
         let disk = DiskMetrics::declare(&mut d);
         let scavenge = Scavenges::declare(&mut d);
+        let erasure = ErasureMetrics::declare(&mut d);
         let background = Background::declare(&mut d, budget);
         let operation = Operation::declare(&mut d);
         let users_file = UsersFileGauges::declare(&mut d);
@@ -316,6 +320,7 @@ impl Metrics {
             raft,
             disk,
             scavenge,
+            erasure,
             background,
             operation,
             users_file,

@@ -20,6 +20,7 @@ use annals_access::local_token::LocalToken;
 use annals_access::users_file::{UsersFile, UsersFileError};
 use annals_access::{Access, Directory};
 use annals_background::Budget;
+use annals_erasure::Erasures;
 use annals_groups::Groups;
 use annals_log::{Log, ProposalTracer};
 use annals_projections::Projections;
@@ -126,6 +127,7 @@ pub struct Server {
     auditing: JoinHandle<()>,
     reloading: Option<JoinHandle<()>>,
     scavenging: JoinHandle<((), ())>,
+    erasing: JoinHandle<()>,
     maintaining: JoinHandle<()>,
     telemetry: Telemetry,
     stop_listening: CancellationToken,
@@ -249,6 +251,11 @@ impl Server {
             &stopping,
         );
         let access = Arc::new(Access::new(log.clone(), directory, local_token));
+        let projections = Arc::new(Projections::new(
+            log.clone(),
+            access.clone(),
+            projection_settings(&config),
+        ));
         let context = Arc::new(Context {
             node,
             log: log.clone(),
@@ -263,11 +270,8 @@ impl Server {
             stopped: CancellationToken::new(),
             access: access.clone(),
             groups: Arc::new(Groups::new(log.clone())),
-            projections: Arc::new(Projections::new(
-                log.clone(),
-                access.clone(),
-                projection_settings(&config),
-            )),
+            erasures: Arc::new(Erasures::new(log.clone(), projections.clone())),
+            projections,
             state_responses: Arc::new(Semaphore::new(RESPONSES_BYTES_MAX)),
             callers: Quotas::new(&config),
             overload: Overload::new(Duration::from_millis(config.append_latency_target_ms)),
@@ -323,6 +327,7 @@ impl Server {
                 scavenge::drive(context.clone()),
                 scavenge::compact_reclaimed(context.clone()),
             )),
+            erasing: tokio::spawn(context.erasures.clone().run()),
             maintaining: tokio::spawn(maintenance::keep(context.clone())),
             telemetry,
             context,
@@ -366,6 +371,7 @@ impl Server {
         let _ = tokio::time::timeout_at(deadline, self.projecting).await;
         let _ = tokio::time::timeout_at(deadline, self.auditing).await;
         let _ = tokio::time::timeout_at(deadline, self.scavenging).await;
+        let _ = tokio::time::timeout_at(deadline, self.erasing).await;
         let _ = tokio::time::timeout_at(deadline, self.maintaining).await;
         self.context.logs.note_stopping();
         // Keep the listener running, because the leadership transfer needs peers.

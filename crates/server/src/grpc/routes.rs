@@ -6,7 +6,7 @@ use axum::Router;
 use tonic::service::{Routes, RoutesBuilder};
 
 use super::{
-    backup, cluster, events, gossip, logs, maintenance, monitoring, operations,
+    backup, cluster, erasures, events, gossip, logs, maintenance, monitoring, operations,
     persistent_subscriptions, projections, server_features, streams, streams_v2, users,
 };
 use crate::context::Context;
@@ -29,6 +29,7 @@ pub(crate) fn all(context: &Arc<Context>, streams: streams::Server) -> Router {
         .add_service(monitoring::service(context.clone()))
         .add_service(cluster::service(context.clone()))
         .add_service(events::service(context.clone()))
+        .add_service(erasures::service(context.clone()))
         .add_service(logs::service(context.clone()))
         .add_service(backup::service(context.clone()))
         .add_service(maintenance::service(context.clone()));

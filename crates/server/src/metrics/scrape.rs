@@ -80,6 +80,7 @@ impl Metrics {
             &node.store().statistics(),
         );
         inner.scavenge.refresh(node.store());
+        inner.erasure.refresh(&context.erasures);
         inner.background.refresh();
         inner.operation.refresh(&context.logs);
         if let Some(file) = context.access.users_file() {
