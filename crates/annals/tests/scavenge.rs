@@ -258,3 +258,20 @@ fn a_stop_does_not_wait_for_the_pace_at_which_space_is_given_back() {
         2_000
     );
 }
+
+#[test]
+fn scheduled_scavenges_start_without_a_request() {
+    let node = Running::dev(1, &["--set", "scavenge_schedule=every 1s"]);
+    let append = ["stream", "append", "drop-1", "--server", &node.url()];
+    run_with_input(&append, "{\"type\":\"T\",\"data\":{}}\n").exits(0);
+    node.run(&["stream", "delete", "drop-1", "--yes"]).exits(0);
+
+    eventually("the deleted event is reclaimed", || {
+        let log = node.run(&["all", "read", "-o", "json"]).exits(0);
+        (!log.out.contains(r#""type":"T""#)).then_some(())
+    });
+    let first = eventually("a scavenge", || scavenge(node.port));
+    eventually("another scavenge", || {
+        scavenge(node.port).filter(|status| status["scavenge"] != first["scavenge"])
+    });
+}

@@ -461,6 +461,11 @@ options! {
     /// log and for rewriting files on each node. With 0, only the background budget limits it.
     scavenge_bytes_per_second: u64 = 0,
 
+    /// When the leader starts a scavenge, in UTC: `daily 03:00`, a weekday such as `sunday 03:00`, or an
+    /// interval such as `every 6h` (s, m, h or d). Set it on all nodes. Without it, no scavenge starts
+    /// automatically. A start that the cluster has missed by more than an hour is skipped.
+    scavenge_schedule: Option<String> = None,
+
     /// Add 16 random bytes to each event that this node accepts. An erased event leaves its checksum
     /// behind, and without a salt that can confirm a guess at short content, such as a date of birth.
     /// Set it on all nodes. It takes effect from cluster version 3 on.

@@ -126,7 +126,7 @@ pub struct Server {
     projecting: JoinHandle<()>,
     auditing: JoinHandle<()>,
     reloading: Option<JoinHandle<()>>,
-    scavenging: JoinHandle<((), ())>,
+    scavenging: JoinHandle<((), (), ())>,
     erasing: JoinHandle<()>,
     maintaining: JoinHandle<()>,
     telemetry: Telemetry,
@@ -323,7 +323,8 @@ impl Server {
             projecting: tokio::spawn(context.projections.clone().run()),
             auditing: tokio::spawn(async move { log.write_audit_trail().await }),
             reloading: tls.map(|tls| tokio::spawn(tls.reload(context.stopping.clone()))),
-            scavenging: tokio::spawn(futures::future::join(
+            scavenging: tokio::spawn(futures::future::join3(
+                scavenge::schedule::run(context.clone()),
                 scavenge::drive(context.clone()),
                 scavenge::compact_reclaimed(context.clone()),
             )),

@@ -10,6 +10,8 @@
 //! `scavenge_bytes_per_second` if that is set. Nodes take turns to rewrite their files, as far as
 //! their clocks agree: an append needs only a majority, so it rarely waits for the slow node.
 
+pub(crate) mod schedule;
+
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use annals_background::{Ceiling, Kind, Permit, Progress, StepSize, Task};

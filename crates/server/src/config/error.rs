@@ -118,6 +118,11 @@ pub enum ConfigError {
     /// The OTLP settings are invalid.
     #[error(transparent)]
     Otlp(#[from] OtlpError),
+    /// The schedule of scavenges cannot be parsed.
+    #[error(
+        "`scavenge_schedule` is `{0}`, but must be like `daily 03:00`, `sunday 03:00` or `every 6h`"
+    )]
+    ScavengeSchedule(String),
     /// A number is out of range.
     #[error("`{option}` is {value}, {rule}")]
     Number {

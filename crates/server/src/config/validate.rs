@@ -52,6 +52,13 @@ impl Config {
                 listed: self.bootstrap.join(", "),
             });
         }
+        if let Some(schedule) = &self.scavenge_schedule
+            && schedule
+                .parse::<crate::scavenge::schedule::Schedule>()
+                .is_err()
+        {
+            return Err(ConfigError::ScavengeSchedule(schedule.clone()));
+        }
         self.validate_membership()?;
         self.validate_peers(self.bootstrap.iter().map(String::as_str))?;
         self.validate_numbers()
