@@ -3,7 +3,7 @@ const use = (state, event) => {
 };
 
 fromCategory("customer")
-  .partitionBy((event) => event.data.email)
+  .partitionBy((event) => event.data.emailKey)
   .when({
     $init: () => ({ customers: [] }),
     CustomerRegistered: use,
