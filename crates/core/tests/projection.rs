@@ -5,6 +5,9 @@
 //! and steps, of which many begin where the projection does not stand, are decided by both; every
 //! outcome, every event and every view must agree.
 
+#[path = "projection/erasure.rs"]
+mod erasure;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
@@ -34,6 +37,7 @@ struct Log {
     /// By projection, generation and partition.
     views: BTreeMap<(u32, u32, String), (u64, View)>,
     cluster_version: Option<ClusterVersion>,
+    last_redaction: Option<Position>,
 }
 
 impl Log {
@@ -122,6 +126,7 @@ impl Heads for Log {
     fn registers(&self) -> Registers {
         Registers {
             raised_version: self.cluster_version,
+            last_redaction: self.last_redaction,
             ..Registers::default()
         }
     }
