@@ -39,6 +39,7 @@ use annals_core::projection::{Answer, Change, Id, Mode, Projection, Reason};
 use annals_core::{Command, Housekeeping, Outcome, Position};
 use annals_log::{Author, Component, Failure, LEADERLESS_MAX, blocking};
 use annals_raft::{Route, WaitLimits};
+use annals_store::Store;
 use futures::future::try_join_all;
 
 pub(crate) use self::cache::LogCache;
@@ -404,7 +405,7 @@ async fn propose(
 /// Runs a function that reads the store on a thread that may block.
 async fn with_store<T: Send + 'static>(
     projections: &Projections,
-    read: impl FnOnce(&annals_store::Store) -> Result<T, Failure> + Send + 'static,
+    read: impl FnOnce(&Store) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
     let store = projections.log.store().clone();
     blocking(move || read(&store)).await

@@ -4,6 +4,7 @@
 //! They are found whether or not their stream still shows them. Emitted events belong to the application,
 //! and which of them have data from a state cannot be traced, so they are only reported.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus};
@@ -358,7 +359,7 @@ impl StaleSearch {
                 corrected_at = correction_of(store, entry, source, &partition, redacted_at)?;
             }
 
-            let mut result_streams = std::collections::BTreeSet::new();
+            let mut result_streams = BTreeSet::new();
             for source in history.scripts().map(|script| script.filter.source()) {
                 if source.produces_results {
                     let named = step::result_stream(&history.entry, source, &partition);

@@ -5,10 +5,12 @@
 //! A rebuild that is already running is never restarted, even if it has folded erased content. It may
 //! finish, and another one follows. Otherwise frequent erasures would keep any rebuild from finishing.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use annals_core::projection::{Change, Id, Mode, Projection, RunStatus};
 use annals_log::Failure;
+use annals_projector::messages::Partitions;
 
 use super::exposure::Exposure;
 use super::history::Script;
@@ -161,7 +163,7 @@ async fn finish(
     let store = projections.log.store();
     let clean_after = store.tail();
     let script = Script::of(&live_definition(projections, entry).await?)?;
-    let writes_results = |current: &std::sync::Arc<Projection>| {
+    let writes_results = |current: &Arc<Projection>| {
         current.definition == entry.definition && current.is_running() && current.live.results_due
     };
     while script.filter.source().produces_results
@@ -179,9 +181,13 @@ async fn finish(
     } else {
         "reset"
     };
-    let detail = format!(
+    let mut detail = format!(
         "it was {action}, because {why}. The new states also lack all events that retention has removed"
     );
+    let source = script.filter.source();
+    if source.produces_results && source.partitions() == Partitions::Custom {
+        detail.push_str(". The keys of its partitions stay in the names of their result streams");
+    }
     Ok(Correction::Done {
         detail,
         clean_after,

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use annals_core::projection::{
     Answer, FailedPartition, Id, Partition, Projection, Reason, Step, View,
 };
-use annals_core::{Command, Position, StreamName};
+use annals_core::{Command, Position, Revision, StreamName};
 use annals_log::{Author, Failure};
 use annals_projector::messages::{Define, Event, Fold, OnError, Only};
 use annals_store::Store;
@@ -481,7 +481,7 @@ impl<'p> Refolder<'p> {
     }
 }
 
-fn definition_of(entry: &Projection, generation: u32) -> annals_core::Revision {
+fn definition_of(entry: &Projection, generation: u32) -> Revision {
     if generation == entry.live.number {
         entry.definition
     } else {

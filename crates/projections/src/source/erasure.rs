@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use annals_core::{EventType, Position, Principal, StreamName};
 use annals_log::Failure;
-use annals_projector::messages::Source;
+use annals_projector::messages::{Event, Source};
 use annals_projector::selection::Selection;
 use annals_reading::{Page, ReadOptions, ReadScope};
 use annals_store::{IndexName, PageLimit, Record, Store};
@@ -69,7 +69,7 @@ impl SourceFilter {
         store: &Store,
         owner: Option<Arc<Principal>>,
         records: &[Record],
-    ) -> Result<(Vec<annals_projector::messages::Event>, Option<Position>), Failure> {
+    ) -> Result<(Vec<Event>, Option<Position>), Failure> {
         let source_scope = self.check(store, owner.as_ref())?;
         let has_owner = owner.is_some();
         let options = ReadOptions {

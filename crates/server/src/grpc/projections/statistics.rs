@@ -164,8 +164,8 @@ fn with_warnings(reason: String, projection: &Projection) -> String {
     }
     if let Some(first) = projection.live.first_missing {
         warnings.push(format!(
-            "its states are incomplete: events of its source were truncated, deleted, expired or scavenged before it \
-             folded them, or were rejected, the first at position {first}"
+            "its states are incomplete: events of its source were truncated, deleted, expired, scavenged or erased \
+             before it folded them, or were rejected, the first at position {first}"
         ));
     }
     if projection
