@@ -167,14 +167,6 @@ pub fn judge(records: &[Record]) -> Judgement {
     let mut judgement = Judgement::default();
     for record in records {
         match record {
-            Record::Erasure(erasure) => {
-                judgement.erasures += 1;
-                if !done.contains_key(erasure.id.as_str()) {
-                    let id = &erasure.id;
-                    let violation = format!("P14: erasure {id} was never reported done");
-                    judgement.violations.push(violation);
-                }
-            }
             Record::Read(read) => judge_read(read, &contents, &mut judgement),
             Record::Files {
                 node,
@@ -191,7 +183,18 @@ pub fn judge(records: &[Record]) -> Judgement {
                     judgement.violations.push(violation);
                 }
             }
-            Record::Written { .. } | Record::Done { .. } => {}
+            Record::Written { .. } | Record::Erasure(_) | Record::Done { .. } => {}
+        }
+    }
+
+    // These violations come last, because one broken node causes them for every later erasure.
+    for record in records {
+        if let Record::Erasure(Erasure { id, .. }) = record {
+            judgement.erasures += 1;
+            if !done.contains_key(id.as_str()) {
+                let violation = format!("P14: erasure {id} was never reported done");
+                judgement.violations.push(violation);
+            }
         }
     }
     judgement

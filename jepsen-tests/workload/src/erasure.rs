@@ -272,11 +272,18 @@ impl Eraser {
                 self.write_person().await?;
             }
             let Some(planned) = self.waiting.pop_front() else {
-                return Ok(self);
+                break;
             };
             self.erase(planned).await?;
             self.note_done().await?;
         }
+
+        // Later erasures overwrite a recycled log segment. The last one must be of recent events, or
+        // the search of the files could miss that segments are recycled.
+        self.write_person().await?;
+        let planned = self.waiting.pop_front().expect("it was just planned");
+        self.erase(planned).await?;
+        Ok(self)
     }
 
     /// Writes the next stream, waits until the projection has copied it, and plans its erasure.

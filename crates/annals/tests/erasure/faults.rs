@@ -72,7 +72,7 @@ async fn a_member_that_is_removed_before_it_has_erased_is_reported_manual() {
     let mut manual = erasures::in_state(&report, State::Manual);
     manual.retain(|copy| copy.kind == erasures::NODE_FILES);
     assert_eq!(manual.len(), 1, "{report:#?}");
-    assert!(manual[0].name.contains(&removed_id.to_string()));
+    assert_eq!(manual[0].name, format!("node {removed_id}"));
     cluster.search(removed, &marker).exits(EXIT_FOUND);
     for port in cluster.running() {
         assert_eq!(state_of_node(&report, port), State::Done);
