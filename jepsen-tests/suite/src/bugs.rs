@@ -84,6 +84,9 @@ const BUGS: &[Bug] = &[
     bug("S44", "projections", 1, &[P18], ""),
     bug("S45", "projections", 1, &[P17, P18], ""),
     bug("S46", "projections", 1, &[P18], ""),
+    bug("S47", "erasure", 1, &[], "returns the erased content"),
+    bug("S48", "erasure", 1, &[], "have erased content"),
+    bug("S49", "erasure", 1, &[], "returns the erased content"),
 ];
 
 const fn bug(
