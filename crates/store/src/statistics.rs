@@ -93,7 +93,7 @@ impl State {
             running_flushes: of_all(properties::NUM_RUNNING_FLUSHES),
             write_stopped: of_all(properties::IS_WRITE_STOPPED) != 0,
             delayed_write_rate: of_all(properties::ACTUAL_DELAYED_WRITE_RATE),
-            background_errors: of_all(properties::BACKGROUND_ERRORS),
+            background_errors: database.background_errors().unwrap_or(0),
             corruptions: crate::error::corruptions(),
             ring_bytes: self.recent.read().bytes() as u64,
             heads_cached: (self.streams.len() + self.indexes.len()) as u64,
