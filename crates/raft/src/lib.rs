@@ -14,7 +14,7 @@
 //! | `membership` | node identity, bootstrap, joining and membership changes |
 //! | `leadership` | failure detection, leader priority, leader-only tasks, the maintenance lease |
 //! | `stop` | whether this node may stop now, also without a quorum |
-//! | `offline` | [`verify`], [`recover`] and [`restore`], for a stopped node |
+//! | `offline` | [`verify`], [`search`], [`recover`] and [`restore`], for a stopped node |
 //! | `codec` | the encoding of Raft's structures, on disk and between nodes |
 //!
 //! The deterministic simulation is in `crates/raft/simulation`.
@@ -64,7 +64,7 @@ pub use network::service::NodeServices;
 pub use network::transport::{ByteStream, ClearText, Connect, NodeNames, Secured};
 pub use node::Node;
 pub use observer::Observer;
-pub use offline::{recover, restore, verify};
+pub use offline::{recover, restore, search, verify};
 pub use request::deadline::WaitLimits;
 pub use request::pipeline::{Pipeline, Ticket};
 pub use request::proposer::WAITING_MAX as APPENDS_WAITING_MAX;

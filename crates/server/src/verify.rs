@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+pub use annals_raft::search;
 pub use annals_raft::verify::{Audience, Owner, Problems, Verification, VerifyError, verify};
 pub use annals_store::Record;
 

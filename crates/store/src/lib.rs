@@ -8,7 +8,7 @@
 //! `open`); writing (`effects`, `idempotency_window`, `saved_ids`, `apply`, [`catch_up`]) and
 //! removing data ([`reclaim`], `scrub`, `table`); reading (`recent`, [`read`], `stream_snapshot`, `moments`,
 //! [`index`], `streams`, `scanning`, `list_watch`, [`select`]); and checking a directory offline
-//! ([`verify`]).
+//! ([`verify`], [`search`]).
 //!
 //! # Invariants
 //! - Positions are dense from 1, revisions of a stream and numbers of an index
@@ -53,6 +53,7 @@ mod runs;
 mod saved_ids;
 mod scanning;
 mod scrub;
+pub mod search;
 pub mod select;
 mod state;
 pub mod statistics;

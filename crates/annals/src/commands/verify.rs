@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
+use annals_server::verify::search::{self, Findings, Marker};
 use annals_server::verify::{self, Audience, Record, Verification, VerifyError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -37,9 +38,15 @@ data is marked as JSON), data and metadata (base64, as a client reads them), and
 it has an author. A scavenged event is written with its remaining fields and
 \"reclaimed\": true. With --dump -, the report goes to standard error.
 
+With --search, every file of the directory is also searched for a string, to check an erasure.
+Files are decompressed, and the search includes overwritten values, index keys and unused
+space. It does not find a string that your application has encoded, for example as Base64. The
+exit code is 4 if a file contains the string, and otherwise 1 if a file could not be decoded.
+
 Examples:
   annals verify --data /var/lib/annals
   annals verify --data /var/lib/annals -o json | jq .problems
+  annals verify --data /var/lib/annals --search ada@example.com
   annals verify --data /var/lib/annals --dump - | jq -r .stream | sort | uniq -c")]
 pub(crate) struct Arguments {
     /// Data directory of the node.
@@ -50,9 +57,18 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILE|-")]
     dump: Option<PathBuf>,
 
+    /// List the files that contain this string. It is case-sensitive.
+    #[arg(long, value_name = "TEXT", value_parser = parse_marker)]
+    search: Option<Box<Marker>>,
+
     /// Output format.
     #[arg(short, long, value_enum, default_value_t = Format::Table)]
     output: Format,
+}
+
+fn parse_marker(text: &str) -> Result<Box<Marker>, &'static str> {
+    let marker = Marker::new(text.as_bytes()).ok_or("it must not be empty")?;
+    Ok(Box::new(marker))
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -70,29 +86,39 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         task: "",
         progress: Progress::new(),
     };
-    let verification =
-        verify::verify(&arguments.data, &mut reader).map_err(|error| match error {
-            VerifyError::NotThere { .. } => Failure::new(Code::NotFound, error),
-            VerifyError::Audience(source) => Failure::from(source),
-            VerifyError::InUse { .. } | VerifyError::Lock { .. } => {
-                Failure::new(Code::Failed, error)
-            }
-        })?;
+    let verification = verify::verify(&arguments.data, &mut reader).map_err(failure_of)?;
     drop(reader.progress);
     if let Some(mut dump) = reader.dump {
         dump.flush()?;
     }
+    let searched = match &arguments.search {
+        Some(marker) => Some(search::search(&arguments.data, marker).map_err(failure_of)?),
+        None => None,
+    };
+    let searched = searched.map(Searched::from);
+
     let text = match arguments.output {
         Format::Json => {
-            serde_json::to_string(&Verified::from(&verification)).map_err(io::Error::from)?
+            let verified = Verified {
+                search: searched.clone(),
+                ..Verified::from(&verification)
+            };
+            serde_json::to_string(&verified).map_err(io::Error::from)?
         }
-        Format::Table => table(&verification),
+        Format::Table => {
+            let mut lines = vec![table(&verification)];
+            lines.extend(searched.iter().flat_map(Searched::lines));
+            lines.join("\n")
+        }
     };
     if to_stdout {
         writeln!(io::stderr(), "{}", annals_client::printable::lines(&text))?
     } else {
         output::lines(&text)?
     };
+    if let Some(searched) = &searched {
+        searched.check()?;
+    }
     match verification.problems.count {
         0 => Ok(()),
         1 => Err(Failure::new(
@@ -103,6 +129,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             Code::Conflict,
             anyhow::anyhow!("found {count} problems"),
         )),
+    }
+}
+
+fn failure_of(error: VerifyError) -> Failure {
+    match error {
+        VerifyError::NotThere { .. } => Failure::new(Code::NotFound, error),
+        VerifyError::Audience(source) => Failure::from(source),
+        VerifyError::InUse { .. } | VerifyError::Lock { .. } => Failure::new(Code::Failed, error),
     }
 }
 
@@ -206,6 +240,77 @@ pub(crate) struct Verified {
     problems: Vec<String>,
     /// Total number of problems.
     problem_count: u64,
+    /// Result of --search; null without it.
+    search: Option<Searched>,
+}
+
+/// Result of a search for a string in all files. Paths are relative to the data directory.
+#[derive(Clone, Serialize, JsonSchema)]
+struct Searched {
+    /// Number of files that were searched.
+    files: u64,
+    /// Files that contain the string.
+    matches: Vec<String>,
+    /// Files that could not be searched, and may contain the string.
+    undecoded: Vec<Undecoded>,
+}
+
+/// A file that could not be searched.
+#[derive(Clone, Serialize, JsonSchema)]
+struct Undecoded {
+    /// Path of the file.
+    path: String,
+    /// Why it could not be searched.
+    reason: String,
+}
+
+impl From<Findings> for Searched {
+    fn from(findings: Findings) -> Self {
+        let matches = findings.matches.iter();
+        let undecoded = findings.undecoded.iter().map(|file| Undecoded {
+            path: file.path.display().to_string(),
+            reason: file.error.to_string(),
+        });
+        Searched {
+            files: findings.files,
+            matches: matches.map(|path| path.display().to_string()).collect(),
+            undecoded: undecoded.collect(),
+        }
+    }
+}
+
+impl Searched {
+    fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for path in &self.matches {
+            lines.push(format!("FOUND IN: {path}"));
+        }
+        for file in &self.undecoded {
+            lines.push(format!("NOT SEARCHED: {}: {}", file.path, file.reason));
+        }
+        if lines.is_empty() {
+            lines.push(format!("the string is in none of {} files", self.files));
+        }
+        lines
+    }
+
+    /// Fails unless the string is certainly in no file.
+    fn check(&self) -> Result<(), Failure> {
+        let files = self.files;
+        if !self.matches.is_empty() {
+            let error = anyhow::anyhow!(
+                "found the string in {} of {files} files",
+                self.matches.len()
+            );
+            return Err(Failure::new(Code::Conflict, error));
+        }
+        if !self.undecoded.is_empty() {
+            let error =
+                anyhow::anyhow!("some files could not be searched, and may contain the string");
+            return Err(Failure::new(Code::Failed, error));
+        }
+        Ok(())
+    }
 }
 
 impl From<&Verification> for Verified {
@@ -228,6 +333,7 @@ impl From<&Verification> for Verified {
             notes: verification.notes.clone(),
             problems: verification.problems.told.clone(),
             problem_count: verification.problems.count,
+            search: None,
         }
     }
 }

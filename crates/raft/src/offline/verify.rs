@@ -168,7 +168,7 @@ pub fn verify(data: &Path, audience: &mut dyn Audience) -> Result<Verification, 
 }
 
 /// Locks the directory, so that no node starts during the verification.
-fn lock(data: &Path) -> Result<Option<File>, VerifyError> {
+pub(super) fn lock(data: &Path) -> Result<Option<File>, VerifyError> {
     let failed = |source| VerifyError::Lock {
         path: data.to_owned(),
         source,
