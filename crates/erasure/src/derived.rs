@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use annals_core::erasure::{CopyKind, RedactedEvent};
 use annals_core::{EventId, Position, Revision, projection, snapshot};
 use annals_reading::link_target;
+use annals_reading::metadata::custom_metadata;
 use annals_store::{Author, Record};
 use memchr::memmem::Finder;
 use serde::Deserialize;
@@ -164,7 +165,8 @@ impl Causes {
     fn relation_of_application_event(&self, record: &Record) -> Option<Relation> {
         let metadata = record.metadata_slice();
         if DERIVED_FROM_KEY.find(metadata).is_some() {
-            let sources = derived_from(metadata);
+            // An append to several streams stores its metadata as Protobuf.
+            let sources = derived_from(&custom_metadata(record));
             if sources.iter().any(|name| self.may_include(name, record)) {
                 return Some(Relation::Copy(CopyKind::DerivedEvents));
             }
