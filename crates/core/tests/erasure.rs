@@ -11,6 +11,7 @@ use annals_core::erasure::{
 };
 use annals_core::projection::{self, Id, Mode, Name, Registry, Step};
 use annals_core::scavenge::Facts;
+use annals_core::system_streams::names;
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Head, Housekeeping, Import,
     Imported, Outcome, Position, Principal, Proof, Properties, Reclaim, Registers, Revision, State,
@@ -434,12 +435,17 @@ fn one_event_that_cannot_be_redacted_rejects_the_whole_request() {
         (log.tail().get(), Protection::Tombstone),
     ];
 
-    // These commands write only events on which the server depends.
+    // The server depends on the events that these commands write, except for the list of projections.
     let other = log.append("c-1", "{}");
     log.applies(erase_events(1, &[other]));
     log.applies(Change::PlaceHold(hold("x-", false)));
     create_projection(&mut log);
-    protected.extend((other + 1..=log.tail().get()).map(|at| (at, Protection::InUse)));
+    for (placed, _) in &log.events {
+        let position = placed.position.get();
+        if position > other && placed.stream.as_str() != names::PROJECTION_LIST {
+            protected.push((position, Protection::InUse));
+        }
+    }
 
     for (position, why) in protected {
         let rejection = log.rejects(erase_events(2, &[ordinary, position]));
@@ -694,7 +700,7 @@ fn commands_are_decoded_as_they_were_encoded_and_count_as_housekeeping() {
         let plain = Command::from(change);
         for command in [plain.clone(), for_node(plain)] {
             let encoded = command.encode();
-            assert_eq!(encoded.len(), command.encoded_len());
+            assert!(encoded.len() <= command.encoded_len(), "an upper bound");
             assert!(Command::is_housekeeping(&encoded), "{command:?}");
             assert!(command.can_free_space(), "{command:?}");
             for len in 0..encoded.len() {
