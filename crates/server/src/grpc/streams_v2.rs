@@ -377,8 +377,9 @@ fn parse_check(check: ConsistencyCheck, at: usize) -> Result<(StreamName, Expect
     let field = format!("checks[{at}].stream");
     let stream = stream(check.stream.unwrap_or_default(), &field)?;
     // Checks are decided without indexes, so no stream of this name exists there: "no stream" would
-    // always be true, and everything else false.
-    if convert::is_virtual(&stream) {
+    // always be true, and everything else false. Nobody appends to `$redactions` either, but it is
+    // stored like any stream, and connectors fence their parked events with a check on it.
+    if convert::is_virtual(&stream) && stream != annals_core::erasure::redactions_stream() {
         let why = format!("'{stream}' is derived from other streams: its state cannot be checked");
         return Err(Failure::invalid(field, why));
     }
