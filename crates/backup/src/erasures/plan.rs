@@ -30,7 +30,7 @@ pub(crate) struct Plan {
     pub(super) ledger: Ledger,
     /// The position of the last restored record.
     pub(super) end: u64,
-    /// True if the ledger ends with the restored log, so that there is nothing to add to that log.
+    /// True if the ledger ends with the restored log, which therefore has all its erasures and holds.
     pub(super) is_continuation: bool,
     /// True if the old cluster ran a scavenge between the full backup and the end of the ledger.
     pub(super) was_scavenged_since: bool,
@@ -120,8 +120,8 @@ impl Plan {
             for (position, _) in erasure.redactions.events.range(..=self.end) {
                 self.by_position.entry(*position).or_default().push(index);
             }
-            // The job of the old cluster simply continues, and finds what it has not listed yet.
-            if self.is_continuation {
+            // A job that has finished in the restored log has seen all of it.
+            if self.is_continuation && erasure.finished_at.is_some() {
                 continue;
             }
             for stream in erasure
