@@ -145,7 +145,7 @@ impl Cluster {
 
     /// True if any event of the log has the secret, including those of system streams.
     fn log_has_secret(&self) -> bool {
-        let read = self.nodes.run(&["stream", "read", "$all", "-o", "json"]);
+        let read = self.nodes.run(&["all", "read", "-o", "json"]);
         read.exits(0).out.contains(SECRET)
     }
 
@@ -316,7 +316,7 @@ async fn a_partition_that_lacks_truncated_events_is_flagged_as_incomplete() {
 async fn other_projections_are_manual_until_a_rebuild_is_allowed() {
     let cluster = Cluster::start(1);
     let keyed = collecting("fromCategory('user').partitionBy(e => e.streamId)");
-    let keyed = format!("{keyed}.outputTo('totals', 'total-{{0}}')");
+    let keyed = format!("{keyed}.outputState().outputTo('totals', 'total-{{0}}')");
     let shared = "fromCategory('user').foreachStream().when({ $init: () => ({}), \
                   $initShared: () => ({ seen: [] }), A([s, all], e) { all.seen.push(e.data.v); return [s, all]; } })";
     let inline = r#"{"inline": {"key": "/data/k", "on": {"A": {"v": {"max": "/data/v"}, "n": {"add": 1}}}}}"#;
