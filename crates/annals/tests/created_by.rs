@@ -236,7 +236,7 @@ async fn a_stub_has_no_author() {
     nodes.append(ANN, "order-1");
     nodes.append(BOB, "order-1");
     let keep_last = ["stream", "meta", "set", "order-1", r#"{"$maxCount":1}"#];
-    nodes.run(ADMIN, &keep_last);
+    nodes.run(ADMIN, &[&keep_last[..], &["--yes"]].concat());
     nodes.run(ADMIN, &["scavenge", "start", "--wait"]);
 
     let dump = nodes.stop_and_verify().remove(0);
