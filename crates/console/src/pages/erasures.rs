@@ -141,7 +141,7 @@ pub(super) async fn holds(context: &RequestContext) -> Result<WebPage> {
         @for hold in shown {
             tr {
                 td.name { b { (hold.name) } }
-                td.name { (scope(hold)) }
+                td.prose { (scope(hold)) }
                 td { @if hold.immutable { span.badge { "immutable" } } @else { "preserving" } }
                 td.prose { (clip(&hold.reason, 512)) }
                 td { (action_button(context, "Lift", "lift-hold", &[("name", &hold.name)])) }
