@@ -223,10 +223,8 @@ async fn scrub_if_requested(erasures: &Erasures, scrubbed: &mut Position) -> Res
     }
 
     if *scrubbed < through {
-        let started = Instant::now();
         tracing::info!(%through, "removing erased content from this node's files");
         log.scrub(reported.max(*scrubbed), through).await?;
-        tracing::info!(%through, seconds = started.elapsed().as_secs(), "removed erased content");
         *scrubbed = through;
     }
 
