@@ -216,7 +216,7 @@ def test_a_rejection_that_arrives_after_the_redaction_is_not_parked():
 def test_only_the_parked_record_quotes_an_event_and_its_redaction_leaves_a_gap():
     sink, marker, worker = Sink("postgres", "[errors]\nattempts = 1"), uuid.uuid4().hex, Worker("--log=debug")
     sql(f"alter table {sink.name} alter s type uuid using null")
-    positions = [append(sink, n, s=value) for n, value in enumerate(["first", marker, "third"])]
+    positions = [append(sink, n, s=value) for n, value in enumerate(["first", f"{marker}@example.com", "third"])]
     sink.wait(parked=3)
     assert marker in sink("parked")[1]["reason"]
     assert "SQLSTATE 22P02" in worker.log.read_text()
