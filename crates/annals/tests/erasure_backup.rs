@@ -345,10 +345,11 @@ fn an_unfinished_job_in_the_newer_backup_is_rejected_if_copies_may_remain() {
         &unfinished,
         requested.parse().expect("a position"),
     );
-    let rejected = site.restore(
-        "rejected",
-        &["--backup", &old, "--erasures-from", &unfinished],
-    );
+    let flags = ["--backup", &old, "--erasures-from", &unfinished];
+    site.restore("outdated", &flags)
+        .assert_rejected(2, "records erasures");
+    let flags = [&flags[..], &["--ignore-later-erasures"]].concat();
+    let rejected = site.restore("rejected", &flags);
     rejected.assert_rejected(4, "had not finished");
 }
 
