@@ -99,20 +99,20 @@ fn recycled_files_are_removed_with_the_bytes_of_their_earlier_use() {
         });
     };
 
-    // Fill two segments with the marker. Both are purged once the third has started.
-    for _ in 0..33 {
+    // A segment has 15 of these entries. The first is purged, and waits to be recycled.
+    for _ in 0..17 {
         commit(server, MARKER.repeat(2 * MIB / MARKER.len()));
     }
     commit(server, "");
     commit(server, "");
     await_purge();
 
-    // The fourth segment reuses the first file, and overwrites only its start.
+    // The third segment reuses the first file, and overwrites only its start. The second one waits.
     for _ in 0..16 {
         commit(server, vec![0; 2 * MIB]);
     }
     await_purge();
-    assert_eq!(count_files(data), (3, 3));
+    assert_eq!(count_files(data), (2, 2));
 
     scrub(server);
     assert_eq!(count_files(data), (0, 1));

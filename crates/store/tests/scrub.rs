@@ -255,7 +255,12 @@ fn the_states_of_a_deleted_projection_are_removed_from_the_last_level() {
     let mut history = History::new(ClusterVersion::THIRD);
     write_states(&mut history, &[state("a", MARKER)]);
     scrub_all(&history.store);
+    history.change(Change::Disable {
+        name: name(),
+        abort: false,
+    });
     history.change(Change::Delete { name: name() });
+    assert_eq!(history.store.projections().iter().count(), 0);
     assert_on_disk(&history);
 
     scrub_all(&history.store);
