@@ -120,7 +120,7 @@ impl Projection {
             Projection::Carts if event.stream.starts_with("cart-") => {
                 (&*event.stream, model.resolve(event)?)
             }
-            Projection::Lists if event.draft.event_type == LINK => {
+            Projection::Lists if event.draft.event_type == LINK && model.is_visible(event) => {
                 (&*event.stream, model.resolve(event)?)
             }
             Projection::Everything => ("", event),
