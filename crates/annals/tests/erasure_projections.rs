@@ -101,7 +101,9 @@ impl Cluster {
         let secret = self.append("user-1", SECRET).await;
         self.append("user-2", "other").await;
         let last = self.append("user-1", "b").await;
-        self.wait(names, last).await;
+        if !names.is_empty() {
+            self.wait(names, last).await;
+        }
         secret
     }
 

@@ -197,15 +197,8 @@ async fn erase_in(
             detail,
             clean_after,
         } => {
-            erased.redact = outputs::stale(
-                projections,
-                history,
-                &exposure,
-                inputs,
-                clean_after,
-                rebuild,
-            )
-            .await?;
+            erased.redact =
+                outputs::stale(projections, history, &exposure, clean_after, rebuild).await?;
             (CopyState::Done, detail)
         }
         Correction::Manual(detail) => (CopyState::Manual, detail),

@@ -27,10 +27,30 @@ pub(super) struct Exposure {
 pub(super) struct Reach {
     /// The position of the first input.
     pub(super) first: Position,
-    /// The streams of the inputs, each with the position of its first one.
-    pub(super) streams: BTreeMap<StreamName, Position>,
+    /// The position of the last redaction of one.
+    pub(super) redacted_at: Position,
+    /// The same for each stream that has inputs.
+    pub(super) streams: BTreeMap<StreamName, Received>,
     /// The reason why the content may be in other partitions than those of `streams`, if it may.
     pub(super) obstacle: Option<&'static str>,
+}
+
+/// The inputs that were received from one stream.
+#[derive(Clone, Copy)]
+pub(super) struct Received {
+    /// The position of the first one.
+    pub(super) first: Position,
+    /// The position of the last redaction of one.
+    pub(super) redacted_at: Position,
+}
+
+impl Received {
+    fn and(self, other: Received) -> Received {
+        Received {
+            first: self.first.min(other.first),
+            redacted_at: self.redacted_at.max(other.redacted_at),
+        }
+    }
 }
 
 const NOT_BY_STREAM: &str = "its states do not each follow from one stream";
@@ -144,12 +164,8 @@ impl Span {
 impl Reach {
     /// Returns the inputs that these runs have received, or `None` if they have received none.
     fn of<'h>(runs: impl Iterator<Item = (&'h Run, Span)>, inputs: &Inputs) -> Option<Reach> {
-        // A generation that was created after the redaction has seen only stubs.
-        let runs: Vec<_> = runs
-            .filter(|(run, _)| run.created_at < inputs.redacted_at)
-            .collect();
-
-        let mut streams: BTreeMap<StreamName, Position> = BTreeMap::new();
+        let runs: Vec<_> = runs.collect();
+        let mut streams: BTreeMap<StreamName, Received> = BTreeMap::new();
         let mut obstacle = None;
         for (run, span) in &runs {
             let through = span.through.min(run.ended_at.unwrap_or(NO_END));
@@ -157,21 +173,31 @@ impl Reach {
                 // A lost link stands for the later ones too.
                 let is_lost = matches!(input.kind, InputKind::LostLink);
                 let is_after_start = input.position > run.after || span.is_recomputed || is_lost;
-                if !is_after_start || input.position > through || !selects(run, input, inputs) {
+                if !is_after_start || input.position > through {
                     continue;
                 }
+
+                // A generation that was created after the redaction has seen only the stub.
+                let redaction = redaction_if_selected(run, input, inputs);
+                let Some(redacted_at) = redaction.filter(|at| run.created_at < *at) else {
+                    continue;
+                };
                 if is_lost {
                     obstacle = Some(LOST_LINK);
                 }
-                let first = streams.entry(input.stream.clone()).or_insert(NO_END);
-                *first = input.position.min(*first);
+                let received = Received {
+                    first: input.position,
+                    redacted_at,
+                };
+                let known = streams.entry(input.stream.clone()).or_insert(received);
+                *known = known.and(received);
             }
         }
-        let first = streams.values().min().copied()?;
+        let Received { first, redacted_at } = streams.values().copied().reduce(Received::and)?;
 
         // A later script that selects none of the inputs can still spread what is in the states.
         for (run, _) in &runs {
-            if run.ended_at.is_some_and(|end| end < first) {
+            if run.ended_at.is_some_and(|end| end < first) || run.created_at > redacted_at {
                 continue;
             }
             match &run.script {
@@ -182,25 +208,30 @@ impl Reach {
         }
         Some(Reach {
             first,
+            redacted_at,
             streams,
             obstacle,
         })
     }
 }
 
-fn selects(run: &Run, input: &Input, inputs: &Inputs) -> bool {
-    let Some(script) = &run.script else {
-        return true;
+/// If a run selects an input, returns the position of the redaction that removed its content.
+fn redaction_if_selected(run: &Run, input: &Input, inputs: &Inputs) -> Option<Position> {
+    // An unknown script may select anything.
+    let filter = run.script.as_ref().map(|script| &script.filter);
+    let follows_to = |event_type: &str| {
+        filter.is_none_or(|filter| {
+            filter.source().handles_type(event_type) && filter.follows_links_in(&input.stream)
+        })
     };
-    let filter = &script.filter;
-    let handles = |event_type: &String| filter.source().handles_type(event_type);
     match &input.kind {
-        InputKind::Event(event_type) => filter.may_receive(&input.stream, event_type),
-        InputKind::Link(event_type) => {
-            handles(event_type) && filter.follows_links_in(&input.stream)
-        }
+        InputKind::Event(event) => filter
+            .is_none_or(|filter| filter.may_receive(&input.stream, &event.event_type))
+            .then_some(event.redacted_at),
+        InputKind::Link(target) => follows_to(&target.event_type).then_some(target.redacted_at),
         InputKind::LostLink => {
-            inputs.types.iter().any(handles) && filter.follows_links_in(&input.stream)
+            let possible = inputs.types.iter().filter(|(of, _)| follows_to(of));
+            possible.map(|(_, redacted_at)| *redacted_at).max()
         }
     }
 }
@@ -244,8 +275,8 @@ mod tests {
             id: uuid::Uuid::nil(),
             event_type: "Registered".to_owned(),
         };
-        let mut inputs = Inputs::new(&[event], Arc::default()).expect("a valid event");
-        inputs.redacted_at = Position::new(100);
+        let inputs = Inputs::new(&[event], Arc::default(), |_| Ok(Position::new(100)));
+        let inputs = inputs.expect("a valid event");
         Exposure::compute(history, &inputs, Some(entry), Position::new(200))
     }
 

@@ -3,7 +3,7 @@
 //! No index lists the links to an event, so they are searched in the log. A link can precede its target,
 //! so the search starts at the first event. It skips the blocks that are known to have no links.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -25,14 +25,12 @@ const BLOCK_EVENTS: u64 = 65_536;
 /// The inputs of one erasure.
 pub(super) struct Inputs {
     pub(super) list: Vec<Input>,
-    /// The types of the erased events.
-    pub(super) types: BTreeSet<String>,
-    /// The position of the last redaction. Whatever starts to read after it finds only stubs.
-    pub(super) redacted_at: Position,
+    /// The types of the erased events, each with the position of the last redaction of such an event.
+    pub(super) types: BTreeMap<String, Position>,
     /// False if the search for links ended at its deadline.
     pub(super) is_complete: bool,
-    /// The type of each erased event, by position.
-    events: HashMap<Position, String>,
+    /// The erased events, by position.
+    events: HashMap<Position, ErasedEvent>,
     cache: Arc<LogCache>,
 }
 
@@ -43,11 +41,21 @@ pub(super) struct Input {
     pub(super) kind: InputKind,
 }
 
+/// What is known about an erased event, apart from its place.
+#[derive(Clone)]
+pub(super) struct ErasedEvent {
+    pub(super) event_type: String,
+    /// The position of its redaction. Whatever starts to read after it finds only the stub.
+    ///
+    /// It differs between the events of one call. A job that starts again also passes the results that
+    /// it has redacted after a correction, and they must not make that correction look outdated.
+    pub(super) redacted_at: Position,
+}
+
 pub(super) enum InputKind {
-    /// An erased event of this type.
-    Event(String),
-    /// A link to an erased event of this type.
-    Link(String),
+    Event(ErasedEvent),
+    /// A link to this event.
+    Link(ErasedEvent),
     /// A link that a scavenge has removed, so that its target is unknown.
     LostLink,
 }
@@ -59,16 +67,14 @@ impl Inputs {
         events: &[RedactedEvent],
         histories: &[Arc<History>],
     ) -> Result<Arc<Inputs>, Failure> {
-        let mut inputs = Inputs::new(events, projections.erasure_cache.clone())?;
+        let cache = projections.erasure_cache.clone();
+        let events = events.to_vec();
         let inputs = with_store(projections, move |store| {
-            // An event that no redaction names was scavenged, at some position up to the tail.
-            let mut last = Position::START;
-            for position in inputs.events.keys() {
-                let redaction = inputs.cache.redacted_at(store, *position)?;
-                last = last.max(redaction.unwrap_or_else(|| store.tail()));
-            }
-            inputs.redacted_at = last;
-            Ok(inputs)
+            Inputs::new(&events, cache.clone(), |position| {
+                // An event that no redaction names was scavenged, at some position up to the tail.
+                let redaction = cache.redacted_at(store, position)?;
+                Ok(redaction.unwrap_or_else(|| store.tail()))
+            })
         })
         .await?;
         inputs.with_links(projections, histories, None).await
@@ -81,7 +87,7 @@ impl Inputs {
         histories: &[Arc<History>],
         deadline: Instant,
     ) -> Result<Arc<Inputs>, Failure> {
-        let inputs = Inputs::new(events, projections.erasure_cache.clone())?;
+        let inputs = Inputs::new(events, projections.erasure_cache.clone(), |_| Ok(NO_END))?;
         inputs
             .with_links(projections, histories, Some(deadline))
             .await
@@ -95,24 +101,32 @@ impl Inputs {
         Ok(self.cache.redacted_at(store, position)?.is_some())
     }
 
-    pub(super) fn new(events: &[RedactedEvent], cache: Arc<LogCache>) -> Result<Inputs, Failure> {
+    pub(super) fn new(
+        events: &[RedactedEvent],
+        cache: Arc<LogCache>,
+        redaction_of: impl Fn(Position) -> Result<Position, Failure>,
+    ) -> Result<Inputs, Failure> {
         let mut inputs = Inputs {
             list: Vec::with_capacity(events.len()),
-            types: BTreeSet::new(),
-            redacted_at: NO_END,
+            types: BTreeMap::new(),
             is_complete: true,
             events: HashMap::with_capacity(events.len()),
             cache,
         };
         for event in events {
             let position = Position::new(event.position);
+            let erased = ErasedEvent {
+                event_type: event.event_type.clone(),
+                redacted_at: redaction_of(position)?,
+            };
             inputs.list.push(Input {
                 stream: StreamName::new(event.stream.clone())?,
                 position,
-                kind: InputKind::Event(event.event_type.clone()),
+                kind: InputKind::Event(erased.clone()),
             });
-            inputs.types.insert(event.event_type.clone());
-            inputs.events.insert(position, event.event_type.clone());
+            let last_of_type = inputs.types.entry(event.event_type.clone()).or_default();
+            *last_of_type = erased.redacted_at.max(*last_of_type);
+            inputs.events.insert(position, erased);
         }
         Ok(inputs)
     }
@@ -130,7 +144,7 @@ impl Inputs {
         let mut scripts = Vec::new();
         for script in histories.iter().flat_map(|history| history.scripts()) {
             let source = script.filter.source();
-            let handles_any = self.types.iter().any(|of| source.handles_type(of));
+            let handles_any = self.types.keys().any(|of| source.handles_type(of));
             if script.filter.resolves_links() && handles_any {
                 scripts.push(Arc::clone(script));
             }
@@ -140,7 +154,8 @@ impl Inputs {
         }
 
         // A link that was written after the redaction never had a target.
-        let end = self.redacted_at.min(projections.log.store().tail());
+        let last_redaction = self.types.values().max().copied().unwrap_or_default();
+        let end = last_redaction.min(projections.log.store().tail());
         let cache = self.cache.clone();
         let needs_system_links = scripts.iter().any(|of| of.filter.follows_system_links());
         let mut search = LinkSearch {
@@ -230,8 +245,8 @@ impl LinkSearch {
             return Ok(None);
         }
         let target = target_of(store, link)?;
-        let event_type = target.and_then(|target| self.inputs.events.get(&target));
-        Ok(event_type.cloned().map(InputKind::Link))
+        let erased = target.and_then(|target| self.inputs.events.get(&target));
+        Ok(erased.cloned().map(InputKind::Link))
     }
 
     fn lost_link(&mut self, store: &Store, stub: &Record) -> Result<Option<InputKind>, Failure> {

@@ -15,7 +15,7 @@ use annals_projector::messages::{Partitions, Source};
 use annals_store::{Author, Record, Store};
 use serde::{Deserialize, Serialize};
 
-use super::exposure::{Exposure, Reach};
+use super::exposure::{Exposure, Reach, Received};
 use super::history::{History, Script};
 use super::inputs::Inputs;
 use super::scan::{Scanner, Visitor};
@@ -121,7 +121,6 @@ pub(super) async fn stale(
     projections: &Projections,
     history: &Arc<History>,
     exposure: &Exposure,
-    inputs: &Inputs,
     clean_after: Position,
     rebuild: bool,
 ) -> Result<Vec<Position>, Failure> {
@@ -133,14 +132,13 @@ pub(super) async fn stale(
     }
 
     let id = history.entry.id;
-    let redacted_at = inputs.redacted_at;
     let known = Arc::clone(history);
     let received = Arc::clone(&reach);
     let search = with_store(projections, move |store| {
         let mut search = StaleSearch::new(store, id, clean_after)?;
         search.add_dead_letters(store, &known, &received)?;
         if received.obstacle.is_none() {
-            search.add_partition_results(store, &known, &received, redacted_at)?;
+            search.add_partition_results(store, &known, &received)?;
         }
         Ok(search)
     })
@@ -230,7 +228,7 @@ fn may_have_emitted_state(
 ) -> Result<bool, Failure> {
     for run in &history.runs {
         let has_ended_before = run.ended_at.is_some_and(|end| end < reach.first);
-        let is_clean = run.created_at > inputs.redacted_at;
+        let is_clean = run.created_at > reach.redacted_at;
         if !run.is_live || !run.emits || has_ended_before || is_clean {
             continue;
         }
@@ -239,8 +237,8 @@ fn may_have_emitted_state(
             Some(script) if reach.obstacle.is_none() => script,
             Some(_) | None => return Ok(true),
         };
-        for (stream, first) in &reach.streams {
-            if has_later_event(store, script, stream, *first, inputs)? {
+        for (stream, received) in &reach.streams {
+            if has_later_event(store, script, stream, received.first, inputs)? {
                 return Ok(true);
             }
         }
@@ -348,9 +346,8 @@ impl StaleSearch {
         store: &Store,
         history: &History,
         reach: &Reach,
-        redacted_at: Position,
     ) -> Result<(), Failure> {
-        for (stream, first) in &reach.streams {
+        for (stream, &Received { first, redacted_at }) in &reach.streams {
             let partition = Partition::new(stream.to_string())
                 .expect("the name of a stream fits into that of a partition");
             let mut corrected_at = None;
@@ -367,7 +364,7 @@ impl StaleSearch {
                 }
             }
             for results in &result_streams {
-                visit_backwards(store, results, *first, |record| {
+                visit_backwards(store, results, first, |record| {
                     if corrected_at.is_some_and(|correction| record.position() >= correction) {
                         return Ok(());
                     }

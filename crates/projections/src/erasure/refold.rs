@@ -19,7 +19,7 @@ use annals_projector::messages::{Define, Event, Fold, OnError, Only};
 use annals_store::Store;
 use bytes::Bytes;
 
-use super::exposure::Reach;
+use super::exposure::{Reach, Received};
 use super::history::Script;
 use super::inputs::Inputs;
 use super::partition::{PartitionPage, PartitionReader};
@@ -88,7 +88,7 @@ pub(super) async fn refold(
     reach: &Reach,
     inputs: &Arc<Inputs>,
 ) -> Result<Refolded, Failure> {
-    let streams: Vec<StreamName> = reach.streams.keys().cloned().collect();
+    let streams: Vec<_> = reach.streams.clone().into_iter().collect();
     let mut progress = Progress::default();
     while progress.streams < streams.len() {
         // The checkpoint of an inline projection is valid only while it is detached.
@@ -213,7 +213,11 @@ impl<'p> Refolder<'p> {
     }
 
     /// Corrects the remaining streams in batches.
-    async fn run(mut self, streams: &[StreamName], progress: &mut Progress) -> Result<(), Stop> {
+    async fn run(
+        mut self,
+        streams: &[(StreamName, Received)],
+        progress: &mut Progress,
+    ) -> Result<(), Stop> {
         while progress.streams < streams.len() {
             self.last_redaction = self.store().registers().last_redaction;
             self.views.clear();
@@ -222,11 +226,11 @@ impl<'p> Refolder<'p> {
             let failed = self.failed_partitions().await?;
             let mut batch = Vec::new();
             let mut examined = 0;
-            for stream in streams[progress.streams..].iter().take(BATCH_PARTITIONS) {
+            for (stream, received) in streams[progress.streams..].iter().take(BATCH_PARTITIONS) {
                 examined += 1;
                 let partition = Partition::new(stream.to_string())
                     .expect("the name of a stream fits into that of a partition");
-                if self.is_corrected(&partition).await? {
+                if self.is_corrected(&partition, received.redacted_at).await? {
                     continue;
                 }
                 let mut refolding = Refolding {
@@ -445,14 +449,17 @@ impl<'p> Refolder<'p> {
     }
 
     /// True if an earlier call has corrected a partition after the redaction. Only results record that.
-    async fn is_corrected(&self, partition: &Partition) -> Result<bool, Failure> {
+    async fn is_corrected(
+        &self,
+        partition: &Partition,
+        redacted_at: Position,
+    ) -> Result<bool, Failure> {
         if self.generation != self.entry.live.number || !self.folder.source().produces_results {
             return Ok(false);
         }
         let entry = Arc::clone(&self.entry);
         let script = Arc::clone(&self.script);
         let partition = partition.clone();
-        let redacted_at = self.inputs.redacted_at;
         with_store(self.projections, move |store| {
             let source = script.filter.source();
             let found = outputs::correction_of(store, &entry, source, &partition, redacted_at)?;
