@@ -7,12 +7,14 @@ use std::collections::{HashMap, HashSet};
 use std::sync::LazyLock;
 
 use annals_core::erasure::{CopyKind, RedactedEvent};
-use annals_core::{EventId, Position, Revision, projection, snapshot};
+use annals_core::system_streams::names;
+use annals_core::{EventId, EventType, Position, Revision, projection, snapshot, stream_name};
 use annals_reading::link_target;
 use annals_reading::metadata::custom_metadata;
 use annals_store::{Author, Record};
 use memchr::memmem::Finder;
 use serde::Deserialize;
+use serde_json::Value;
 use uuid::Uuid;
 
 /// The metadata key with which an application declares that an event holds a copy of a stream's state.
@@ -30,16 +32,20 @@ const DEAD_LETTER_SUFFIXES: [&str; 2] = ["-parked", "-failed"];
 /// The types of the events in result streams.
 const RESULT_TYPES: [&str; 2] = ["Result", "ResultRemoved"];
 
-/// The length of a UUID with hyphens.
-const UUID_BYTES: usize = 36;
+/// The lengths of a UUID with and without hyphens.
+const UUID_LENGTHS: [usize; 2] = [36, 32];
 
-/// The maximum distance from [`CAUSATION`] to the id that follows it, in bytes.
+/// The maximum distance from one of [`CAUSE_KEYS`] to the id that follows it, in bytes.
 const CAUSATION_GAP_MAX: usize = 24;
 
-static DERIVED_FROM_KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(DERIVED_FROM));
+/// Matches [`DERIVED_FROM`] without its `$`, which some JSON encoders escape.
+static DERIVED_FROM_KEY: LazyLock<Finder<'static>> =
+    LazyLock::new(|| Finder::new(&DERIVED_FROM[1..]));
 
-/// Matches `$causationId`, and the spellings of other frameworks, such as `CausationId` and `causation_id`.
-static CAUSATION: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("ausation"));
+/// Match `$causationId` and the spellings of other frameworks, such as `CausationId` and `causation_id`,
+/// and the `$causedBy` of an emitted event that was imported from another cluster.
+static CAUSE_KEYS: LazyLock<[Finder<'static>; 2]> =
+    LazyLock::new(|| [Finder::new("ausation"), Finder::new("ausedBy")]);
 
 /// The relation of an event to the erased ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,15 +81,50 @@ struct ErasedInStream {
     redacted_at: Option<Position>,
 }
 
+/// The links to erased events. A link has no content and is not redacted, but whoever resolves it receives
+/// the content under the link's position and stream.
+#[derive(Debug, Default)]
+pub(crate) struct Links {
+    positions: HashSet<u64>,
+    /// The position of the first such link in each stream that has one.
+    first_in_stream: HashMap<String, Position>,
+}
+
+impl Links {
+    /// True if a record that was derived from a whole stream may have resolved one of these links.
+    fn may_be_resolved_in(&self, stream: &str, record: &Record) -> bool {
+        let first = self.first_in_stream.get(stream);
+        first.is_some_and(|first| *first < record.position())
+    }
+}
+
 /// The erased events whose derived events are sought.
 #[derive(Debug, Default)]
 pub(crate) struct Causes {
     positions: HashSet<u64>,
     ids: HashSet<Uuid>,
     streams: HashMap<String, ErasedInStream>,
+    /// The links to these events, and to those of earlier scans.
+    pub(crate) links: Links,
 }
 
 impl Causes {
+    /// Notes a record if it is a link to one of these events.
+    pub(crate) fn add_if_link(&mut self, record: &Record) {
+        let is_link = record.event_type_slice() == EventType::LINK.as_bytes();
+        if !is_link || !self.is_erased(record.data_slice()) {
+            return;
+        }
+        let position = record.position();
+        self.links.positions.insert(position.get());
+        let first = self
+            .links
+            .first_in_stream
+            .entry(record.stream().to_owned())
+            .or_insert(position);
+        *first = position.min(*first);
+    }
+
     /// Adds an event. `before_write` is the last position before its atomic write, which may also
     /// contain a snapshot or a view. `redacted_at` is the position of the latest redaction in its stream,
     /// or `None` if the event is not redacted yet.
@@ -126,8 +167,10 @@ impl Causes {
     fn copy_in_system_stream(&self, record: &Record) -> Option<CopyKind> {
         // A snapshot is a copy even as a stub, whose file may not be rewritten yet.
         if let Some(covered) = record.stream_name().snapshot_of() {
-            let is_copy = record.revision() != Revision::TOMBSTONE
-                && self.may_include(covered.as_str(), record);
+            let covered = covered.as_str();
+            let may_include =
+                self.may_include(covered, record) || self.links.may_be_resolved_in(covered, record);
+            let is_copy = may_include && record.revision() != Revision::TOMBSTONE;
             return is_copy.then_some(CopyKind::Snapshots);
         }
 
@@ -155,8 +198,8 @@ impl Causes {
     /// The id of an emitted event names its cause, and a stub keeps the id. So a chain is followed
     /// through events that were scavenged, and after its projection was deleted.
     fn copy_by_projection(&self, record: &Record) -> Option<CopyKind> {
-        let cause = projection::claimed_cause(record.id())?;
-        if !self.positions.contains(&cause.get()) {
+        let cause = projection::claimed_cause(record.id())?.get();
+        if !self.positions.contains(&cause) && !self.links.positions.contains(&cause) {
             return None;
         }
         Some(kind_of(&describe(record)))
@@ -169,6 +212,12 @@ impl Causes {
             let sources = derived_from(&custom_metadata(record));
             if sources.iter().any(|name| self.may_include(name, record)) {
                 return Some(Relation::Copy(CopyKind::DerivedEvents));
+            }
+            if sources
+                .iter()
+                .any(|name| self.may_include_indirectly(name, record))
+            {
+                return Some(Relation::Suspect);
             }
         } else if self.is_unmarked_view(record) {
             return Some(Relation::Copy(CopyKind::DerivedEvents));
@@ -183,6 +232,19 @@ impl Causes {
             let position = record.position();
             let is_before_redaction = erased.redacted_at.is_none_or(|at| position < at);
             erased.clean_through < position && is_before_redaction
+        })
+    }
+
+    /// True if a record that was derived from a stream with links, an index or the whole log may include
+    /// an erased event. It covers many entities, so it is not redacted automatically.
+    fn may_include_indirectly(&self, source: &str, record: &Record) -> bool {
+        if !source.starts_with('$') {
+            return self.links.may_be_resolved_in(source, record);
+        }
+        let category = source.strip_prefix(names::CATEGORY);
+        self.streams.keys().any(|stream| {
+            let is_in_source = category.is_none() || category == stream_name::category_of(stream);
+            is_in_source && self.may_include(stream, record)
         })
     }
 
@@ -208,15 +270,23 @@ impl Causes {
     /// True if the metadata names an erased event as its cause. The bytes are searched and not parsed,
     /// which covers JSON and Protobuf alike.
     fn names_cause(&self, metadata: &[u8]) -> bool {
-        CAUSATION.find_iter(metadata).any(|key_at| {
-            metadata[key_at..]
-                .windows(UUID_BYTES)
-                .take(CAUSATION_GAP_MAX)
-                // Most windows are rejected here, without parsing.
-                .filter(|window| window[8] == b'-' && window[23] == b'-')
-                .filter_map(|window| Uuid::try_parse_ascii(window).ok())
-                .any(|id| self.ids.contains(&id))
-        })
+        let mut keys = CAUSE_KEYS.iter().flat_map(|key| key.find_iter(metadata));
+        keys.any(|key_at| self.has_erased_id_near_start(&metadata[key_at..]))
+    }
+
+    fn has_erased_id_near_start(&self, bytes: &[u8]) -> bool {
+        for start in 0..CAUSATION_GAP_MAX {
+            for length in UUID_LENGTHS {
+                let candidate = bytes.get(start..start + length).unwrap_or_default();
+                // Most candidates are rejected at their first byte, without parsing.
+                if candidate.first().is_some_and(u8::is_ascii_hexdigit)
+                    && Uuid::try_parse_ascii(candidate).is_ok_and(|id| self.ids.contains(&id))
+                {
+                    return true;
+                }
+            }
+        }
+        false
     }
 }
 
@@ -255,21 +325,20 @@ pub(crate) fn describe(record: &Record) -> RedactedEvent {
 /// Returns the streams that [`DERIVED_FROM`] names in JSON metadata.
 fn derived_from(metadata: &[u8]) -> Vec<String> {
     #[derive(Deserialize)]
-    #[serde(untagged)]
-    enum Sources {
-        One(String),
-        Several(Vec<String>),
-    }
-    #[derive(Deserialize)]
     struct Marked {
         #[serde(rename = "$derivedFrom")]
-        sources: Sources,
+        sources: Value,
     }
-    match serde_json::from_slice::<Marked>(metadata).map(|marked| marked.sources) {
-        Ok(Sources::One(stream)) => vec![stream],
-        Ok(Sources::Several(streams)) => streams,
+    let sources = match serde_json::from_slice::<Marked>(metadata) {
+        Ok(Marked {
+            sources: Value::Array(several),
+        }) => several,
+        Ok(Marked { sources: one }) => vec![one],
         Err(_) => Vec::new(),
-    }
+    };
+    // One invalid item must not hide the others.
+    let names = sources.iter().filter_map(Value::as_str);
+    names.map(str::to_owned).collect()
 }
 
 #[cfg(test)]

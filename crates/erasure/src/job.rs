@@ -27,7 +27,7 @@ use annals_store::{Direction, PageLimit, Store};
 use uuid::Uuid;
 
 use self::findings::Findings;
-use crate::derived::{self, Causes, Relation};
+use crate::derived::{self, Causes, Links, Relation};
 use crate::journal::{self, COMMAND_TIMEOUT, Recorded};
 use crate::{Erasures, scrub};
 
@@ -69,6 +69,7 @@ pub(crate) async fn run(erasures: &Arc<Erasures>, id: Uuid) -> Result<(), Failur
         recorded_at: started,
         redacted: HashSet::new(),
         scanned_through: HashMap::new(),
+        links: Links::default(),
     };
     job.load_earlier_redactions().await?;
     job.record("starting").await?;
@@ -93,6 +94,8 @@ struct Job<'a> {
     redacted: HashSet<u64>,
     /// For derived events: the position up to which a scan has already looked for their own effects.
     scanned_through: HashMap<u64, Position>,
+    /// The links that earlier scans have found. A projection may resolve one until it is fenced.
+    links: Links,
 }
 
 /// An event that a scan has found.
@@ -245,6 +248,8 @@ impl Job<'_> {
         let mut followed: Vec<u64> = events.iter().map(|event| event.position).collect();
         let (mut causes, write_starts) = self.read(move |store| causes_of(store, &events)).await?;
 
+        causes.links = std::mem::take(&mut self.links);
+
         // Start at the earliest position that has not been searched for one of these events.
         let mut scanned = end;
         for (position, before_write) in followed.iter().zip(write_starts) {
@@ -284,6 +289,8 @@ impl Job<'_> {
             self.record_if_due(|| format!("searched the log up to position {scanned} of {end}"))
                 .await?;
         }
+
+        self.links = causes.links;
 
         // The derived events return through the queue. Their next scan need not repeat this range.
         for position in followed {
@@ -429,6 +436,7 @@ fn scan_page(
     let mut through = after;
     store.scan_all(after.next(), limit, |record| {
         through = record.position();
+        causes.add_if_link(record);
         if let Some(relation) = causes.relation_of(record) {
             let event = derived::describe(record);
             if let Relation::Copy(_) = relation {

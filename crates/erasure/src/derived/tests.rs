@@ -1,6 +1,6 @@
 use annals_core::decide::Placed;
 use annals_core::projection::{Id, emitted_id};
-use annals_core::{Content, Event, EventType, Properties, StreamName, Timestamp};
+use annals_core::{Content, Event, Properties, StreamName, Timestamp};
 use annals_store::Marks;
 use bytes::BytesMut;
 
@@ -46,6 +46,10 @@ impl Candidate {
     }
 
     fn relation(self) -> Option<Relation> {
+        causes().relation_of(&self.record())
+    }
+
+    fn record(self) -> Record {
         let event = Event::new(
             self.id,
             EventType::new(self.event_type).expect("valid"),
@@ -65,8 +69,7 @@ impl Candidate {
             ..Marks::default()
         };
         let mut memory = BytesMut::new();
-        let record = Record::encode_marked(&placed, Timestamp::default(), marks, &mut memory);
-        causes().relation_of(&record)
+        Record::encode_marked(&placed, Timestamp::default(), marks, &mut memory)
     }
 }
 
@@ -175,4 +178,71 @@ fn events_of_the_toolkit_are_recognized_by_their_types() {
     let step = |data| written("process-mail@1", "es.Step.Sent", data);
     assert_eq!(step(r#"{"input":10}"#), Some(Relation::Suspect));
     assert_eq!(step(r#"{"input":11}"#), None);
+}
+
+#[test]
+fn unusual_declarations_of_a_source_or_a_cause_are_not_missed() {
+    let with_metadata = |metadata: &str| {
+        let candidate = Candidate::in_stream("summary-1");
+        Candidate {
+            metadata: metadata.to_owned(),
+            ..candidate
+        }
+        .relation()
+    };
+    let copy = Some(Relation::Copy(CopyKind::DerivedEvents));
+    assert_eq!(with_metadata(r#"{"$derivedFrom":["user-a-1",null]}"#), copy);
+    assert_eq!(with_metadata(r#"{"\u0024derivedFrom":"user-a-1"}"#), copy);
+
+    let suspect = Some(Relation::Suspect);
+    assert_eq!(with_metadata(r#"{"$derivedFrom":"$ce-user"}"#), suspect);
+    assert_eq!(with_metadata(r#"{"$derivedFrom":"$all"}"#), suspect);
+    assert_eq!(with_metadata(r#"{"$derivedFrom":"$ce-order"}"#), None);
+    assert_eq!(
+        with_metadata(&format!(r#"{{"$causedBy":"{ERASED_ID}"}}"#)),
+        suspect
+    );
+    let without_hyphens = ERASED_ID.simple();
+    assert_eq!(
+        with_metadata(&format!(r#"{{"$causationId":"{without_hyphens}"}}"#)),
+        suspect
+    );
+}
+
+#[test]
+fn what_was_derived_from_a_link_to_an_erased_event_is_found() {
+    let link = |position, data| Candidate {
+        position,
+        event_type: EventType::LINK,
+        data,
+        ..Candidate::in_stream("team-1")
+    };
+    let mut causes = causes();
+    causes.add_if_link(&link(20, "2@user-a-1").record());
+    causes.add_if_link(&link(21, "3@user-a-1").record());
+
+    let emitted_for = |cause| {
+        let emitted = Candidate {
+            id: emitted_id(Id::new(3), 1, Position::new(cause), 0),
+            author: Author::Projection,
+            ..Candidate::in_stream("mail-1")
+        };
+        causes.relation_of(&emitted.record())
+    };
+    assert_eq!(
+        emitted_for(20),
+        Some(Relation::Copy(CopyKind::EmittedEvents))
+    );
+    assert_eq!(emitted_for(21), None);
+
+    let snapshot = Candidate::in_stream("$snapshot-roster@team-1").record();
+    assert_eq!(
+        causes.relation_of(&snapshot),
+        Some(Relation::Copy(CopyKind::Snapshots))
+    );
+    let view = Candidate {
+        metadata: r#"{"$derivedFrom":"team-1"}"#.to_owned(),
+        ..Candidate::in_stream("roster-1")
+    };
+    assert_eq!(causes.relation_of(&view.record()), Some(Relation::Suspect));
 }

@@ -212,7 +212,7 @@ impl Findings {
         if kind == CopyKind::DerivedEvents && !self.suspects.is_empty() {
             state = CopyState::Manual;
             detail += &format!(
-                " Applications wrote events in reaction to an erased event: {}. Redact those that repeat \
+                " Applications or imports wrote events that may derive from an erased one: {}. Redact those that repeat \
                  the content, or erase the stream of a process manager as a whole.",
                 listed(&self.suspects)
             );
