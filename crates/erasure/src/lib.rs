@@ -22,6 +22,7 @@ mod journal;
 mod leader;
 mod preview;
 mod report;
+mod running_backups;
 mod scrub;
 
 use std::sync::Arc;
@@ -32,6 +33,7 @@ use annals_projections::Projections;
 
 pub use self::preview::Preview;
 pub use self::report::{Report, ReportPage};
+pub use self::running_backups::BackupRead;
 
 /// The erasures of a cluster, as one node runs and reports them.
 pub struct Erasures {
@@ -39,6 +41,7 @@ pub struct Erasures {
     projections: Arc<Projections>,
     /// What this node has read of `$scrubs`.
     scrubs: parking_lot::Mutex<scrub::Scrubs>,
+    backup_reads: running_backups::SharedReads,
     /// The jobs that are running or waiting on this node.
     unfinished_jobs: AtomicUsize,
 }
@@ -50,6 +53,7 @@ impl Erasures {
             log,
             projections,
             scrubs: parking_lot::Mutex::default(),
+            backup_reads: parking_lot::Mutex::default(),
             unfinished_jobs: AtomicUsize::new(0),
         }
     }

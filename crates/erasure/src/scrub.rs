@@ -20,7 +20,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{Erasures, journal};
+use crate::{Erasures, journal, running_backups};
 
 const REQUESTED: &str = "$scrubRequested";
 const SCRUBBED: &str = "$scrubbed";
@@ -110,7 +110,8 @@ impl Scrubs {
                 )
             } else {
                 let detail =
-                    "Waiting for it to rewrite its files. If it is down, start it or remove it.";
+                    "Waiting for it to rewrite its files, which needs free disk space, and for backups \
+                              that read from it to finish. If it is down, start it or remove it.";
                 row(member.id, CopyState::Pending, detail.to_owned())
             });
         }
@@ -228,6 +229,7 @@ async fn scrub_if_requested(erasures: &Erasures, scrubbed: &mut Position) -> Res
         *scrubbed = through;
     }
 
+    running_backups::wait_for_earlier(erasures, through).await?;
     let report = Scrubbed {
         cluster: status.cluster.unwrap_or_default(),
         node: status.node,

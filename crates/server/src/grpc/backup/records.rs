@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use annals_background::{Ceiling, Kind, Progress, StepSize, Task};
 use annals_core::Position;
+use annals_erasure::BackupRead;
 use annals_log::{Failure, blocking, broken};
 use annals_proto::annals::v1::records_reply::{Begin, Chunk, Content, End, Scavenge, View, Views};
 use annals_proto::annals::v1::{RecordsReply, RecordsRequest};
@@ -43,6 +44,8 @@ pub(super) struct RecordRange {
     bytes_per_second: u64,
     /// The views as of `through`, if they were requested.
     views: Option<ViewPages>,
+    /// Keeps erasures pending until the backup can appear in their reports.
+    read: BackupRead,
 }
 
 /// The parts of an export of views, each with the time that reading it took. Dropping it ends the
@@ -102,6 +105,7 @@ pub(super) async fn resolve_range(
             .await;
         reached.map_err(|error| reject_v1(context, &Failure::from(error)))?;
     }
+    let read = context.erasures.begin_backup_read();
     let store = context.log.store().clone();
     let status = context.node.status();
     let Some(cluster) = status.cluster else {
@@ -178,6 +182,7 @@ pub(super) async fn resolve_range(
         through,
         bytes_per_second,
         views,
+        read,
     })
 }
 
@@ -209,6 +214,7 @@ async fn send_all(context: &Context, wanted: RecordRange, replies: &Replies) -> 
         through,
         bytes_per_second,
         views,
+        read: _registered,
     } = wanted;
     send_message(context, replies, Content::Begin(begin)).await?;
     let mut task = Task::new(context.log.background(), Kind::Backup, "");
