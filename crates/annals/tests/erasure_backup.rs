@@ -103,15 +103,20 @@ impl Site {
 
     /// Runs a command that starts an erasure, waits for its job, and returns its id.
     fn erase(&self, command: &[&str]) -> String {
+        let id = self.start_erasure(command);
+        wait_for_erasure(&self.node, &id);
+        id
+    }
+
+    /// Runs a command that starts an erasure, and returns its id.
+    fn start_erasure(&self, command: &[&str]) -> String {
         let flags = ["--reason", "ticket 7", "--yes", "-o", "json"];
         let started = self
             .node
             .run(&[command, &flags[..]].concat())
             .exits(0)
             .json();
-        let id = started["id"].as_str().expect("an id").to_owned();
-        wait_for_erasure(&self.node, &id);
-        id
+        started["id"].as_str().expect("an id").to_owned()
     }
 
     fn restore(&self, name: &str, more: &[&str]) -> Restore {
@@ -509,18 +514,21 @@ fn a_backup_that_runs_during_an_erasure_is_listed_and_can_be_restored() {
         let seconds = metrics.lines().find_map(|line| line.strip_prefix(name))?;
         (seconds != "0").then_some(())
     });
-    let id = site.erase(&["event", "redact", "user-1@0"]);
+    let id = site.start_erasure(&["event", "redact", "user-1@0"]);
     assert!(
         running.try_wait().expect("a process").is_none(),
         "the backup still runs"
     );
+
+    // The first report that is not pending must name the backup.
+    let report = wait_for_erasure(&site.node, &id);
     let output = CommandOutput::from_output(&running.wait_with_output().expect("it exits"));
     let during = output.exits(0).json()["backup"]
         .as_str()
         .expect("an id")
         .to_owned();
 
-    assert_eq!(listed_backups(&wait_for_erasure(&site.node, &id)), [during]);
+    assert_eq!(listed_backups(&report), [during]);
     site.back_up(&["--incremental"]);
     site.restore("data", &[]).start_without_marker();
 }
@@ -624,4 +632,37 @@ fn an_export_selects_by_streams_prefixes_and_correlation_ids_including_hidden_ev
         streams(&["--correlation", "checkout-1"]),
         ["user-1", "cart-1", "order-1-a", "payments", "$$cart-1"]
     );
+}
+
+#[test]
+fn an_event_that_was_emitted_for_a_link_is_redacted() {
+    const MAILER: &str = "fromCategory('team').foreachStream().when({
+        Registered(s, e) { emit('mails', 'Welcome', { to: e.body.email }); },
+    })";
+    let site = Site::new();
+    site.register("user-1", MARKER);
+    let link = [
+        "stream", "append", "team-1", "--type", "$>", "--binary", "--data", "0@user-1",
+    ];
+    site.node.run(&link).exits(0);
+    let server = site.node.url();
+    let create = [
+        "projection",
+        "create",
+        "mailer",
+        "--emit",
+        "--file",
+        "-",
+        "--server",
+        &server,
+    ];
+    run_with_input(&create, MAILER).exits(0);
+    eventually("the marker is emitted", || {
+        let mails = site.node.run(&["stream", "read", "mails", "-o", "json"]);
+        mails.out.contains(MARKER).then_some(())
+    });
+
+    site.erase(&["stream", "erase", "user-1"]);
+    let log = site.node.run(&["all", "read", "-o", "json"]).exits(0);
+    assert!(!log.out.contains(MARKER), "{log:?}");
 }
