@@ -145,6 +145,7 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<hold::ListedHold>("hold ls", Shape::Lines, "hold"),
     of::<backup::BackupSummary>("backup create", Shape::Once, "backup"),
     of::<backup::Listed>("backup ls", Shape::Lines, "backup-listed"),
+    of::<backup::Forgotten>("backup forget", Shape::Once, "backup-forgotten"),
     of::<backup::Verified>("backup verify", Shape::Once, "backup-verified"),
     of::<backup::Restored>("backup restore", Shape::Once, "backup-restored"),
     of::<export::Exported>("export", Shape::StandardError, "export"),

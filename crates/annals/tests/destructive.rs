@@ -30,6 +30,7 @@ const DESTROY: &[(&str, &[&str], &str)] = &[
         "--yes",
     ),
     ("hold lift", &["case-17"], "--yes"),
+    ("backup forget", &["20260101T030000Z-full-a1b2c3"], "--yes"),
     ("psub delete", &["order-1", "mailer"], "--yes"),
     ("psub drop-parked", &["order-1", "mailer"], "--yes"),
     ("projection skip", &["totals"], "--yes"),

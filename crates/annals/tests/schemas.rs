@@ -586,6 +586,9 @@ fn moved(commands: &mut Commands, server: &str, directory: &Path) {
         "{listed:#?}"
     );
     commands.run("backup verify", &["--from", text(&place)]);
+    let complete = listed.iter().find(|line| line["state"] == "complete");
+    let id = complete.and_then(|line| line["backup"].as_str());
+    commands.at(server, "backup forget", &[id.expect("an id"), "--yes"]);
     let data = directory.join("restored");
     commands.run(
         "backup restore",

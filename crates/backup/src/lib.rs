@@ -11,7 +11,7 @@
 //! a backup to its log: no event is missing, changed or reordered.
 //!
 //! Reading order: [`manifest`], [`segment`], [`place`]; then the operations [`create`], [`verify`]
-//! and [`restore`], which applies later [`erasures`].
+//! and [`restore`], which applies later [`erasures`]. [`forget`] records a deletion.
 //! Export and import of single events are in [`history`], [`line`], [`admission`],
 //! [`gaps`] and [`import`].
 #![forbid(unsafe_code)]
@@ -21,6 +21,7 @@ mod boundary;
 pub mod create;
 pub mod erasures;
 mod error;
+pub mod forget;
 pub mod gaps;
 pub mod history;
 pub mod import;

@@ -1,4 +1,4 @@
-//! The events of `$backups`, which record complete backups. No rule reads them.
+//! The events of `$backups`, which record complete backups and their deletion. No rule reads them.
 
 use serde::{Deserialize, Serialize};
 
@@ -44,4 +44,16 @@ impl Completed {
     pub fn ended_seconds(&self) -> f64 {
         self.ended as f64 / Timestamp::TICKS_PER_SECOND as f64
     }
+}
+
+/// An administrator's statement that a backup no longer exists.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deleted {
+    /// The id of the backup.
+    pub backup: String,
+}
+
+impl Deleted {
+    /// The type of the event.
+    pub const TYPE: &str = "$backup-deleted";
 }

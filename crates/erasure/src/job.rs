@@ -19,7 +19,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_background::{Kind, StepSize, Task};
-use annals_core::erasure::{self, Change, CopyKind, EVENTS_MAX, Progress, RedactedEvent};
+use annals_core::erasure::{
+    self, Change, CopyKind, CopyState, CopyStatus, EVENTS_MAX, Progress, RedactedEvent,
+};
 use annals_core::{Position, Revision, StreamName};
 use annals_log::{Author, Component, Failure, blocking};
 use annals_raft::Route;
@@ -363,14 +365,38 @@ impl Job<'_> {
     /// Requests the scrub, and records the final state of each copy.
     async fn finish(&mut self) -> Result<(), Failure> {
         let scrub = scrub::request(&self.erasures.log).await?;
+        let copies = self.findings.at_end();
+        let clean_after = if copies.iter().any(reaches_later_backups) {
+            None
+        } else {
+            Some(self.unchanged_clean_after().await?.unwrap_or(scrub.get()))
+        };
         let progress = Progress {
             is_finished: true,
-            copies: self.findings.at_end(),
+            copies,
+            clean_after,
             scrub: Some(scrub.get()),
             last_erased: self.findings.last_position(),
             ..self.recorded.progress.clone()
         };
         self.write(progress).await
+    }
+
+    /// Returns `clean_after` of an earlier run, unless this erasure has redacted an event since.
+    async fn unchanged_clean_after(&self) -> Result<Option<u64>, Failure> {
+        let Some(previous) = self.recorded.progress.clean_after else {
+            return Ok(None);
+        };
+
+        // Only the log knows, because a run that was interrupted may have redacted the event.
+        let id = self.id();
+        self.read(move |store| {
+            let redactions = erasure::redactions_stream();
+            let from = store.stream_len_at(&redactions, Position::new(previous))?;
+            let (later, _) = journal::redacted_events(store, id, from, 1)?;
+            Ok(later.is_empty().then_some(previous))
+        })
+        .await
     }
 
     async fn write(&mut self, mut progress: Progress) -> Result<(), Failure> {
@@ -385,6 +411,18 @@ impl Job<'_> {
         self.recorded_at = Instant::now();
         Ok(())
     }
+}
+
+/// True if the row is about content that the cluster still has, and that new backups therefore include.
+fn reaches_later_backups(copy: &CopyStatus) -> bool {
+    let is_content = matches!(
+        copy.kind,
+        CopyKind::Events
+            | CopyKind::Snapshots
+            | CopyKind::ProjectionStates
+            | CopyKind::ResultStreams
+    );
+    is_content && copy.state == CopyState::Manual
 }
 
 /// Describes the events at existing positions, each with its kind if a projection wrote it.

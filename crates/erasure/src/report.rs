@@ -3,9 +3,10 @@
 //! The job records the rows about the log and the projections. The rows about nodes and backups are
 //! computed for each report, because both can change after the job has finished.
 
+use std::collections::HashMap;
 use std::time::Instant;
 
-use annals_core::backup::Completed;
+use annals_core::backup::{Completed, Deleted};
 use annals_core::erasure::{self, CopyKind, CopyState, CopyStatus, Progress, Rejection, Started};
 use annals_core::system_streams::names;
 use annals_core::{
@@ -22,7 +23,7 @@ use crate::Erasures;
 use crate::journal::{self, Recorded};
 use crate::scrub::{self, Scrubs};
 
-/// The maximum number of backups that a report lists by name.
+/// The maximum number of backups that a report lists by name, of existing and of deleted ones each.
 const BACKUPS_LISTED_MAX: usize = 100;
 
 /// The state of an erasure.
@@ -114,6 +115,7 @@ impl Erasures {
         let recorded = blocking(move || existing(&store, id)).await?;
         let progress = Progress {
             rebuild: rebuild || recorded.progress.rebuild,
+            clean_after: recorded.progress.clean_after,
             members: recorded.progress.members,
             cluster: recorded.progress.cluster,
             ..Progress::default()
@@ -213,7 +215,8 @@ pub(crate) fn pending_rows(request: &Started, activity: &str) -> Vec<CopyStatus>
     rows
 }
 
-/// Returns a row for each recorded backup that may have erased content, the latest first.
+/// Returns a row for each recorded backup that may have erased content, the latest first. Those that
+/// were deleted follow the others.
 fn backup_rows(store: &Store, recorded: &Recorded) -> Result<Vec<CopyStatus>, Failure> {
     let first_erased = first_erased(store, &recorded.request)?;
     let stream = StreamName::new(names::BACKUPS)?;
@@ -221,10 +224,23 @@ fn backup_rows(store: &Store, recorded: &Recorded) -> Result<Vec<CopyStatus>, Fa
     // A backup is reported after its last event, so the earlier reports need not be read.
     let first_report = store.stream_len_at(&stream, Position::new(first_erased))?;
     let mut rows = Vec::new();
+    let mut deleted_rows = Vec::new();
+    let mut deleted_by: HashMap<String, Option<String>> = HashMap::new();
     let mut unlisted = 0;
     let mut unreadable = 0;
     for revision in (first_report..journal::length(store, &stream)?).rev() {
         let record = store.record_at(&stream, Revision::saturating(revision))?;
+
+        // A deletion follows the report of its backup, so it is read first.
+        if let Some(record) = &record
+            && record.event_type() == Deleted::TYPE
+        {
+            if let Ok(deleted) = serde_json::from_slice::<Deleted>(record.data_slice()) {
+                deleted_by.insert(deleted.backup, record.created_by().map(str::to_owned));
+            }
+            continue;
+        }
+
         let parsed = record.and_then(|record| serde_json::from_slice(record.data_slice()).ok());
         let Some(report) = parsed else {
             unreadable += 1;
@@ -233,14 +249,20 @@ fn backup_rows(store: &Store, recorded: &Recorded) -> Result<Vec<CopyStatus>, Fa
         if !may_have_content(&report, first_erased, &recorded.progress) {
             continue;
         }
+        if let Some(author) = deleted_by.get(&report.backup) {
+            if deleted_rows.len() < BACKUPS_LISTED_MAX {
+                deleted_rows.push(deleted_row(&report, author.as_deref()));
+            }
+            continue;
+        }
         if rows.len() == BACKUPS_LISTED_MAX {
             unlisted += 1;
             continue;
         }
         let detail = format!(
-            "This {} backup up to position {} may contain the content. Delete it when you can, and until \
-             then restore it only with --erasures-from.",
-            report.kind, report.through
+            "This {} backup up to position {} may contain the content. Restore it only with \
+             --erasures-from. Delete it when you can, and then run `annals backup forget {}`.",
+            report.kind, report.through, report.backup
         );
         rows.push(CopyStatus::new(
             CopyKind::Backup,
@@ -264,7 +286,16 @@ fn backup_rows(store: &Store, recorded: &Recorded) -> Result<Vec<CopyStatus>, Fa
                       volume snapshots, interrupted backups and the backup from which it was restored.";
         rows.push(summary(CopyState::Done, detail.to_owned()));
     }
+    rows.extend(deleted_rows);
     Ok(rows)
+}
+
+fn deleted_row(backup: &Completed, author: Option<&str>) -> CopyStatus {
+    let detail = match author {
+        Some(author) => format!("It was recorded as deleted by {author}."),
+        None => "It was recorded as deleted.".to_owned(),
+    };
+    CopyStatus::new(CopyKind::Backup, name_of(backup), CopyState::Done, detail)
 }
 
 fn name_of(backup: &Completed) -> String {
@@ -288,11 +319,11 @@ fn may_have_content(report: &Completed, first_erased: u64, progress: &Progress) 
     if report.through < first_erased {
         return false;
     }
-    let Some(job_end) = progress.scrub.filter(|_| progress.is_finished) else {
+    let Some(clean_after) = progress.clean_after.filter(|_| progress.is_finished) else {
         return true;
     };
     let started_at = report.started_at.unwrap_or(report.through);
-    if started_at >= job_end {
+    if started_at >= clean_after {
         return false;
     }
     let has_only_later_events = report.after.is_some() && report.after >= progress.last_erased;

@@ -1,6 +1,7 @@
 //! `annals backup`: creates, lists, verifies and restores backups.
 
 mod erasures;
+mod forget;
 mod search;
 
 use std::path::PathBuf;
@@ -15,6 +16,8 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use self::erasures::{AppliedErasures, ErasureFlags};
+use self::forget::ForgetFlags;
+pub(crate) use self::forget::Forgotten;
 use self::search::BackupSearch;
 use crate::Connection;
 use crate::commands::At;
@@ -130,6 +133,9 @@ Examples:
         #[command(flatten)]
         erasures: ErasureFlags,
     },
+    /// Record that backups were deleted, for the reports of erasures.
+    #[command(after_help = forget::HELP)]
+    Forget(ForgetFlags),
 }
 
 /// An entry in a list of backups.
@@ -284,6 +290,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             };
             create(&arguments.connection, &Place::open(&to)?, options, format).await
         }
+        Command::Forget(flags) => forget::run(&arguments.connection, flags).await,
         Command::Ls { from } => list(&Place::open(&from)?, format).await,
         Command::Verify {
             from,

@@ -15,6 +15,10 @@ pub struct Progress {
     pub copies: Vec<CopyStatus>,
     /// The position of the request in `$scrubs` that covers everything the job has removed.
     pub scrub: Option<u64>,
+    /// A backup that started at this position or later has none of the content. `None` before the job has
+    /// finished for the first time, and while the cluster keeps a copy that a backup would include. A retry
+    /// that redacts nothing leaves it unchanged.
+    pub clean_after: Option<u64>,
     /// The highest position that the erasure has redacted. Set when the job has finished.
     pub last_erased: Option<u64>,
     /// The ids of the nodes that were members at any time while the job ran.

@@ -1,0 +1,105 @@
+//! The backups that the report of an erasure lists.
+
+use serde_json::{Value, json};
+
+use crate::support::{Running, eventually, run_with_input};
+use crate::{MARKER, Site, listed_backups, state, wait_for_erasure};
+
+/// Runs the job of an erasure again, and returns its final report.
+fn retry(node: &Running, id: &str, more: &[&str]) -> Value {
+    node.run(&[&["erasure", "retry", id, "--yes"], more].concat())
+        .exits(0);
+    wait_for_erasure(node, id)
+}
+
+#[test]
+fn a_report_is_done_after_the_earlier_backups_are_forgotten() {
+    let site = Site::new();
+    let forget = |ids: &[&str]| {
+        site.node
+            .run(&[&["backup", "forget", "--yes"], ids].concat())
+    };
+    forget(&["unknown"]).exits(3);
+    site.register("user-1", MARKER);
+    let (first, _) = site.back_up(&[]);
+    let (second, _) = site.back_up(&[]);
+    let id = site.erase(&["event", "redact", "user-1@0"]);
+    let status = || site.node.run(&["erasure", "status", &id, "-o", "json"]);
+
+    // One unknown id rejects the whole command.
+    forget(&[&first, "unknown"]).exits(3);
+    let report = status().exits(6).json();
+    assert_eq!(listed_backups(&report), [second.as_str(), first.as_str()]);
+    let advice = format!("annals backup forget {first}");
+    assert!(report.to_string().contains(&advice), "{report}");
+
+    forget(&[&first]).exits(0);
+    assert_eq!(listed_backups(&status().exits(6).json()), [second.as_str()]);
+
+    // A backup can be forgotten twice.
+    forget(&[&first, &second]).exits(0);
+    let report = status().exits(0).json().to_string();
+    assert_eq!(report.matches("recorded as deleted").count(), 2, "{report}");
+}
+
+#[test]
+fn a_retry_lists_a_later_backup_only_if_it_redacts_more() {
+    let site = Site::new();
+    site.register("user-1", MARKER);
+    site.register("user-2", "bob@example.com");
+    let (old, _) = site.back_up(&[]);
+    let id = site.erase(&["event", "redact", "user-1@0"]);
+
+    // The redactions of another erasure do not count.
+    let (clean, _) = site.back_up(&[]);
+    site.erase(&["event", "redact", "user-2@0"]);
+    assert_eq!(listed_backups(&retry(&site.node, &id, &[])), [old.as_str()]);
+
+    // A copy that the first run did not find is in the next backup.
+    let cause = json!({ "$derivedFrom": "user-3" });
+    let copy = json!({ "type": "Copied", "data": { "email": MARKER }, "metadata": cause });
+    site.register("user-3", MARKER);
+    let append = ["stream", "append", "copies", "--server", &site.node.url()];
+    run_with_input(&append, &copy.to_string()).exits(0);
+    let hold = [
+        "hold", "place", "case", "--stream", "copies", "--reason", "a case",
+    ];
+    site.node.run(&hold).exits(0);
+    let held = site.erase(&["event", "redact", "user-3@0"]);
+    let (with_copy, _) = site.back_up(&[]);
+    site.node.run(&["hold", "lift", "case", "--yes"]).exits(0);
+    assert_eq!(listed_backups(&retry(&site.node, &held, &[])), [with_copy]);
+
+    let listed = listed_backups(&retry(&site.node, &id, &[]));
+    assert!(!listed.contains(&clean), "{listed:?}");
+}
+
+#[test]
+fn later_backups_are_listed_while_a_projection_keeps_the_content() {
+    let site = Site::new();
+    let script = "fromCategory('user').when({ Registered(s, e) { s.email = e.body.email; } })";
+    let server = site.node.url();
+    let create = [
+        "projection",
+        "create",
+        "latest",
+        "--file",
+        "-",
+        "--server",
+        &server,
+    ];
+    run_with_input(&create, script).exits(0);
+    site.register("user-1", MARKER);
+    eventually("the projection has the marker", || {
+        (state(&site.node, "latest", "")?["email"] == MARKER).then_some(())
+    });
+    let id = site.erase(&["event", "redact", "user-1@0"]);
+    let (with_state, _) = site.back_up(&[]);
+    let report = wait_for_erasure(&site.node, &id);
+    assert_eq!(listed_backups(&report), [with_state.as_str()]);
+
+    retry(&site.node, &id, &["--rebuild"]);
+    site.back_up(&[]);
+    let report = wait_for_erasure(&site.node, &id);
+    assert_eq!(listed_backups(&report), [with_state]);
+}
