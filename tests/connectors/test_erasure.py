@@ -53,7 +53,8 @@ def copier(table=None, erases=True, connector=None):
     table = table or connector.name
     target = f"{system('postgres').head}table = '{table}'\n"
     if erases:
-        target += f"on_erase = {{ sql = 'delete from {table} where position = $1', args = ['.position'] }}"
+        statement = f"delete from {table} where position = $1 and id = $2"
+        target += f"on_erase = {{ sql = '{statement}', args = ['.position', '.id'] }}"
     return connector.apply(f"categories = ['{connector.name}']\nfrom = 'end'", target)
 
 
@@ -265,7 +266,7 @@ def test_a_statement_is_checked_and_shown_before_it_is_stored():
     assert "may read only" in rejection(head + "on_erase = { sql = 'select $1', args = ['.data.id'] }")
     sink = copier()
     position = append(sink, 0)
-    assert f"where position = $1 with [{position}]" in json.dumps(annals("connector", "try", sink.file))
+    assert f"where position = $1 and id = $2 with [{position}," in json.dumps(annals("connector", "try", sink.file))
 
 
 def test_kafka_gets_a_tombstone_after_the_record():
