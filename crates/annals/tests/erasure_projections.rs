@@ -1,5 +1,7 @@
 //! Erasures in the states, results and failures of projections, on real nodes.
 
+#[path = "erasure_projections/outputs.rs"]
+mod outputs;
 mod support;
 
 use std::sync::atomic::{AtomicBool, Ordering};

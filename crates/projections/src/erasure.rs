@@ -9,7 +9,8 @@
 //!    has had (`history`, `exposure`).
 //! 4. If each partition is folded from one stream, fold the affected ones again (`refold`). Otherwise
 //!    rebuild the projection if that is allowed (`rebuild`), or report it as manual.
-//! 5. Replace fault reasons, and list the results and dead letters that the job must redact (`outputs`).
+//! 5. Replace fault reasons, and list the results and dead letters that the job must redact (`stale`).
+//! 6. Report the copies that remain (`stale`, `outputs`).
 //!
 //! # Invariants
 //! - Nothing is kept between calls except caches of the log. Every command is conditional or harmless
@@ -17,6 +18,7 @@
 //! - A generation that started after the redaction is never corrected.
 //! - A correction emits nothing, and changes no partition that did not receive an erased event.
 //! - If it is unknown whether a projection has received an event, it counts as received.
+//! - If it is unknown whether a result has the content, it is reported and not redacted.
 //!
 //! # Limitations
 //! A script can carry data from one partition to another in a global variable. That is not traced.
@@ -30,6 +32,7 @@ mod partition;
 mod rebuild;
 mod refold;
 mod scan;
+mod stale;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -64,13 +67,14 @@ pub struct Erased {
     /// There is one of the kind [`CopyKind::ProjectionStates`] for each projection that may have read an
     /// event. Entries of other kinds name a projection too, and are always manual.
     pub copies: Vec<CopyStatus>,
-    /// The results and dead letters that may have the content, ascending. The caller must redact them.
+    /// The results and dead letters of the affected partitions, ascending. The caller must redact them.
     pub redact: Vec<Position>,
 }
 
 /// Returns the entries with which [`erase`] is expected to end for these events. It changes nothing.
 ///
-/// An entry is pending if the search for links to the events took too long to be completed.
+/// An entry is pending if the search for links to the events took too long to be completed. Results are not
+/// searched, so the entries for those that will remain are missing.
 ///
 /// # Errors
 /// The store cannot be read.
@@ -162,9 +166,8 @@ async fn erase_in(
     rebuild: bool,
 ) -> Result<Erased, Failure> {
     let store = projections.log.store();
-    let mut erased = Erased::default();
     if !exposure::selects_any(history, inputs).await {
-        return Ok(erased);
+        return Ok(Erased::default());
     }
 
     // After the fence, the checkpoints show what the projection has read. One that `apply` folds has no
@@ -176,7 +179,7 @@ async fn erase_in(
     }
     let exposure = Exposure::of(history, inputs, entry.clone(), store.tail()).await;
     if exposure.is_empty() {
-        return Ok(erased);
+        return Ok(Erased::default());
     }
 
     // Correct the states first, because a new fault could quote one that is not corrected yet.
@@ -191,18 +194,14 @@ async fn erase_in(
         replace_reason(projections, id, *generation).await?;
     }
 
-    // Results are stale only once the states no longer produce them.
-    let (state, detail) = match correction {
+    let (state, detail, clean_after) = match correction {
         Correction::Done {
             detail,
             clean_after,
-        } => {
-            erased.redact =
-                outputs::stale(projections, history, &exposure, clean_after, rebuild).await?;
-            (CopyState::Done, detail)
-        }
-        Correction::Manual(detail) => (CopyState::Manual, detail),
+        } => (CopyState::Done, detail, Some(clean_after)),
+        Correction::Manual(detail) => (CopyState::Manual, detail, None),
     };
+    let mut erased = stale::find(projections, history, &exposure, clean_after, rebuild).await?;
     if is_reported(history, entry.as_deref()) {
         let name = history.entry.name.as_str();
         tracing::info!(projection = name, ?state, detail, "erasure in a projection");
@@ -224,11 +223,13 @@ async fn correct(
 ) -> Result<Correction, Failure> {
     let store = projections.log.store();
     if exposure.states.is_empty() {
+        // The results up to a restore were written from the states that it has replaced.
+        let restored = fenced.live.recomputed_through.unwrap_or_default();
         let is_known = history.entry.live.number == fenced.live.number;
         return Ok(Correction::Done {
             detail: UNAFFECTED.to_owned(),
             clean_after: if is_known {
-                history.live_since
+                history.live_since.max(restored)
             } else {
                 store.tail()
             },

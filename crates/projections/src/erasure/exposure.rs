@@ -1,6 +1,6 @@
 //! Decides which generations of a projection may have received erased content, and in which partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use annals_core::projection::Projection;
@@ -31,6 +31,10 @@ pub(super) struct Reach {
     pub(super) redacted_at: Position,
     /// The same for each stream that has inputs.
     pub(super) streams: BTreeMap<StreamName, Received>,
+    /// The positions of the erased events and of the links to them.
+    pub(super) positions: BTreeSet<Position>,
+    /// True if links with unknown targets were received too. They are not in `positions`.
+    pub(super) has_lost_link: bool,
     /// The reason why the content may be in other partitions than those of `streams`, if it may.
     pub(super) obstacle: Option<&'static str>,
 }
@@ -115,6 +119,15 @@ impl Exposure {
             }
         }
 
+        // A restore moves the checkpoint back, but keeps what was written from the earlier states.
+        for generation in entry.iter().flat_map(|entry| entry.generations()) {
+            let restored = generation.recomputed_through.unwrap_or_default();
+            let ever_folded = restored.max(generation.quiet_through);
+            spans
+                .entry(generation.number)
+                .and_modify(|span| span.through = span.through.max(ever_folded));
+        }
+
         // A generation that is gone may have read everything up to its end.
         let was_live = |number: u32| {
             let mut runs = history.runs.iter();
@@ -166,7 +179,8 @@ impl Reach {
     fn of<'h>(runs: impl Iterator<Item = (&'h Run, Span)>, inputs: &Inputs) -> Option<Reach> {
         let runs: Vec<_> = runs.collect();
         let mut streams: BTreeMap<StreamName, Received> = BTreeMap::new();
-        let mut obstacle = None;
+        let mut positions = BTreeSet::new();
+        let mut has_lost_link = false;
         for (run, span) in &runs {
             let through = span.through.min(run.ended_at.unwrap_or(NO_END));
             for input in &inputs.list {
@@ -183,7 +197,9 @@ impl Reach {
                     continue;
                 };
                 if is_lost {
-                    obstacle = Some(LOST_LINK);
+                    has_lost_link = true;
+                } else {
+                    positions.insert(input.position);
                 }
                 let received = Received {
                     first: input.position,
@@ -196,6 +212,7 @@ impl Reach {
         let Received { first, redacted_at } = streams.values().copied().reduce(Received::and)?;
 
         // A later script that selects none of the inputs can still spread what is in the states.
+        let mut obstacle = has_lost_link.then_some(LOST_LINK);
         for (run, _) in &runs {
             if run.ended_at.is_some_and(|end| end < first) || run.created_at > redacted_at {
                 continue;
@@ -210,6 +227,8 @@ impl Reach {
             first,
             redacted_at,
             streams,
+            positions,
+            has_lost_link,
             obstacle,
         })
     }
@@ -302,6 +321,17 @@ mod tests {
         let found = exposure(&history, &faulted, 50);
         assert!(found.states.is_empty());
         assert_eq!(found.quoting, [1]);
+    }
+
+    #[test]
+    fn a_restore_that_discards_the_states_keeps_the_outputs_exposed() {
+        let mut history = history_of(&[fixtures::projection()]);
+        history.runs[0].script = script("user", true);
+        let mut restored = at_checkpoint(0);
+        restored.live.recomputed_through = Some(Position::new(60));
+        let found = exposure(&history, &restored, 50);
+        assert!(found.states.is_empty());
+        assert!(found.outputs.is_some());
     }
 
     #[test]

@@ -1,26 +1,22 @@
 //! The events that a projection has written from states with erased content.
 //!
-//! Results and dead letters are *stale* if they were written between the first input and the correction.
-//! They are found whether or not their stream still shows them. Emitted events belong to the application,
-//! and which of them have data from a state cannot be traced, so they are only reported.
+//! A correction writes new results, and `stale` finds the earlier ones. Emitted events belong to the
+//! application, and which of them have data from a state cannot be traced, so they are only reported.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus};
-use annals_core::projection::{Id, Partition, Projection, STREAMS, Step};
+use annals_core::projection::{Partition, Projection, Step};
 use annals_core::{Position, Revision, StreamName};
 use annals_log::Failure;
-use annals_projector::messages::{Partitions, Source};
+use annals_projector::messages::Source;
 use annals_store::{Author, Record, Store};
 use serde::{Deserialize, Serialize};
 
-use super::exposure::{Exposure, Reach, Received};
+use super::exposure::{Exposure, Reach};
 use super::history::{History, Script};
 use super::inputs::Inputs;
-use super::scan::{Scanner, Visitor};
 use super::with_store;
-use crate::definition::Definition;
 use crate::emitted::result_writer;
 use crate::handle::Projections;
 use crate::lineage::Lineage;
@@ -36,6 +32,25 @@ struct CorrectionMark {
     /// The state lacks the events of all redactions up to this position.
     #[serde(rename = "$correctedThrough")]
     redactions: u64,
+    /// The partition, if the name of the result's stream does not show it.
+    #[serde(
+        rename = "$correctedPartition",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    partition: Option<String>,
+}
+
+/// Returns the name of the stream to which a script writes the results of all partitions, if it does.
+pub(super) fn shared_stream(source: &Source) -> Option<&str> {
+    let pattern = source.partition_result_stream.as_deref();
+    pattern.filter(|pattern| !pattern.contains("{0}"))
+}
+
+/// Returns the partition of a result that a correction has written to a shared stream.
+pub(super) fn corrected_partition(result: &Record) -> Option<String> {
+    let mark: CorrectionMark = serde_json::from_slice(result.metadata_slice()).ok()?;
+    mark.partition
 }
 
 /// Adds a result for each view of a correction. Blocking.
@@ -51,15 +66,15 @@ pub(super) fn add_results(
     if !source.produces_results {
         return Ok(());
     }
-    let mark = CorrectionMark {
-        generation: correction.generation,
-        redactions: redactions.get(),
-    };
-    let mark = serde_json::to_vec(&mark).expect("numbers are serializable");
     let lineage = Lineage::starting_at(correction.after.get());
-    let metadata = step::event_metadata(entry, correction.after, &lineage, &mark);
-
     for (partition, view) in &correction.views {
+        let mark = CorrectionMark {
+            generation: correction.generation,
+            redactions: redactions.get(),
+            partition: shared_stream(source).map(|_| partition.as_str().to_owned()),
+        };
+        let mark = serde_json::to_vec(&mark).expect("numbers and strings are serializable");
+        let metadata = step::event_metadata(entry, correction.after, &lineage, &mark);
         let json = view.as_ref().and_then(result_of);
         let has_result = json.is_some();
         let id = step::random_id();
@@ -90,11 +105,6 @@ pub(super) fn correction_of(
     partition: &Partition,
     redacted_at: Position,
 ) -> Result<Option<Position>, Failure> {
-    // The results in a stream that all partitions share do not name their partition.
-    let pattern = source.partition_result_stream.as_ref();
-    if pattern.is_some_and(|pattern| !pattern.contains("{0}")) {
-        return Ok(None);
-    }
     let Ok(stream) = step::result_stream(entry, source, partition) else {
         return Ok(None);
     };
@@ -108,48 +118,13 @@ pub(super) fn correction_of(
             && let Ok(mark) = serde_json::from_slice::<CorrectionMark>(record.metadata_slice())
             && mark.generation == entry.live.number
             && mark.redactions >= redacted_at.get()
+            && mark.partition.is_none_or(|name| name == partition.as_str())
         {
             first = Some(record.position());
         }
         Ok(())
     })?;
     Ok(first)
-}
-
-/// Returns the stale results and dead letters of a projection whose states are free of the content.
-pub(super) async fn stale(
-    projections: &Projections,
-    history: &Arc<History>,
-    exposure: &Exposure,
-    clean_after: Position,
-    rebuild: bool,
-) -> Result<Vec<Position>, Failure> {
-    let Some(reach) = exposure.outputs.clone() else {
-        return Ok(Vec::new());
-    };
-    if needs_permission(exposure, &reach, rebuild) {
-        return Ok(Vec::new());
-    }
-
-    let id = history.entry.id;
-    let known = Arc::clone(history);
-    let received = Arc::clone(&reach);
-    let search = with_store(projections, move |store| {
-        let mut search = StaleSearch::new(store, id, clean_after)?;
-        search.add_dead_letters(store, &known, &received)?;
-        if received.obstacle.is_none() {
-            search.add_partition_results(store, &known, &received)?;
-        }
-        Ok(search)
-    })
-    .await?;
-
-    // The results of any partition may be stale, and `outputTo` can put them into any stream.
-    if reach.obstacle.is_some() && may_have_results(history) {
-        let scanner = Scanner::new(projections);
-        return Ok(scanner.scan(reach.first..=clean_after, search).await?.found);
-    }
-    Ok(search.found)
 }
 
 /// Returns the entries for the copies that an erasure does not remove from a projection's outputs.
@@ -206,11 +181,11 @@ pub(super) async fn remaining(
 }
 
 /// True if all results of a deleted projection would be redacted. Nothing would write them again.
-fn needs_permission(exposure: &Exposure, reach: &Reach, rebuild: bool) -> bool {
+pub(super) fn needs_permission(exposure: &Exposure, reach: &Reach, rebuild: bool) -> bool {
     !exposure.exists && reach.obstacle.is_some() && !rebuild
 }
 
-fn may_have_results(history: &History) -> bool {
+pub(super) fn may_have_results(history: &History) -> bool {
     history.runs.iter().any(|run| match &run.script {
         Some(script) => script.filter.source().produces_results,
         None => true,
@@ -274,156 +249,9 @@ fn has_later_event(
     Ok(is_found)
 }
 
-/// Collects the stale outputs of one projection.
-struct StaleSearch {
-    id: Id,
-    /// The projection and its live definition, unless it was deleted.
-    current: Option<(Arc<Projection>, Script)>,
-    clean_after: Position,
-    found: Vec<Position>,
-}
-
-impl Visitor for StaleSearch {
-    fn visit(&mut self, store: &Store, record: &Record) -> Result<(), Failure> {
-        let is_stale = record.event_type_slice() == step::RESULT.as_bytes()
-            && record.position() <= self.clean_after
-            && record.marks().author == Author::Projection
-            && result_writer(record).is_some_and(|(writer, _)| writer == self.id);
-        if is_stale && !self.is_current(store, record)? {
-            self.found.push(record.position());
-        }
-        Ok(())
-    }
-}
-
-impl StaleSearch {
-    fn new(store: &Store, id: Id, clean_after: Position) -> Result<StaleSearch, Failure> {
-        let mut current = None;
-        if let Some(entry) = store.projections().get(id) {
-            let definition = Definition::load(store, &entry.name, entry.definition)?;
-            current = Some((Arc::clone(entry), Script::of(&definition)?));
-        }
-        Ok(StaleSearch {
-            id,
-            current,
-            clean_after,
-            found: Vec::new(),
-        })
-    }
-
-    /// Adds the dead letters whose reason can quote an input or a state.
-    fn add_dead_letters(
-        &mut self,
-        store: &Store,
-        history: &History,
-        reach: &Reach,
-    ) -> Result<(), Failure> {
-        #[derive(Deserialize)]
-        struct DeadLetter {
-            partition: Option<String>,
-        }
-        let stream = history.entry.name.failures();
-        visit_backwards(store, &stream, reach.first, |record| {
-            if record.is_reclaimed() || record.position() > self.clean_after {
-                return Ok(());
-            }
-            let letter = serde_json::from_slice::<DeadLetter>(record.metadata_slice());
-            let partition = letter.ok().and_then(|letter| letter.partition);
-            let is_unaffected = reach.obstacle.is_none()
-                && partition
-                    .and_then(|name| StreamName::new(name).ok())
-                    .is_some_and(|stream| !reach.streams.contains_key(&stream));
-            if !is_unaffected {
-                self.found.push(record.position());
-            }
-            Ok(())
-        })
-    }
-
-    /// Adds the results of the partitions that have received inputs, under every name they have had.
-    fn add_partition_results(
-        &mut self,
-        store: &Store,
-        history: &History,
-        reach: &Reach,
-    ) -> Result<(), Failure> {
-        for (stream, &Received { first, redacted_at }) in &reach.streams {
-            let partition = Partition::new(stream.to_string())
-                .expect("the name of a stream fits into that of a partition");
-            let mut corrected_at = None;
-            if let Some((entry, script)) = &self.current {
-                let source = script.filter.source();
-                corrected_at = correction_of(store, entry, source, &partition, redacted_at)?;
-            }
-
-            let mut result_streams = BTreeSet::new();
-            for source in history.scripts().map(|script| script.filter.source()) {
-                if source.produces_results {
-                    let named = step::result_stream(&history.entry, source, &partition);
-                    result_streams.extend(named.ok());
-                }
-            }
-            for results in &result_streams {
-                visit_backwards(store, results, first, |record| {
-                    if corrected_at.is_some_and(|correction| record.position() >= correction) {
-                        return Ok(());
-                    }
-                    self.visit(store, record)
-                })?;
-            }
-        }
-        Ok(())
-    }
-
-    /// True if a result is the last one of its partition, and equals what the clean state produces.
-    /// The runner writes no new result then.
-    fn is_current(&self, store: &Store, result: &Record) -> Result<bool, Failure> {
-        let Some((entry, script)) = &self.current else {
-            return Ok(false);
-        };
-        let source = script.filter.source();
-        let stream = result.stream_name();
-        if !source.produces_results || store.head(&stream)?.last != Some(result.revision()) {
-            return Ok(false);
-        }
-        let Some(partition) = partition_with_results_in(entry, source, &stream) else {
-            return Ok(false);
-        };
-        let stored = store.projection_view(entry.id, entry.live.number, &partition)?;
-        let expected = stored.view.as_ref().and_then(result_of);
-        Ok(expected.is_some_and(|json| json == result.data_slice()))
-    }
-}
-
-/// Returns the partition whose results a script writes to a stream.
-fn partition_with_results_in(
-    entry: &Projection,
-    source: &Source,
-    stream: &StreamName,
-) -> Option<Partition> {
-    let partition = if source.partitions() == Partitions::None {
-        Partition::root()
-    } else {
-        let default_pattern = format!("{STREAMS}{}-{{0}}-result", entry.name);
-        let pattern = source.partition_result_stream.as_ref();
-        let (prefix, suffix) = pattern.unwrap_or(&default_pattern).split_once("{0}")?;
-        let name = stream.as_str().strip_prefix(prefix);
-        match name.and_then(|rest| rest.strip_suffix(suffix)) {
-            Some(name) => Partition::new(name.to_owned()).ok()?,
-            None => Partition::root(),
-        }
-    };
-    let named = step::result_stream(entry, source, &partition).ok()?;
-    if named == *stream {
-        Some(partition)
-    } else {
-        None
-    }
-}
-
 /// Visits the records of a stream that are after a position, latest first, including hidden ones and
 /// stubs. Blocking.
-fn visit_backwards(
+pub(super) fn visit_backwards(
     store: &Store,
     stream: &StreamName,
     after: Position,
@@ -440,28 +268,4 @@ fn visit_backwards(
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fixtures::{self, partition};
-
-    #[test]
-    fn the_name_of_a_result_stream_yields_its_partition() {
-        let found = |pattern: Option<&str>, stream: &str| {
-            let source = Source {
-                partitions: Partitions::Custom.into(),
-                partition_result_stream: pattern.map(str::to_owned),
-                ..Source::default()
-            };
-            let stream = StreamName::new(stream.to_owned()).expect("a valid name");
-            partition_with_results_in(&fixtures::projection(), &source, &stream)
-        };
-        let ada = Some(partition("ada"));
-        assert_eq!(found(None, "$projections-totals-ada-result"), ada);
-        assert_eq!(found(Some("total-{0}"), "total-ada"), ada);
-        assert_eq!(found(Some("total-{0}"), "sum-ada"), None);
-        assert_eq!(found(Some("totals"), "totals"), None);
-    }
 }

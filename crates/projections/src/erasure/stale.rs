@@ -1,0 +1,509 @@
+//! Finds the results and dead letters that a projection has written from states with erased content.
+//!
+//! A result is *stale* if its partition had received an input when it was written. It is found whether or
+//! not its stream still shows it. The partition of an input is known in three cases:
+//!
+//! - The script has one state, or a shared one. Every partition counts then.
+//! - The partition is the input's stream.
+//! - The input has caused a result in a stream of its partition. A stub keeps the id that shows this.
+//!
+//! # Invariants
+//! The job destroys a stale result, and everything that was emitted for it. So a result that may belong to
+//! another partition is never called stale. It is *uncertain*, and is reported instead.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use annals_core::erasure::{CopyKind, CopyState, CopyStatus};
+use annals_core::projection::{Partition, Projection, STREAMS, cause_of};
+use annals_core::{Position, StreamName};
+use annals_log::Failure;
+use annals_projector::messages::{Partitions, Source};
+use annals_store::{Author, Record, Store};
+use serde::Deserialize;
+
+use super::exposure::{Exposure, Reach};
+use super::history::{History, Run, Script};
+use super::outputs::{self, visit_backwards};
+use super::scan::{Scanner, Visitor};
+use super::{Erased, with_store};
+use crate::definition::Definition;
+use crate::emitted::result_writer;
+use crate::handle::Projections;
+use crate::results::result_of;
+use crate::step;
+
+/// The maximum number of streams that an entry of the report names.
+const NAMED_STREAMS_MAX: usize = 10;
+
+/// Returns the outputs to redact, and an entry for the results that may have the content and remain.
+///
+/// What the projection has written after `clean_after` is free of the content. `None` means that its states
+/// are not corrected. Nothing is redacted then, because the next result would repeat the content.
+pub(super) async fn find(
+    projections: &Projections,
+    history: &Arc<History>,
+    exposure: &Exposure,
+    clean_after: Option<Position>,
+    rebuild: bool,
+) -> Result<Erased, Failure> {
+    let Some(reach) = exposure.outputs.clone() else {
+        return Ok(Erased::default());
+    };
+    if outputs::needs_permission(exposure, &reach, rebuild) {
+        return Ok(Erased::default());
+    }
+
+    let known = Arc::clone(history);
+    let received = Arc::clone(&reach);
+    let mut search = with_store(projections, move |store| {
+        let mut search = StaleSearch::new(store, known, received, clean_after)?;
+        if search.is_corrected {
+            search.add_dead_letters(store)?;
+        }
+        if search.reach.obstacle.is_none() {
+            search.add_partition_results(store)?;
+        }
+        Ok(search)
+    })
+    .await?;
+
+    // The result streams are unknown, because `outputTo` can name any stream.
+    if reach.obstacle.is_some() && outputs::may_have_results(history) {
+        let range = reach.first..=search.clean_after;
+        let trace = Trace::new(search);
+        let trace = Scanner::new(projections).scan(range, trace).await?;
+        search = trace.finish();
+    }
+    Ok(search.into_erased())
+}
+
+/// What is known about a result that was written after an input.
+#[derive(Clone, Copy)]
+enum Verdict {
+    Stale,
+    Uncertain,
+}
+
+/// A summary of results for the report.
+#[derive(Default)]
+struct Summary {
+    count: u64,
+    /// The first and the last position.
+    range: Option<(Position, Position)>,
+    /// The first few streams.
+    streams: BTreeSet<String>,
+    has_more_streams: bool,
+}
+
+impl Summary {
+    fn add(&mut self, result: &Record) {
+        let position = result.position();
+        let (first, last) = self.range.unwrap_or((position, position));
+        self.range = Some((first.min(position), last.max(position)));
+        self.count += 1;
+        if self.streams.len() < NAMED_STREAMS_MAX {
+            self.streams.insert(result.stream().to_owned());
+        } else if !self.streams.contains(result.stream()) {
+            self.has_more_streams = true;
+        }
+    }
+
+    /// Returns where the results are, or `None` if there are none.
+    fn describe(&self) -> Option<String> {
+        let (first, last) = self.range?;
+        let names: Vec<&str> = self.streams.iter().map(String::as_str).collect();
+        let more = if self.has_more_streams {
+            " and other streams"
+        } else {
+            ""
+        };
+        Some(format!(
+            "{} at the positions {first} to {last}, in {}{more}",
+            self.count,
+            names.join(", ")
+        ))
+    }
+}
+
+/// Collects the stale and the uncertain outputs of one projection.
+struct StaleSearch {
+    history: Arc<History>,
+    reach: Arc<Reach>,
+    /// The projection and its live definition, unless it was deleted.
+    current: Option<(Arc<Projection>, Script)>,
+    /// True if the states are free of the content.
+    is_corrected: bool,
+    clean_after: Position,
+    /// The outputs to redact.
+    found: Vec<Position>,
+    /// The stale results that stay until the states are corrected.
+    postponed: Summary,
+    uncertain: Summary,
+}
+
+impl StaleSearch {
+    fn new(
+        store: &Store,
+        history: Arc<History>,
+        reach: Arc<Reach>,
+        clean_after: Option<Position>,
+    ) -> Result<StaleSearch, Failure> {
+        let mut current = None;
+        if let Some(entry) = store.projections().get(history.entry.id) {
+            let definition = Definition::load(store, &entry.name, entry.definition)?;
+            current = Some((Arc::clone(entry), Script::of(&definition)?));
+        }
+        Ok(StaleSearch {
+            history,
+            reach,
+            current,
+            is_corrected: clean_after.is_some(),
+            clean_after: clean_after.unwrap_or_else(|| store.tail()),
+            found: Vec::new(),
+            postponed: Summary::default(),
+            uncertain: Summary::default(),
+        })
+    }
+
+    fn into_erased(self) -> Erased {
+        let mut details = Vec::new();
+        if let Some(results) = self.postponed.describe() {
+            details.push(format!(
+                "results with erased content stay until its states are corrected: {results}"
+            ));
+        }
+        if let Some(results) = self.uncertain.describe() {
+            details.push(format!(
+                "results were kept because it is unknown whether their partitions received the events: \
+                 {results}. Redact those that have erased content with `annals event redact`"
+            ));
+        }
+
+        let mut copies = Vec::new();
+        if !details.is_empty() {
+            let name = self.history.entry.name.as_str();
+            let detail = details.join(". Other ");
+            copies.push(CopyStatus::new(
+                CopyKind::ResultStreams,
+                name,
+                CopyState::Manual,
+                detail,
+            ));
+        }
+        Erased {
+            copies,
+            redact: self.found,
+        }
+    }
+
+    /// If a record is an intact result of this projection from before the correction, returns the position
+    /// of the last event that its state can include.
+    fn folded_through(&self, record: &Record) -> Option<Position> {
+        #[derive(Deserialize)]
+        struct Written {
+            #[serde(rename = "$c")]
+            cause: u64,
+        }
+        let is_own = record.event_type_slice() == step::RESULT.as_bytes()
+            && record.position() <= self.clean_after
+            && record.marks().author == Author::Projection
+            && result_writer(record).is_some_and(|(writer, _)| writer == self.history.entry.id);
+        if !is_own {
+            return None;
+        }
+        let written = serde_json::from_slice::<Written>(record.metadata_slice());
+        Some(written.map_or(record.position(), |written| Position::new(written.cause)))
+    }
+
+    /// Returns the cause of a result of this projection, even from its stub. The results that follow a
+    /// rebuild or a correction have none.
+    fn cause(&self, record: &Record) -> Option<Position> {
+        let is_result = [step::RESULT, step::RESULT_REMOVED].contains(&record.event_type());
+        if !is_result || record.marks().author != Author::Projection {
+            return None;
+        }
+        let entry = &self.history.entry;
+        (0..=entry.epoch).find_map(|epoch| cause_of(record.id(), entry.id, epoch))
+    }
+
+    /// Returns the cause of a result, if that is an input.
+    fn causing_input(&self, record: &Record) -> Option<Position> {
+        let cause = self.cause(record)?;
+        self.reach.positions.contains(&cause).then_some(cause)
+    }
+
+    /// True if any script of the projection writes the results of all partitions to a stream.
+    fn is_shared(&self, stream: &str) -> bool {
+        let mut scripts = self.history.scripts();
+        scripts.any(|script| outputs::shared_stream(script.filter.source()) == Some(stream))
+    }
+
+    fn add(&mut self, store: &Store, result: &Record, verdict: Verdict) -> Result<(), Failure> {
+        if self.is_corrected && self.is_current(store, result)? {
+            return Ok(());
+        }
+        match verdict {
+            Verdict::Stale if self.is_corrected => self.found.push(result.position()),
+            // The job redacts what an input has caused, whatever becomes of the states.
+            Verdict::Stale if self.causing_input(result).is_some() => {}
+            Verdict::Stale => self.postponed.add(result),
+            Verdict::Uncertain => self.uncertain.add(result),
+        }
+        Ok(())
+    }
+
+    /// Adds the dead letters whose reason can quote an input or a state.
+    fn add_dead_letters(&mut self, store: &Store) -> Result<(), Failure> {
+        #[derive(Deserialize)]
+        struct DeadLetter {
+            partition: Option<String>,
+        }
+        let reach = Arc::clone(&self.reach);
+        let stream = self.history.entry.name.failures();
+        visit_backwards(store, &stream, reach.first, |record| {
+            if record.is_reclaimed() || record.position() > self.clean_after {
+                return Ok(());
+            }
+            let letter = serde_json::from_slice::<DeadLetter>(record.metadata_slice());
+            let partition = letter.ok().and_then(|letter| letter.partition);
+            let is_unaffected = reach.obstacle.is_none()
+                && partition
+                    .and_then(|name| StreamName::new(name).ok())
+                    .is_some_and(|stream| !reach.streams.contains_key(&stream));
+            if !is_unaffected {
+                self.found.push(record.position());
+            }
+            Ok(())
+        })
+    }
+
+    /// Adds the results of the partitions whose streams have inputs, under every name they have had.
+    fn add_partition_results(&mut self, store: &Store) -> Result<(), Failure> {
+        let history = Arc::clone(&self.history);
+        let reach = Arc::clone(&self.reach);
+
+        // Find the period in which each partition had the content, and the streams with its results.
+        let mut periods = BTreeMap::new();
+        let mut result_streams = BTreeMap::new();
+        for (stream, received) in &reach.streams {
+            let partition = Partition::new(stream.to_string())
+                .expect("the name of a stream fits into that of a partition");
+            let mut corrected_at = None;
+            if let Some((entry, script)) = &self.current {
+                let source = script.filter.source();
+                let redacted_at = received.redacted_at;
+                corrected_at =
+                    outputs::correction_of(store, entry, source, &partition, redacted_at)?;
+            }
+            periods.insert(stream.as_str(), (received.first, corrected_at));
+
+            for source in history.scripts().map(|script| script.filter.source()) {
+                if source.produces_results
+                    && let Ok(results) = step::result_stream(&history.entry, source, &partition)
+                {
+                    result_streams.insert(results, (stream.as_str(), received.first));
+                }
+            }
+        }
+
+        for (results, (owner, first)) in result_streams {
+            let is_shared = self.is_shared(results.as_str());
+            let after = if is_shared { reach.first } else { first };
+            visit_backwards(store, &results, after, |record| {
+                let Some(through) = self.folded_through(record).filter(|at| *at >= after) else {
+                    return Ok(());
+                };
+                let partition = if is_shared {
+                    self.partition_of(store, record)?
+                } else {
+                    Some(owner.to_owned())
+                };
+                let Some(partition) = partition else {
+                    return self.add(store, record, Verdict::Uncertain);
+                };
+                if let Some(&(first, corrected_at)) = periods.get(partition.as_str())
+                    && through >= first
+                    && corrected_at.is_none_or(|correction| record.position() < correction)
+                {
+                    self.add(store, record, Verdict::Stale)?;
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the partition of a result in a shared stream, if each partition is folded from one stream.
+    fn partition_of(&self, store: &Store, result: &Record) -> Result<Option<String>, Failure> {
+        let Some(cause) = self.cause(result) else {
+            return Ok(outputs::corrected_partition(result));
+        };
+        let Some(event) = store.stored_record(cause)? else {
+            return Ok(None);
+        };
+        // The deletion of a stream can be an event in its metastream.
+        let stream = event.stream();
+        Ok(Some(stream.strip_prefix("$$").unwrap_or(stream).to_owned()))
+    }
+
+    /// True if a result is the last one of its partition, and equals what the clean state produces.
+    /// The runner writes no new result then.
+    fn is_current(&self, store: &Store, result: &Record) -> Result<bool, Failure> {
+        let Some((entry, script)) = &self.current else {
+            return Ok(false);
+        };
+        let source = script.filter.source();
+        let stream = result.stream_name();
+        if !source.produces_results || store.head(&stream)?.last != Some(result.revision()) {
+            return Ok(false);
+        }
+        let Some(partition) = partition_with_results_in(entry, source, &stream) else {
+            return Ok(false);
+        };
+        let stored = store.projection_view(entry.id, entry.live.number, &partition)?;
+        let expected = stored.view.as_ref().and_then(result_of);
+        Ok(expected.is_some_and(|json| json == result.data_slice()))
+    }
+}
+
+/// Follows the inputs to their partitions in a scan of the log, if their streams do not show those.
+struct Trace {
+    search: StaleSearch,
+    /// True if every result can depend on every input.
+    has_one_state: bool,
+    /// True if the result stream that an input has changed first is the only one that it can reach.
+    has_fixed_streams: bool,
+    /// The inputs whose partition is known.
+    traced: BTreeSet<Position>,
+    /// The result streams of those partitions, each with its first input.
+    streams: BTreeMap<String, Position>,
+}
+
+impl Trace {
+    fn new(search: StaleSearch) -> Trace {
+        // Find the runs that can have written results from a state with the content.
+        let reach = &search.reach;
+        let is_exposed = |run: &&Run| {
+            let may_be_live = run.is_live || run.ended_at.is_none();
+            let has_ended_before = run.ended_at.is_some_and(|end| end < reach.first);
+            may_be_live && !has_ended_before && run.created_at <= reach.redacted_at
+        };
+        let mut has_one_state = true;
+        let mut has_fixed_streams = !reach.has_lost_link;
+        let mut layouts = Vec::new();
+        for run in search.history.runs.iter().filter(is_exposed) {
+            let Some(source) = run.script.as_ref().map(|script| script.filter.source()) else {
+                has_one_state = false;
+                has_fixed_streams = false;
+                continue;
+            };
+            has_one_state &= source.bi_state || source.partitions() == Partitions::None;
+            // Another generation may have put the same event into another partition.
+            layouts.push((
+                run.generation,
+                source.partitions(),
+                source.bi_state,
+                source.partition_result_stream.clone(),
+            ));
+        }
+        layouts.dedup();
+        Trace {
+            search,
+            has_one_state,
+            has_fixed_streams: has_fixed_streams && layouts.len() == 1,
+            traced: BTreeSet::new(),
+            streams: BTreeMap::new(),
+        }
+    }
+
+    fn finish(mut self) -> StaleSearch {
+        // If the partition of every input is known, all other partitions are unaffected.
+        if self.has_fixed_streams && self.traced == self.search.reach.positions {
+            self.search.uncertain = Summary::default();
+        }
+        self.search
+    }
+}
+
+impl Visitor for Trace {
+    fn visit(&mut self, store: &Store, record: &Record) -> Result<(), Failure> {
+        let input = self.search.causing_input(record);
+        if let Some(input) = input
+            && !self.has_one_state
+            && !self.search.is_shared(record.stream())
+        {
+            self.traced.insert(input);
+            self.streams
+                .entry(record.stream().to_owned())
+                .or_insert(input);
+        }
+
+        let through = self.search.folded_through(record);
+        let Some(through) = through.filter(|at| *at >= self.search.reach.first) else {
+            return Ok(());
+        };
+        let first_input = if self.has_one_state {
+            self.search.reach.positions.first()
+        } else {
+            self.streams.get(record.stream())
+        };
+        let is_stale = input.is_some() || first_input.is_some_and(|first| *first <= through);
+        let verdict = if is_stale {
+            Verdict::Stale
+        } else {
+            Verdict::Uncertain
+        };
+        self.search.add(store, record, verdict)
+    }
+}
+
+/// Returns the partition whose results a script writes to a stream.
+fn partition_with_results_in(
+    entry: &Projection,
+    source: &Source,
+    stream: &StreamName,
+) -> Option<Partition> {
+    let partition = if source.partitions() == Partitions::None {
+        Partition::root()
+    } else {
+        let default_pattern = format!("{STREAMS}{}-{{0}}-result", entry.name);
+        let pattern = source.partition_result_stream.as_ref();
+        let (prefix, suffix) = pattern.unwrap_or(&default_pattern).split_once("{0}")?;
+        let name = stream.as_str().strip_prefix(prefix);
+        match name.and_then(|rest| rest.strip_suffix(suffix)) {
+            Some(name) => Partition::new(name.to_owned()).ok()?,
+            None => Partition::root(),
+        }
+    };
+    let named = step::result_stream(entry, source, &partition).ok()?;
+    if named == *stream {
+        Some(partition)
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{self, partition};
+
+    #[test]
+    fn the_name_of_a_result_stream_yields_its_partition() {
+        let found = |pattern: Option<&str>, stream: &str| {
+            let source = Source {
+                partitions: Partitions::Custom.into(),
+                partition_result_stream: pattern.map(str::to_owned),
+                ..Source::default()
+            };
+            let stream = StreamName::new(stream.to_owned()).expect("a valid name");
+            partition_with_results_in(&fixtures::projection(), &source, &stream)
+        };
+        let ada = Some(partition("ada"));
+        assert_eq!(found(None, "$projections-totals-ada-result"), ada);
+        assert_eq!(found(Some("total-{0}"), "total-ada"), ada);
+        assert_eq!(found(Some("total-{0}"), "sum-ada"), None);
+        assert_eq!(found(Some("totals"), "totals"), None);
+    }
+}
