@@ -125,10 +125,11 @@ fn a_stub_keeps_only_the_fields_that_outlive_the_content() {
     kept.set(Field::Tags, Some(b"tags"));
     kept.set(Field::Digest, Some(b"digest"));
 
+    let snapshots = format!("{}s@a", annals_core::snapshot::PREFIX);
     for (stream, data, through) in [
         ("order-1", "", None),
         ("$$order-1", "data", None),
-        ("$snapshot-s@a", "", Revision::new(89)),
+        (snapshots.as_str(), "", Revision::new(89)),
     ] {
         let placed = placed(stream, 3, b"{}".to_vec(), b"data".to_vec());
         let record = Record::from_slice(&with_fields(&placed, &values)).expect("valid");
