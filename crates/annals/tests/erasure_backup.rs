@@ -467,6 +467,7 @@ fn a_log_of_an_earlier_release_is_raised_for_the_erasure() {
 #[test]
 fn erasures_of_another_log_or_of_an_older_backup_are_rejected() {
     let site = Site::new();
+    site.register("user-2", "another@example.com");
     let (first, _) = site.back_up(&[]);
     site.register("user-1", MARKER);
     site.back_up(&["--incremental"]);

@@ -340,6 +340,10 @@ async fn check_same_log(
         )));
     }
 
+    // An empty log is the start of every log, and has no event whose hash could be compared.
+    if position == 0 {
+        return Ok(());
+    }
     for manifest in newer {
         let index = manifest
             .segments
