@@ -188,7 +188,7 @@ async fn invalid_scans_are_rejected() {
     let last = must_append(&channel, &fresh("invalid"), &events(2)).await;
     let changes: [&dyn Fn(&mut ScanRequest); 6] = [
         &|request| request.fields = vec![0],
-        &|request| request.fields = vec![12],
+        &|request| request.fields = vec![13],
         &|request| request.types = vec!["T".to_owned(); 1_000],
         &|request| request.stream_prefix = "x".repeat(256 * 1024),
         &|request| request.after = place(At::Revision(1)),

@@ -9,6 +9,7 @@ use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, Placed, decide};
 use annals_core::erasure::Redacted;
 use annals_core::lease::Acquire;
+use annals_core::origin::Origin;
 use annals_core::projection::{
     Change, Ending, Id, Mode, Name, Partition, Reason, Registry, Step, View,
 };
@@ -31,6 +32,8 @@ pub(crate) struct Reference {
     pub(crate) registers: Registers,
     /// Positions that are reclaimed. Their events are kept here: no answer may depend on them.
     pub(crate) reclaimed: BTreeSet<Position>,
+    /// The bytes that the author and the salt add to the record at each position.
+    field_bytes: BTreeMap<Position, usize>,
     pub(crate) projections: Registry,
     /// By projection, generation and partition.
     pub(crate) views: BTreeMap<(Id, u32, Partition), View>,
@@ -158,6 +161,8 @@ impl Reference {
                 >= annals_core::cluster_version::ClusterVersion::SECOND
                 && annals_core::clock::may_stay_held(command, &decision.events)
                 && (self.is_clock_held || self.newest_time() == Timestamp::default());
+            let version = self.registers.cluster_version();
+            let origin = Origin::of(command, version, || self.projections.clone());
             self.registers = self.registers.with(decision.registers);
             self.reclaimed.extend(decision.reclaimed);
             let effects = decision
@@ -194,6 +199,8 @@ impl Reference {
                 is_held &= own < created || created == Timestamp::default();
                 self.is_clock_held = is_held;
                 let created = own.max(self.newest_time()).min(created);
+                self.field_bytes
+                    .insert(placed.position, field_bytes(&origin));
                 self.events.push((placed, created));
             }
             outcomes.push(decision.outcome);
@@ -315,8 +322,19 @@ pub(crate) fn mark(index: u64) -> Mark {
     }
 }
 
+/// Returns the size of a record's optional fields: flags, a length before each value, and a total length.
+fn field_bytes(origin: &Origin<'_>) -> usize {
+    let author = origin.created_by.as_ref().map_or(0, |name| 2 + name.len());
+    let salt = origin.seed.map_or(0, |_| 2 + 16);
+    match author + salt {
+        0 => 0,
+        values => 1 + values + 2,
+    }
+}
+
 /// The first of some events that a page holds.
 pub(crate) fn page<'a>(
+    reference: &Reference,
     events: impl Iterator<Item = &'a (Placed, Timestamp)>,
     limit: PageLimit,
 ) -> Vec<&'a (Placed, Timestamp)> {
@@ -325,6 +343,7 @@ pub(crate) fn page<'a>(
         .enumerate()
         .take_while(|(index, (placed, _))| {
             bytes += 62 + placed.stream.as_str().len() + placed.event.size();
+            bytes += reference.field_bytes[&placed.position];
             *index == 0 || (*index < limit.records && bytes <= limit.bytes)
         })
         .map(|(_, event)| event)
@@ -386,13 +405,13 @@ pub(crate) fn assert_store_is(store: &Store, reference: &Reference) {
                 .events
                 .iter()
                 .filter(|(placed, _)| placed.position.get() >= from);
-            assert_same(&read(Direction::Forward), page(forward, limit));
+            assert_same(&read(Direction::Forward), page(reference, forward, limit));
             let backward = reference
                 .events
                 .iter()
                 .rev()
                 .filter(|(placed, _)| placed.position.get() <= from);
-            assert_same(&read(Direction::Backward), page(backward, limit));
+            assert_same(&read(Direction::Backward), page(reference, backward, limit));
         }
     }
     for at in 0..=tail + 1 {
@@ -599,7 +618,7 @@ fn assert_stream_is(
                     let read = store
                         .read_stream(&view, from, direction, *limit)
                         .expect("readable");
-                    let expected = page(events.iter().copied(), *limit);
+                    let expected = page(reference, events.iter().copied(), *limit);
                     let next = events
                         .get(expected.len())
                         .map(|(placed, _)| placed.revision);
@@ -664,7 +683,11 @@ fn assert_indexes_are(store: &Store, reference: &Reference, limits: &[PageLimit]
                         Direction::Forward => (from..events.len()).collect(),
                         Direction::Backward => (0..events.len().min(from + 1)).rev().collect(),
                     };
-                    let expected = page(numbers.iter().map(|number| events[*number]), *limit);
+                    let expected = page(
+                        reference,
+                        numbers.iter().map(|number| events[*number]),
+                        *limit,
+                    );
                     let revisions: Vec<u64> = links.iter().map(|link| link.revision).collect();
                     let told: Vec<u64> = numbers
                         .iter()
