@@ -1,8 +1,12 @@
 //! Run-time settings of jemalloc.
 
 use std::hint::black_box;
+use std::time::Duration;
 
 use tikv_jemalloc_ctl::{Access as _, AsName as _, Error};
+
+/// The interval at which large buffers that jemalloc has missed are released.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Makes jemalloc return freed buffers of 8 MiB or more to the system immediately.
 ///
@@ -19,6 +23,21 @@ pub(crate) fn release_large_buffers_immediately() -> Result<(), Error> {
 
     let decay_ms: isize = 0;
     large_buffer_decay()?.name().write(decay_ms)
+}
+
+/// Periodically releases the large buffers that were not released when they were freed. Never returns
+/// unless jemalloc rejects the setting.
+///
+/// A thread that frees a buffer does not release it if another thread is releasing one at that time. No
+/// background thread visits an arena without a decay time, so the pages would stay until the next large
+/// buffer is freed. Writing the setting again releases them.
+pub(crate) async fn release_missed_buffers() -> Result<(), Error> {
+    let setting = large_buffer_decay()?;
+    let decay_ms: isize = 0;
+    loop {
+        tokio::time::sleep(RELEASE_INTERVAL).await;
+        setting.name().write(decay_ms)?;
+    }
 }
 
 /// Returns the name of the setting for the time that the arena of large buffers keeps freed pages.

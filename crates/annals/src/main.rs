@@ -190,6 +190,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    runtime.spawn(allocator::release_missed_buffers());
     let result = runtime.block_on(run(cli.command));
     // Tasks release what they hold before the process ends, but a thread that hangs in a disk read
     // must not delay the end for ever.
