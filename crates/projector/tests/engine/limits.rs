@@ -15,14 +15,19 @@ fn cpu_time() -> Duration {
     )
 }
 
-/// The problem of a handler that may use so much CPU time, and what it used until it was stopped.
-fn run(handler: &str, call_ms_max: u64) -> (Problem, Duration) {
+/// Defines a projection whose only handler may use so much CPU time.
+fn caller_of(handler: &str, call_ms_max: u64) -> Caller {
     let script = format!("fromAll().when({{ A: s => {{ {handler} }} }})");
-    let mut caller = Caller::with(Define {
+    Caller::with(Define {
         script,
         call_ms_max: Some(call_ms_max),
         ..Define::default()
-    });
+    })
+}
+
+/// The problem of a handler that may use so much CPU time, and what it used until it was stopped.
+fn run(handler: &str, call_ms_max: u64) -> (Problem, Duration) {
+    let mut caller = caller_of(handler, call_ms_max);
     let begun = cpu_time();
     let failed = caller
         .try_fold(&[event("s", "A", "{}")])
@@ -54,15 +59,32 @@ fn endless_scripts_are_stopped() {
     }
 }
 
+/// Returns a handler that needs at least `cost` of CPU time on this machine. `template` contains the
+/// size of its input as `N`, which grows until the handler is slow enough.
+fn handler_that_costs(template: &str, cost: Duration) -> String {
+    let mut size: u64 = 20_000;
+    loop {
+        let handler = template.replace('N', &size.to_string());
+        let mut caller = caller_of(&handler, 60_000);
+        let begun = cpu_time();
+        caller.try_fold(&[event("s", "A", "{}")]).expect(&handler);
+        if cpu_time() - begun >= cost {
+            return handler;
+        }
+        size += size / 2;
+    }
+}
+
 #[test]
 fn a_slow_built_in_function_fails_when_it_returns() {
-    // Smaller than those that take seconds: they all come back, too late.
-    for handler in [
-        "s.x = 'x'.repeat(4e4).indexOf('x'.repeat(2e4) + 'y')",
-        "s.x = (new Array(2e6) + '').length",
-        "s.x = 'a'.repeat(2e6).replaceAll('a', 'b').length",
+    // The engine cannot interrupt these functions, so it notices the excess only afterwards.
+    for template in [
+        "s.x = 'x'.repeat(2 * N).indexOf('x'.repeat(N) + 'y')",
+        "s.x = (new Array(N) + '').length",
+        "s.x = 'a'.repeat(N).replaceAll('a', 'b').length",
     ] {
-        let (problem, used) = run(handler, 5);
+        let handler = handler_that_costs(template, Duration::from_millis(50));
+        let (problem, used) = run(&handler, 5);
         assert_eq!(
             problem.kind(),
             ProblemKind::Time,
