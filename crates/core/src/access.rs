@@ -18,6 +18,7 @@
 mod account;
 mod acl;
 mod authority;
+pub mod external;
 
 pub use self::account::{ACCOUNT_PREFIX, LOGIN_BYTES_MAX, LoginError, account_stream, check_login};
 pub use self::acl::{Acl, Defaults};
@@ -124,6 +125,13 @@ pub enum Proof {
     /// checks no permission. In the log, this proof only names the author of the events, and appears
     /// from [`crate::origin::MIN_CLUSTER_VERSION`] on.
     Node,
+    /// An identity provider has authenticated the principal ([`external`]).
+    External {
+        /// The revision of `$providers` whose mappings gave the groups.
+        providers: Revision,
+        /// The last revision of the identity's revocations. `None` if it was never revoked.
+        revocation: Option<Revision>,
+    },
 }
 
 impl Principal {
@@ -150,15 +158,7 @@ impl Principal {
     pub fn is_known(&self) -> bool {
         match self.proof {
             Proof::Anonymous => false,
-            Proof::Account(_) | Proof::LocalToken | Proof::Node => true,
-        }
-    }
-
-    /// Returns the revision of the account from which the groups were read, if it has an account.
-    pub fn account_revision(&self) -> Option<Revision> {
-        match self.proof {
-            Proof::Account(revision) => Some(revision),
-            Proof::Anonymous | Proof::LocalToken | Proof::Node => None,
+            Proof::Account(_) | Proof::LocalToken | Proof::Node | Proof::External { .. } => true,
         }
     }
 
@@ -328,8 +328,8 @@ pub enum Denied {
         /// The missing permission.
         permission: Permission,
     },
-    /// The account has changed since the proposer of the command read it. Nothing was applied; the
-    /// account has to be read again.
+    /// The principal's [`Proof`] is out of date: its account, the identity providers or its revocations
+    /// have changed since the proposer read them. Nothing was applied; they have to be read again.
     Account {
         /// The latest position when it was decided.
         as_of: Position,
@@ -441,13 +441,17 @@ fn default_permissions<H: Heads>(heads: &H) -> Result<Defaults, H::Error> {
     }
 }
 
-/// True if the account has not changed since the principal was read from it.
+/// True if the streams from which the principal was read have not changed since.
 fn is_current<H: Heads>(heads: &H, principal: &Principal) -> Result<bool, H::Error> {
     let revision = match principal.proof {
         Proof::Account(revision) => revision,
         // It has no permissions that could be out of date.
         Proof::Anonymous => return Ok(true),
         Proof::LocalToken | Proof::Node => return Ok(false),
+        Proof::External {
+            providers,
+            revocation,
+        } => return external::is_current(heads, &principal.name, providers, revocation),
     };
     let Some(stream) = account_stream(&principal.name) else {
         return Ok(false);

@@ -160,6 +160,10 @@ const CORRECT: u8 = 82;
 /// The encodings of the proofs that are not the revision of an account. No revision is that high.
 const ANONYMOUS: u64 = u64::MAX;
 const VOUCHED_BY_NODE: u64 = u64::MAX - 1;
+/// Is followed by the two revisions of [`Proof::External`].
+const EXTERNAL: u64 = u64::MAX - 2;
+const EXTERNAL_REVISIONS_BYTES: usize = 2 * size_of::<u64>();
+const NEVER_REVOKED: u64 = u64::MAX;
 
 impl Command {
     /// True if an encoded command is a [`Housekeeping`] command, or a correction of a projection's
@@ -435,7 +439,12 @@ impl Command {
 }
 
 fn principal_len(principal: &Principal) -> usize {
-    17 + principal.name.len()
+    let revisions_len = match principal.proof {
+        Proof::External { .. } => EXTERNAL_REVISIONS_BYTES,
+        Proof::Anonymous | Proof::Account(_) | Proof::LocalToken | Proof::Node => 0,
+    };
+    17 + revisions_len
+        + principal.name.len()
         + principal
             .groups
             .iter()
@@ -444,11 +453,19 @@ fn principal_len(principal: &Principal) -> usize {
 }
 
 fn put_principal(out: &mut BytesMut, principal: &Principal) {
-    out.put_u64_le(match principal.proof {
-        Proof::Account(revision) => revision.get(),
-        Proof::Node => VOUCHED_BY_NODE,
-        Proof::Anonymous | Proof::LocalToken => ANONYMOUS,
-    });
+    match principal.proof {
+        Proof::Account(revision) => out.put_u64_le(revision.get()),
+        Proof::Node => out.put_u64_le(VOUCHED_BY_NODE),
+        Proof::Anonymous | Proof::LocalToken => out.put_u64_le(ANONYMOUS),
+        Proof::External {
+            providers,
+            revocation,
+        } => {
+            out.put_u64_le(EXTERNAL);
+            out.put_u64_le(providers.get());
+            out.put_u64_le(revocation.map_or(NEVER_REVOKED, Revision::get));
+        }
+    }
     put_bytes(out, principal.name.as_bytes());
     put_len(out, principal.groups.len());
     for group in &principal.groups {
@@ -462,7 +479,10 @@ fn skip_principal(encoded: &[u8]) -> Option<&[u8]> {
         let (length, rest) = encoded.split_first_chunk()?;
         rest.get(u32::from_le_bytes(*length) as usize..)
     }
-    let after_proof = encoded.get(size_of::<u64>()..)?;
+    let (proof, mut after_proof) = encoded.split_first_chunk()?;
+    if u64::from_le_bytes(*proof) == EXTERNAL {
+        after_proof = after_proof.get(EXTERNAL_REVISIONS_BYTES..)?;
+    }
     let (groups, mut rest) = skip_string(after_proof)?.split_first_chunk()?;
     for _ in 0..u32::from_le_bytes(*groups) {
         rest = skip_string(rest)?;
@@ -473,6 +493,17 @@ fn skip_principal(encoded: &[u8]) -> Option<&[u8]> {
 fn read_principal(input: &mut Input) -> Result<Principal, DecodeError> {
     let proof = match input.u64()? {
         VOUCHED_BY_NODE => Proof::Node,
+        EXTERNAL => {
+            let providers = Revision::new(input.u64()?);
+            let revocation = Revision::new(input.u64()?);
+            match providers {
+                Some(providers) => Proof::External {
+                    providers,
+                    revocation,
+                },
+                None => Proof::Anonymous,
+            }
+        }
         number => Revision::new(number).map_or(Proof::Anonymous, Proof::Account),
     };
     let name = input.text()?.to_string();

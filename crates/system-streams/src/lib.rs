@@ -67,8 +67,10 @@ pub enum StreamKind {
     View,
     /// The snapshots of one stream.
     Snapshot,
-    /// The default permissions.
+    /// The default permissions, and the permissions by prefix.
     Settings,
+    /// The definitions of identity providers, and the revocations of their identities.
+    Provider,
     /// An account, or the list of accounts.
     Account,
     /// Console sessions.
@@ -158,7 +160,7 @@ mod rows {
     const NOT_AUDITED: bool = false;
     const WORKERS: Writers = Writers::Group(CONNECTOR_WORKERS);
 
-    pub(crate) const TABLE: [SystemStream; 33] = [
+    pub(crate) const TABLE: [SystemStream; 36] = [
         row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
@@ -169,6 +171,9 @@ mod rows {
         row(Prefix(LOAD),                 StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(SNAPSHOT),             StreamKind::Snapshot,             Readers::OfSubject,     Writers::OfSubject, Ordinary,    NOT_AUDITED),
         row(Exact(SETTINGS),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
+        row(Exact(POLICIES),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
+        row(Exact(PROVIDERS),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED),
+        row(Prefix(IDENTITY),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED),
         row(Prefix(ACCOUNT),              StreamKind::Account,              Readers::Admins,        Writers::Admins,    Credentials, AUDITED),
         row(Exact(ACCOUNTS),              StreamKind::Account,              Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
         row(Prefix(SESSION),              StreamKind::Session,              Readers::Admins,        Writers::Server,    Credentials, NOT_AUDITED),

@@ -29,6 +29,12 @@ pub const ACCOUNT: &str = "$user-";
 pub const ACCOUNTS: &str = "$users";
 /// The prefix of the streams that hold console sessions.
 pub const SESSION: &str = "$session-";
+/// The permissions by stream prefix. The latest event has all rules.
+pub const POLICIES: &str = "$policies";
+/// The identity providers. The latest event defines all of them.
+pub const PROVIDERS: &str = "$providers";
+/// The prefix of the revocations of an external identity: `$identity-corp:ann`.
+pub const IDENTITY: &str = "$identity-";
 /// The audit trail.
 pub const AUDIT: &str = "$audit";
 

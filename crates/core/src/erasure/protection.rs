@@ -32,6 +32,7 @@ pub fn has_server_state(stream: &str) -> bool {
         | StreamKind::Index
         | StreamKind::View
         | StreamKind::Settings
+        | StreamKind::Provider
         | StreamKind::Account
         | StreamKind::Session
         | StreamKind::Backup

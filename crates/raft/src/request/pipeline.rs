@@ -24,7 +24,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use annals_core::Revision;
+use annals_core::Proof;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -47,9 +47,9 @@ pub struct Ticket {
 struct Path {
     /// The id of the leader to which they are sent.
     leader: Option<u64>,
-    /// The revision of the caller's account. `apply` rejects a command with an outdated one, and
+    /// The proof of the caller's principal. `apply` rejects a command with an outdated one, and
     /// would accept a later command with the new one.
-    account: Option<Revision>,
+    proof: Option<Proof>,
 }
 
 /// A later command of the pipeline may have been applied, so this one must not be sent again.
@@ -213,19 +213,19 @@ impl PipelineState {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Turn<'a> {
     ticket: Option<&'a Ticket>,
-    account: Option<Revision>,
+    proof: Option<Proof>,
 }
 
 impl<'a> Turn<'a> {
     /// For a command that belongs to no pipeline.
     pub(crate) const ANY_TIME: Turn<'static> = Turn {
         ticket: None,
-        account: None,
+        proof: None,
     };
 
-    /// `account` is the revision of the account for which the command is made ([`Path::account`]).
-    pub(crate) fn new(ticket: Option<&'a Ticket>, account: Option<Revision>) -> Self {
-        Turn { ticket, account }
+    /// `proof` is that of the principal for which the command is made ([`Path::proof`]).
+    pub(crate) fn new(ticket: Option<&'a Ticket>, proof: Option<Proof>) -> Self {
+        Turn { ticket, proof }
     }
 
     /// Returns the time since which the pipeline has been looking for a leader: now, unless its
@@ -253,7 +253,7 @@ impl<'a> Turn<'a> {
             let leader = find_leader();
             let path = Path {
                 leader: leader.as_ref().map(|(id, _)| *id),
-                account: self.account,
+                proof: self.proof,
             };
             ticket.poll_turn(cx, path).map_ok(|()| leader)
         });
@@ -288,11 +288,11 @@ mod tests {
 
     const OLD_LEADER: Path = Path {
         leader: Some(1),
-        account: None,
+        proof: None,
     };
     const NEW_LEADER: Path = Path {
         leader: Some(2),
-        account: None,
+        proof: None,
     };
     const SEND: Poll<Result<(), Overtaken>> = Poll::Ready(Ok(()));
 

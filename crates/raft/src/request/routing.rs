@@ -64,8 +64,8 @@ impl Node {
         limits: WaitLimits,
         ticket: Option<&Ticket>,
     ) -> Result<Outcome, AppendError> {
-        let account = if let Command::For { principal, .. } = &command {
-            principal.account_revision()
+        let proof = if let Command::For { principal, .. } = &command {
+            Some(principal.proof)
         } else {
             None
         };
@@ -74,7 +74,7 @@ impl Node {
             || command.encode(),
             route,
             limits,
-            Turn::new(ticket, account),
+            Turn::new(ticket, proof),
         )
         .await
     }
