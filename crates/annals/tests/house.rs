@@ -51,10 +51,12 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "annals-store",
             ]),
         ),
+        ("annals-identity", BTreeSet::from(["annals-core"])),
         (
             "annals-access",
             BTreeSet::from([
                 "annals-core",
+                "annals-identity",
                 "annals-log",
                 "annals-raft",
                 "annals-reading",
