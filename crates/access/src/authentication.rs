@@ -22,6 +22,7 @@ impl Access {
             proved: None,
             session: None,
             kind: IdentityKind::NodeCertificate,
+            expires: None,
         }))
     }
 
@@ -46,6 +47,7 @@ impl Access {
                 proved: None,
                 session: None,
                 kind: IdentityKind::LocalToken,
+                expires: None,
             })));
         }
         let unauthenticated = known(String::new(), None, address);
@@ -147,6 +149,7 @@ impl Access {
             proved: None,
             session: Some(id),
             kind: IdentityKind::Account,
+            expires: None,
         })))
     }
 
@@ -208,5 +211,6 @@ fn known(name: String, proved: Option<Arc<str>>, address: Option<SocketAddr>) ->
         proved,
         session: None,
         kind: IdentityKind::Account,
+        expires: None,
     }))
 }

@@ -8,6 +8,7 @@ use annals_core::{Principal, Proof};
 use annals_log::{Failure, Identity, IdentityKind, Log, Principals};
 
 use crate::account::Accounts;
+use crate::providers::Providers;
 use crate::session_token::LocalSessions;
 use crate::users_file::UsersFile;
 
@@ -16,6 +17,7 @@ use crate::users_file::UsersFile;
 pub struct Directory {
     pub(crate) accounts: Accounts,
     pub(crate) local_sessions: LocalSessions,
+    pub(crate) providers: Providers,
     pub(crate) users_file: Option<UsersFile>,
 }
 
@@ -58,10 +60,16 @@ impl Principals for Directory {
                 proof,
             })
         };
-        match identity.kind {
+        match &identity.kind {
             IdentityKind::LocalToken => return Ok(without_account(OPS, Proof::LocalToken)),
             IdentityKind::NodeCertificate | IdentityKind::UsersFile => {
                 return Ok(without_account(ADMINS, Proof::Node));
+            }
+            IdentityKind::External(external) => {
+                if let Some(session) = identity.session {
+                    self.session_login(log, session)?;
+                }
+                return Ok(self.external_principal(log, external)?);
             }
             IdentityKind::Account => {}
         }

@@ -24,11 +24,13 @@ mod account;
 mod authentication;
 mod credentials;
 mod directory;
+pub mod external;
 pub mod first_admin;
 pub mod local_token;
 mod password_file;
 mod passwords;
 mod proofs;
+pub mod providers;
 pub mod register;
 mod session_ticket;
 pub mod session_token;
@@ -47,8 +49,11 @@ pub mod limits {
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use annals_identity::Secrets;
 use annals_log::{Failure, Log};
 use zeroize::Zeroizing;
+
+pub use annals_identity as identity;
 
 pub use self::account::{Account, StoredAccount};
 pub use self::authentication::NODE_LOGIN;
@@ -64,18 +69,30 @@ pub struct Access {
     passwords: Arc<Passwords>,
     local_token: LocalToken,
     awaits_admin: AtomicBool,
+    secrets: Secrets,
 }
 
 impl Access {
     /// Creates the handle. `directory` is the one with which `log` was created.
-    pub fn new(log: Arc<Log>, directory: Arc<Directory>, local_token: LocalToken) -> Self {
+    pub fn new(
+        log: Arc<Log>,
+        directory: Arc<Directory>,
+        local_token: LocalToken,
+        secrets: Secrets,
+    ) -> Self {
         Access {
             awaits_admin: AtomicBool::new(log.requires_authentication()),
             log,
             directory,
             passwords: Passwords::new(),
             local_token,
+            secrets,
         }
+    }
+
+    /// Returns the directory of the files that identity providers name.
+    pub fn secrets(&self) -> &Secrets {
+        &self.secrets
     }
 
     /// Returns true if no user can log in yet, because this node has not seen the initial

@@ -134,6 +134,7 @@ impl Access {
             proved: None,
             session: Some(session),
             kind: IdentityKind::Account,
+            expires: None,
         })))
     }
 

@@ -320,6 +320,7 @@ mod tests {
             proved: None,
             session: None,
             kind: crate::IdentityKind::Account,
+            expires: None,
         }));
         for _ in 0..DENIALS_PER_SECOND + 5 {
             audit.denied(

@@ -2,6 +2,12 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::SystemTime;
+
+use annals_core::access::external::Assertion;
+use annals_core::{Principal, Proof, StreamName};
+use parking_lot::Mutex;
 
 /// The caller on whose behalf an operation runs.
 #[derive(Clone, Debug)]
@@ -15,7 +21,7 @@ pub enum Caller {
 /// The identity of a caller.
 #[derive(Debug)]
 pub struct Identity {
-    /// The login name; empty without credentials.
+    /// The login name, or `<provider>:<subject>`; empty without credentials.
     pub name: String,
     /// The client's network address.
     pub address: Option<SocketAddr>,
@@ -27,10 +33,73 @@ pub struct Identity {
     /// The source of the caller's permissions. They never follow from `name` alone, which a
     /// certificate can choose freely.
     pub kind: IdentityKind,
+    /// When the credentials expire. Calls that are still open then end with UNAUTHENTICATED.
+    pub expires: Option<SystemTime>,
+}
+
+/// A caller that an identity provider has authenticated. All requests with the same credentials
+/// share one.
+#[derive(Debug)]
+pub struct ExternalIdentity {
+    assertion: Assertion,
+    revocation_stream: StreamName,
+    is_withdrawn: AtomicBool,
+    /// The principal that was last derived from the assertion.
+    principal: Mutex<Option<Arc<Principal>>>,
+}
+
+impl ExternalIdentity {
+    /// Wraps an assertion that has been verified.
+    pub fn new(assertion: Assertion) -> Arc<Self> {
+        Arc::new(ExternalIdentity {
+            revocation_stream: assertion.name.revocation_stream(),
+            assertion,
+            is_withdrawn: AtomicBool::new(false),
+            principal: Mutex::new(None),
+        })
+    }
+
+    /// Returns what the provider has asserted.
+    pub fn assertion(&self) -> &Assertion {
+        &self.assertion
+    }
+
+    /// Returns the stream with the revocations of this identity.
+    pub fn revocation_stream(&self) -> &StreamName {
+        &self.revocation_stream
+    }
+
+    /// Ends the identity permanently, because its provider no longer supports the assertion. For
+    /// example, the signing key of its token or its directory entry was removed.
+    pub fn withdraw(&self) {
+        self.is_withdrawn.store(true, Ordering::Relaxed);
+    }
+
+    /// True after [`ExternalIdentity::withdraw`].
+    pub fn is_withdrawn(&self) -> bool {
+        self.is_withdrawn.load(Ordering::Relaxed)
+    }
+
+    /// Returns the cached principal, if it was derived from the revisions in `proof`.
+    pub fn cached_principal(&self, proof: Proof) -> Option<Arc<Principal>> {
+        let cached = self.principal.lock();
+        let principal = cached.as_ref()?;
+        if principal.proof == proof {
+            Some(principal.clone())
+        } else {
+            None
+        }
+    }
+
+    /// Caches a principal that was derived from the assertion.
+    pub fn cache_principal(&self, principal: Arc<Principal>) {
+        assert_eq!(principal.name, self.assertion.name.as_str());
+        *self.principal.lock() = Some(principal);
+    }
 }
 
 /// The source of a caller's permissions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub enum IdentityKind {
     /// The account with the caller's name. A caller without a name is anonymous.
     Account,
@@ -40,6 +109,8 @@ pub enum IdentityKind {
     NodeCertificate,
     /// The leader, while it applies the users file. Only this caller may change declared accounts.
     UsersFile,
+    /// The groups to which an identity provider's mappings assign the caller.
+    External(Arc<ExternalIdentity>),
 }
 
 /// The identifier of a session: the SHA-256 of its token. It does not allow signing in.
@@ -61,10 +132,33 @@ impl Caller {
         let Caller::Known(identity) = self else {
             return None;
         };
-        if identity.kind != IdentityKind::Account || identity.name.is_empty() {
+        if !matches!(identity.kind, IdentityKind::Account) || identity.name.is_empty() {
             return None;
         }
         Some(&identity.name)
+    }
+
+    /// Returns the external identity of the caller, if an identity provider has authenticated it.
+    pub fn external(&self) -> Option<&Arc<ExternalIdentity>> {
+        let Caller::Known(identity) = self else {
+            return None;
+        };
+        match &identity.kind {
+            IdentityKind::External(external) => Some(external),
+            IdentityKind::Account
+            | IdentityKind::LocalToken
+            | IdentityKind::NodeCertificate
+            | IdentityKind::UsersFile => None,
+        }
+    }
+
+    /// Returns [`Identity::expires`].
+    #[inline]
+    pub fn expires(&self) -> Option<SystemTime> {
+        match self {
+            Caller::Trusted => None,
+            Caller::Known(identity) => identity.expires,
+        }
     }
 
     /// Returns the client's network address, if it is known.

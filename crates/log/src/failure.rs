@@ -104,6 +104,10 @@ pub enum Failure {
     },
     /// The credentials are wrong or no longer valid.
     Unauthenticated,
+    /// The credentials cannot be checked, because the identity provider of this name is unreachable.
+    ProviderUnavailable(String),
+    /// There is no identity provider of this name.
+    ProviderNotFound(String),
     /// There is no account of this name.
     UserNotFound(String),
     /// An account of this name already exists, or it was modified concurrently.
@@ -312,7 +316,7 @@ impl Failure {
             Failure::Unauthenticated => "unauthenticated",
             Failure::UserConflict(_) => "invalid",
             Failure::NotLeader { .. } => "not_leader",
-            Failure::NotReady => "not_ready",
+            Failure::NotReady | Failure::ProviderUnavailable(_) => "not_ready",
             Failure::ShuttingDown => "shutting_down",
             Failure::DiskFull { .. } => "disk_full",
             Failure::ClusterVersionTooLow { .. } => "invalid",
@@ -326,6 +330,7 @@ impl Failure {
             | Failure::ErasureNotFound(_)
             | Failure::GroupNotFound(_)
             | Failure::ProjectionNotFound(_)
+            | Failure::ProviderNotFound(_)
             | Failure::UserNotFound(_) => "not_found",
             Failure::GroupFailed { .. }
             | Failure::GroupExists(_)
@@ -390,6 +395,12 @@ impl Failure {
             }
             Failure::AccessDenied { .. } => "Access Denied".to_owned(),
             Failure::Unauthenticated => "Unauthenticated".to_owned(),
+            Failure::ProviderUnavailable(name) => {
+                format!(
+                    "The identity provider '{name}' is unavailable, so the credentials cannot be checked."
+                )
+            }
+            Failure::ProviderNotFound(name) => format!("Identity provider '{name}' is not found."),
             Failure::UserNotFound(login) => format!("User '{login}' is not found."),
             Failure::UserConflict(login) => {
                 format!("User '{login}' already exists or was modified concurrently.")

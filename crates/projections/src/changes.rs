@@ -147,7 +147,7 @@ pub(crate) fn check_length(definition: &Definition) -> Result<(), Failure> {
 pub fn run_as(caller: &Caller) -> Option<String> {
     match caller {
         Caller::Trusted => None,
-        Caller::Known(identity) if identity.kind == IdentityKind::NodeCertificate => None,
+        Caller::Known(identity) if matches!(identity.kind, IdentityKind::NodeCertificate) => None,
         // The local token has no account either. Its name matches none, so its scripts are rejected.
         Caller::Known(identity) => Some(identity.name.clone()),
     }

@@ -97,6 +97,8 @@ error_codes! {
     EventProtected = "ANN-2017",
     /// No snapshot of the stream is accepted, because one of its events was just erased.
     SnapshotsPaused = "ANN-2018",
+    /// An identity provider cannot be reached, so credentials cannot be checked.
+    ProviderUnavailable = "ANN-2019",
     /// `annals-sql` is not configured, or cannot be reached or verified.
     SqlUnavailable = "ANN-2020",
     /// A SQL statement was rejected or has failed.

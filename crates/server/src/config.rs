@@ -192,6 +192,11 @@ options! {
     /// kept. Use the same files on all nodes.
     users_file: Option<PathBuf> = None,
 
+    /// The directory of the files that identity providers name: CA certificates, passwords, tokens and
+    /// signing keys. A provider can name no other file. Administrators can have any file in it sent
+    /// to a server of their choice, so keep nothing else there. Use the same files on all nodes.
+    auth_secrets_dir: Option<PathBuf> = None,
+
     /// A list of additional host names, without ports, by which clients reach a node that does not
     /// use TLS, such as the name of a proxy. To prevent DNS rebinding, the node rejects requests
     /// for unknown names. `*` allows any name.

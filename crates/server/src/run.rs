@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_access::first_admin::FirstAdmin;
+use annals_access::identity::Secrets;
 use annals_access::local_token::LocalToken;
 use annals_access::users_file::{UsersFile, UsersFileError};
 use annals_access::{Access, Directory};
@@ -250,7 +251,8 @@ impl Server {
             tracing.clone(),
             &stopping,
         );
-        let access = Arc::new(Access::new(log.clone(), directory, local_token));
+        let secrets = Secrets::new(config.auth_secrets_dir.clone());
+        let access = Arc::new(Access::new(log.clone(), directory, local_token, secrets));
         let projections = Arc::new(Projections::new(
             log.clone(),
             access.clone(),

@@ -88,6 +88,7 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
     let code = match failure {
         Failure::Decided { failure, .. } => return error_trailers(failure),
         Failure::NotReady => return retry(ErrorCode::NoLeader, 5),
+        Failure::ProviderUnavailable(_) => return retry(ErrorCode::ProviderUnavailable, 5),
         Failure::Overloaded => return retry(ErrorCode::Unavailable, 5),
         Failure::DiskFull { .. } => return retry(ErrorCode::DiskFull, 5),
         Failure::TooManySubscriptions { .. } => return retry(ErrorCode::LimitExceeded, 5),
@@ -123,6 +124,7 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         | Failure::ProjectionBehind { .. }
         | Failure::GroupDropped(_) => ErrorCode::Unavailable,
         Failure::UserNotFound(_)
+        | Failure::ProviderNotFound(_)
         | Failure::IndexNotFound(_)
         | Failure::ScavengeNotFound(_)
         | Failure::ErasureNotFound(_)

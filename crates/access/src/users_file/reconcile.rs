@@ -116,6 +116,7 @@ impl<'a> Reconciler<'a> {
             proved: None,
             session: None,
             kind: IdentityKind::UsersFile,
+            expires: None,
         };
         Reconciler {
             access,

@@ -112,7 +112,10 @@ impl Drop for PendingAudit<'_> {
 }
 
 async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec<Action> {
-    let changes_account = matches!(author, Author::ComponentFor(Component::Accounts, _));
+    let changes_account = matches!(
+        author,
+        Author::ComponentFor(Component::Accounts | Component::Providers, _)
+    );
     let changes_erasure = matches!(author, Author::ComponentFor(Component::Erasure, _));
     match command {
         // The entry is one of the events of this append.

@@ -47,6 +47,8 @@ pub enum Component {
     Erasure,
     /// Consumer groups.
     Groups,
+    /// Identity providers, and the revocations of their identities.
+    Providers,
     /// The registry of projections.
     Projections,
     /// Scavenging.
@@ -92,6 +94,7 @@ impl Component {
             Component::Backups => &[StreamKind::Backup],
             Component::Erasure => &[StreamKind::Erasure],
             Component::Groups => &[StreamKind::Group],
+            Component::Providers => &[StreamKind::Provider, StreamKind::Audit],
             Component::Sessions => &[StreamKind::Session],
             Component::Projections | Component::Scavenger => &[],
         };

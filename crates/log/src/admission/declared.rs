@@ -17,7 +17,7 @@ use crate::handle::Log;
 /// [`Failure::Invalid`].
 pub(super) fn check(log: &Log, author: Author<'_>, command: &Command) -> Result<(), Failure> {
     if let Some(Caller::Known(identity)) = author.caller()
-        && identity.kind == IdentityKind::UsersFile
+        && matches!(identity.kind, IdentityKind::UsersFile)
     {
         return Ok(());
     }

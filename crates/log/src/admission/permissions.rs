@@ -41,6 +41,11 @@ pub(super) fn check(
             log.permit_admin(caller, "erasures:change")?;
             log.principal(caller)
         }
+        // A provider can make anyone an administrator, so the same holds for it.
+        Author::ComponentFor(Component::Providers, caller) => {
+            log.permit_admin(caller, "providers:change")?;
+            log.principal(caller)
+        }
         Author::Component(_) | Author::ComponentFor(..) => Ok(None),
         Author::Projection { owner } => match command {
             Command::Project(step) => {

@@ -88,7 +88,9 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
                 },
             ),
         ),
-        Failure::NotReady | Failure::Overloaded => (Code::Unavailable, failure.message(), empty()),
+        Failure::NotReady | Failure::Overloaded | Failure::ProviderUnavailable(_) => {
+            (Code::Unavailable, failure.message(), empty())
+        }
         Failure::TooManySubscriptions { .. }
         | Failure::TooManyCalls { .. }
         | Failure::DiskFull { .. }
@@ -101,6 +103,7 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
         // Except for `Broken`, these cannot happen in a batch, which does not concern groups,
         // accounts or scavenges.
         Failure::UserNotFound(_)
+        | Failure::ProviderNotFound(_)
         | Failure::ScanScavenged
         | Failure::UserConflict(_)
         | Failure::GroupFailed { .. }

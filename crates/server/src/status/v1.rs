@@ -74,7 +74,11 @@ pub(super) fn status(failure: &Failure) -> Status {
             put_leader(&mut trailers, address);
             Code::NotFound
         }
-        Failure::NotReady | Failure::Overloaded | Failure::ShuttingDown => Code::Unavailable,
+        Failure::NotReady
+        | Failure::Overloaded
+        | Failure::ShuttingDown
+        | Failure::ProviderUnavailable(_) => Code::Unavailable,
+        Failure::ProviderNotFound(_) => Code::NotFound,
         Failure::TimedOut(_) | Failure::Interrupted => Code::Aborted,
         Failure::ScanScavenged => Code::FailedPrecondition,
         Failure::Behind { .. } | Failure::ProjectionBehind { .. } => Code::DeadlineExceeded,

@@ -147,7 +147,9 @@ pub(super) fn status(failure: &Failure, recipient: Recipient) -> Status {
                 server("NOT_LEADER_NODE", Some(detail)),
             )
         }
-        Failure::NotReady => (Code::Unavailable, server("SERVER_NOT_READY", retry(5))),
+        Failure::NotReady | Failure::ProviderUnavailable(_) => {
+            (Code::Unavailable, server("SERVER_NOT_READY", retry(5)))
+        }
         Failure::ShuttingDown => (
             Code::Unavailable,
             server(
@@ -244,6 +246,7 @@ pub(super) fn status(failure: &Failure, recipient: Recipient) -> Status {
         ),
         // v2 has no calls for groups, accounts or scavenges.
         Failure::UserNotFound(_)
+        | Failure::ProviderNotFound(_)
         | Failure::UserConflict(_)
         | Failure::GroupFailed { .. }
         | Failure::ScavengeNotFound(_)
