@@ -15,6 +15,7 @@ mod error_code;
 pub mod event;
 mod events;
 mod groups;
+pub mod identities;
 mod logs;
 mod maintenance;
 mod password_file;
