@@ -128,6 +128,14 @@ pub(crate) fn accounts() -> Vec<CompletionCandidate> {
     })
 }
 
+/// Identity providers.
+pub(crate) fn providers() -> Vec<CompletionCandidate> {
+    fetch_candidates(async |client| {
+        let found = client.identities().providers().await.unwrap_or_default();
+        found.into_iter().map(|provider| provider.name).collect()
+    })
+}
+
 /// The latest erasures.
 pub(crate) fn erasures() -> Vec<CompletionCandidate> {
     // The server's default page is short, because it computes a report for each erasure.

@@ -43,8 +43,8 @@ use clap_complete::engine::ArgValueCandidates;
 
 use crate::commands::{
     all, backup, bench, certs, cluster, completion, config, connector, context, doctor, erasure,
-    event, explain, export, hold, import, log, metrics, new, node, projection, psub, reference,
-    scavenge, sql, stream, user, verify, version,
+    event, explain, export, hold, import, log, metrics, new, node, projection, provider, psub,
+    reference, scavenge, sql, stream, user, verify, version, whoami,
 };
 use crate::failure::Failure;
 use crate::output::Output;
@@ -114,6 +114,10 @@ enum Command {
     Connector(connector::Arguments),
     /// Manage user accounts.
     User(user::Arguments),
+    /// Manage identity providers: single sign-on (OIDC) and LDAP.
+    Provider(provider::Arguments),
+    /// Show the name and the groups with which the server knows you.
+    Whoami(whoami::Arguments),
     /// Show and change the members of a cluster.
     Cluster(cluster::Arguments),
     /// Operate one node: drain, resume, check, logs.
@@ -235,6 +239,8 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Sql(arguments) => sql::run(arguments).await,
         Command::Connector(arguments) => connector::run(arguments).await,
         Command::User(arguments) => user::run(arguments).await,
+        Command::Provider(arguments) => provider::run(arguments).await,
+        Command::Whoami(arguments) => whoami::run(arguments).await,
         Command::Cluster(arguments) => cluster::run(arguments).await,
         Command::Node(arguments) => node::run(arguments).await,
         Command::Scavenge(arguments) => scavenge::run(arguments).await,

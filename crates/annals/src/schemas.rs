@@ -11,7 +11,8 @@ use serde_json::Value;
 
 use crate::commands::{
     backup, bench, cluster, connector, context, doctor, erasure, explain, export, hold, import,
-    log, logs, metrics, node, projection, psub, scavenge, sql, stream, user, verify, version,
+    log, logs, metrics, node, projection, provider, psub, scavenge, sql, stream, user, verify,
+    version, whoami,
 };
 use crate::events;
 
@@ -117,7 +118,13 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<user::ChangedUser>("user password", Shape::Once, "account-changed"),
     of::<user::ChangedUser>("user disable", Shape::Once, "account-changed"),
     of::<user::ChangedUser>("user enable", Shape::Once, "account-changed"),
+    of::<user::external::RevokedIdentity>("user revoke", Shape::Once, "identity-revoked"),
     of::<user::ChangedUser>("user delete", Shape::Once, "account-changed"),
+    of::<provider::ChangedProvider>("provider apply", Shape::Once, "provider-changed"),
+    of::<provider::DescribedProvider>("provider ls", Shape::Lines, "provider"),
+    of::<provider::DescribedProvider>("provider show", Shape::Once, "provider"),
+    of::<provider::ChangedProvider>("provider delete", Shape::Once, "provider-changed"),
+    of::<whoami::DescribedCaller>("whoami", Shape::Once, "caller"),
     of::<cluster::status::Status>("cluster status", Shape::Once, "cluster-status"),
     of::<cluster::Changed>("cluster add", Shape::Once, "member-changed"),
     of::<cluster::Changed>("cluster promote", Shape::Once, "member-changed"),

@@ -251,6 +251,7 @@ fn of_events(commands: &mut Commands, directory: &Path) {
     projections(commands, &server, directory);
     connectors(commands, &server, directory);
     accounts(commands, &server);
+    providers(commands, &server, directory);
     commands.at(&server, "scavenge start", &["--wait"]);
     commands.at(&server, "scavenge status", &[]);
     scavenge_is_stopped(commands);
@@ -543,6 +544,23 @@ fn accounts(commands: &mut Commands, server: &str) {
     commands.at(server, "user disable", &["ann"]);
     commands.at(server, "user enable", &["ann"]);
     commands.at(server, "user delete", &["ann", "--yes"]);
+}
+
+fn providers(commands: &mut Commands, server: &str, directory: &Path) {
+    let file = directory.join("corp.toml");
+    let definition = "name = 'corp'\n\
+        [oidc]\nissuer = 'http://127.0.0.1:1'\naudience = 'annals'\n\
+        [groups]\nteam = ['shop']\n";
+    fs::write(&file, definition).expect("written");
+
+    let applied = commands.at(server, "provider apply", &[text(&file)]);
+    assert!(applied.err.contains("cannot use it"), "{applied:#?}");
+    commands.at(server, "provider ls", &[]);
+    commands.at(server, "provider show", &["corp"]);
+    commands.at(server, "user revoke", &["corp:ann"]);
+    commands.at(server, "user enable", &["corp:ann"]);
+    commands.at(server, "provider delete", &["corp", "--yes"]);
+    commands.at(server, "whoami", &[]);
 }
 
 /// Stops a scavenge that takes long enough.

@@ -23,6 +23,7 @@ pub(crate) mod metrics;
 pub(crate) mod new;
 pub(crate) mod node;
 pub(crate) mod projection;
+pub(crate) mod provider;
 pub(crate) mod psub;
 pub(crate) mod reference;
 pub(crate) mod scavenge;
@@ -31,6 +32,7 @@ pub(crate) mod stream;
 pub(crate) mod user;
 pub(crate) mod verify;
 pub(crate) mod version;
+pub(crate) mod whoami;
 
 use std::io::IsTerminal as _;
 

@@ -1,8 +1,11 @@
 //! `annals user`: manages accounts. Passwords are never passed as arguments, where other users of
 //! the machine could see them.
 
+pub(crate) mod external;
+
 use std::io::{IsTerminal as _, Read as _};
 
+use annals_client::identities::Change;
 use annals_client::{User, Users};
 use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
@@ -90,9 +93,9 @@ Examples:
     #[command(after_help = "\
 Examples:
   annals user disable ann
-  annals user disable ann -o json")]
+  annals user disable corp:ann -o json")]
     Disable {
-        /// Login name of the account.
+        /// Login name of the account, or PROVIDER:SUBJECT of an external identity.
         #[arg(add = ArgValueCandidates::new(complete::accounts))]
         login: String,
     },
@@ -100,12 +103,14 @@ Examples:
     #[command(after_help = "\
 Examples:
   annals user enable ann
-  annals user enable ann -o json")]
+  annals user enable corp:ann -o json")]
     Enable {
-        /// Login name of the account.
+        /// Login name of the account, or PROVIDER:SUBJECT of an external identity.
         #[arg(add = ArgValueCandidates::new(complete::accounts))]
         login: String,
     },
+    /// Disable or sign out an identity of an identity provider.
+    Revoke(external::Revoke),
     /// Delete an account.
     #[command(after_help = "\
 Examples:
@@ -143,7 +148,8 @@ pub(crate) struct ChangedUser {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let users = arguments.connection.client()?.users();
+    let client = arguments.connection.client()?;
+    let users = client.users();
     let format = arguments.connection.format();
     let output = arguments.connection.output;
     match arguments.command {
@@ -183,6 +189,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             let password = password(&login, password_stdin)?;
             users.reset_password(&login, &password).await?;
             print_change(&login, "has a new password", format)?;
+        }
+        Command::Revoke(flags) => external::revoke(&client, flags, format).await?,
+        Command::Disable { login } if external::is_external(&login) => {
+            external::change(&client, &login, Change::Disable, format).await?;
+        }
+        Command::Enable { login } if external::is_external(&login) => {
+            external::change(&client, &login, Change::Enable, format).await?;
         }
         Command::Disable { login } => {
             users.disable(&login).await?;
