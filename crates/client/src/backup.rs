@@ -72,7 +72,7 @@ impl Backups {
         let sent = stream::unfold(waiting, |mut waiting| async move {
             Some((waiting.recv().await?, waiting))
         });
-        // Connect first, which reads the password file.
+        // Connect first, which reads the password file and gets a token.
         let channel = self.client.channel().await?;
         let request = self.client.request(sent, Deadline::None);
         match service(channel).import(request).await {

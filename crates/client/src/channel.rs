@@ -14,11 +14,12 @@ use annals_proto::event_store::client::gossip::{ClusterInfo, MemberInfo};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::Mutex;
 use tonic::Request;
-use tonic::metadata::MetadataValue;
+use tonic::metadata::{AsciiMetadataValue, MetadataValue};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 use crate::error::find_cause;
 use crate::password_file::PasswordFile;
+use crate::token::Tokens;
 use crate::{Error, Host, NodePreference, Settings};
 
 /// HTTP/2 flow control windows, large enough for full throughput on a high-latency link.
@@ -36,12 +37,15 @@ pub(crate) struct Connector {
     given: Option<Channel>,
     /// Shared with the connectors from [`Connector::another`].
     password_file: Option<Arc<PasswordFile>>,
+    /// Shared like `password_file`.
+    tokens: Option<Arc<Tokens>>,
 }
 
 impl Connector {
     pub(crate) fn new(settings: Settings) -> Self {
         Connector {
             password_file: PasswordFile::of(&settings).map(Arc::new),
+            tokens: settings.token.clone().map(Tokens::new).map(Arc::new),
             settings,
             current: Mutex::new(None),
             given: None,
@@ -60,6 +64,7 @@ impl Connector {
         Connector {
             given: self.given.clone(),
             password_file: self.password_file.clone(),
+            tokens: self.tokens.clone(),
             ..Connector::new(self.settings.clone())
         }
     }
@@ -73,12 +78,39 @@ impl Connector {
         &self.settings
     }
 
-    pub(crate) fn password_file(&self) -> Option<&PasswordFile> {
-        self.password_file.as_deref()
+    /// Returns the `authorization` header with the latest token, or with the password from a file.
+    pub(crate) fn authorization(&self) -> Option<AsciiMetadataValue> {
+        match &self.tokens {
+            Some(tokens) => tokens.authorization(),
+            None => self.password_file.as_ref()?.authorization(),
+        }
     }
 
-    /// Returns the connection, opening it if necessary.
+    /// Looks for other credentials after the server has rejected the header `rejected`. Returns true
+    /// if there are some.
+    pub(crate) async fn renew_credentials(
+        &self,
+        rejected: Option<&AsciiMetadataValue>,
+    ) -> Result<bool, Error> {
+        if let Some(tokens) = &self.tokens {
+            tokens.refresh(rejected).await?;
+        } else if let Some(file) = &self.password_file {
+            file.reload().await?;
+        }
+        Ok(self.authorization().as_ref() != rejected)
+    }
+
+    /// Prepares a request: opens the connection if necessary, and gets the current token.
     pub(crate) async fn channel(&self) -> Result<Channel, Error> {
+        // The token comes second, because it could expire during a long discovery.
+        let channel = self.connection().await?;
+        if let Some(tokens) = &self.tokens {
+            tokens.refresh(None).await?;
+        }
+        Ok(channel)
+    }
+
+    async fn connection(&self) -> Result<Channel, Error> {
         if let Some(channel) = &self.given {
             return Ok(channel.clone());
         }

@@ -20,7 +20,7 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::channel::Connector;
 use crate::event::{BINARY, JSON};
-use crate::password_file::{PasswordFile, basic_authorization};
+use crate::password_file::basic_authorization;
 use crate::read::{Cursor, Direction, Item, ReadOptions, Source, WINDOW};
 use crate::subscribe::Wanted;
 use crate::{
@@ -392,25 +392,25 @@ impl Client {
     }
 
     /// Returns the headers of every request, such as the credentials and whether it requires the
-    /// leader. The password from a `passwordFile` is among them once the client has connected.
+    /// leader. A token, or the password from a `passwordFile`, is among them once the client has
+    /// connected. [`Client::channel`] refreshes the token.
     pub fn headers(&self) -> MetadataMap {
         let mut headers = MetadataMap::clone(&self.headers);
-        if let Some(authorization) = self.authorization_from_file() {
+        if let Some(authorization) = self.connector.authorization() {
             headers.insert("authorization", authorization);
         }
         headers
     }
 
-    /// Returns true if the password comes from a file. After [`Error::Unauthenticated`], a later
-    /// request may then succeed, because the file may be about to change.
-    pub fn has_password_file(&self) -> bool {
-        self.connector.password_file().is_some()
-    }
-
-    fn authorization_from_file(&self) -> Option<MetadataValue<Ascii>> {
-        self.connector
-            .password_file()
-            .and_then(PasswordFile::authorization)
+    /// Returns true if the credentials come from a file or a callback. After
+    /// [`Error::Unauthenticated`], a later request may then succeed, because they may be about to
+    /// change.
+    pub fn can_renew_credentials(&self) -> bool {
+        let settings = self.settings();
+        match &settings.token {
+            Some(source) => source.can_change(),
+            None => settings.password_file.is_some(),
+        }
     }
 
     /// The diagnostic log of the connected node. Annals only.
@@ -466,23 +466,20 @@ impl Client {
     {
         let started = Instant::now();
         let mut redirects = 0;
-        let mut has_reloaded_password = false;
+        let mut has_renewed_credentials = false;
         loop {
             let channel = self.connector.channel().await?;
-            let sent_authorization = self.authorization_from_file();
+            let sent_authorization = self.connector.authorization();
             let status = match call(channel).await {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => status,
             };
 
-            // The password may have been rotated. If the file has another one, retry once with it.
-            if let Some(file) = self.connector.password_file()
-                && status.code() == Code::Unauthenticated
-                && !has_reloaded_password
-            {
-                has_reloaded_password = true;
-                file.reload().await?;
-                if file.authorization() != sent_authorization {
+            // The token may have expired, or the password been rotated. Retry once with a new one.
+            if status.code() == Code::Unauthenticated && !has_renewed_credentials {
+                has_renewed_credentials = true;
+                let rejected = sent_authorization.as_ref();
+                if self.connector.renew_credentials(rejected).await? {
                     continue;
                 }
             }
@@ -561,13 +558,17 @@ fn headers(settings: &Settings) -> MetadataMap {
     let mut headers = MetadataMap::new();
     if let Some(credentials) = &settings.credentials
         && settings.password_file.is_none()
+        && settings.token.is_none()
     {
         let value = basic_authorization(&credentials.user, &credentials.password);
         headers.insert("authorization", value);
     }
     // A node certificate has permissions only on request. The header has no effect with a user
     // certificate.
-    if settings.user_certificate.is_some() && settings.credentials.is_none() {
+    if settings.user_certificate.is_some()
+        && settings.credentials.is_none()
+        && settings.token.is_none()
+    {
         headers.insert("annals-as-node", MetadataValue::from_static("true"));
     }
     if let Some(mut token) = settings

@@ -10,6 +10,8 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::TokenSource;
+
 /// The default port.
 pub const DEFAULT_PORT: u16 = 2113;
 
@@ -29,6 +31,9 @@ pub struct Settings {
     /// `passwordFile`: a file with the password of the user in `credentials`, whose own password is
     /// then not used. It is read for each new connection, and when the server rejects the password.
     pub password_file: Option<PathBuf>,
+    /// The source of bearer tokens, which are then used instead of `credentials`. The option
+    /// `tokenFile` sets it to [`TokenSource::file`].
+    pub token: Option<TokenSource>,
     /// `tls` [true].
     pub tls: bool,
     /// `tlsVerifyCert` [true].
@@ -140,6 +145,9 @@ pub enum InvalidConnectionString {
         "passwordFile needs a user without a password, as in kurrentdb://USER@HOST?passwordFile=PATH"
     )]
     PasswordFile,
+    /// `tokenFile` is set together with a user.
+    #[error("tokenFile cannot be combined with a user, because the token names the caller")]
+    TokenFile,
 }
 
 use InvalidConnectionString as Invalid;
@@ -237,6 +245,9 @@ impl Settings {
         if settings.password_file.is_some() && !has_only_user {
             return Err(Invalid::PasswordFile);
         }
+        if settings.token.is_some() && settings.credentials.is_some() {
+            return Err(Invalid::TokenFile);
+        }
         Ok(settings)
     }
 
@@ -246,6 +257,7 @@ impl Settings {
             hosts,
             credentials: None,
             password_file: None,
+            token: None,
             tls: true,
             tls_verify_cert: true,
             tls_ca_file: None,
@@ -278,6 +290,7 @@ impl Settings {
                 "tlsverifycert" => self.tls_verify_cert = boolean("tlsVerifyCert", &value)?,
                 "tlscafile" => self.tls_ca_file = Some(PathBuf::from(value)),
                 "passwordfile" => self.password_file = Some(PathBuf::from(value)),
+                "tokenfile" => self.token = Some(TokenSource::file(value)),
                 "usercertfile" => certificate = Some(PathBuf::from(value)),
                 "userkeyfile" => key = Some(PathBuf::from(value)),
                 "nodepreference" => self.node_preference = preference(&value)?,
@@ -437,6 +450,7 @@ impl fmt::Debug for Settings {
             .field("hosts", &self.hosts)
             .field("discover", &self.discover)
             .field("credentials", &self.credentials)
+            .field("token", &self.token)
             .field("tls", &self.tls)
             .field("node_preference", &self.node_preference)
             .finish_non_exhaustive()
@@ -528,6 +542,13 @@ mod tests {
             let text = format!("kurrentdb://{authority}?passwordFile=/p");
             assert_eq!(reject(&text), Invalid::PasswordFile, "{text}");
         }
+    }
+
+    #[test]
+    fn a_token_file_excludes_a_user() {
+        let settings = parse("kurrentdb://h?tokenFile=/run/token");
+        assert_eq!(settings.token, Some(TokenSource::file("/run/token")));
+        assert_eq!(reject("kurrentdb://a:b@h?tokenFile=/t"), Invalid::TokenFile);
     }
 
     #[test]

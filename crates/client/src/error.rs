@@ -56,6 +56,9 @@ pub enum Error {
         /// The cause.
         why: String,
     },
+    /// The [`crate::TokenSource`] has no usable token.
+    #[error("cannot get a token: {0}")]
+    Token(String),
     /// Another node is the leader.
     #[error("the node is not the leader; the leader is {leader}")]
     NotLeader {
@@ -95,6 +98,7 @@ impl Error {
             Error::StreamDeleted(_)
             | Error::Tls(_)
             | Error::PasswordFile { .. }
+            | Error::Token(_)
             | Error::Protocol(_)
             | Error::Unauthenticated
             | Error::AccessDenied(_) => Kind::Failed,
@@ -107,6 +111,15 @@ impl Error {
                 _ => Kind::Failed,
             },
         }
+    }
+
+    /// True if the credentials were rejected or could not be obtained. If
+    /// [`crate::Client::can_renew_credentials`], a later request may succeed.
+    pub fn is_about_credentials(&self) -> bool {
+        matches!(
+            self,
+            Error::Unauthenticated | Error::PasswordFile { .. } | Error::Token(_)
+        )
     }
 
     /// True if a retry of the same request may succeed: the cluster is unavailable, or the connection

@@ -21,7 +21,9 @@ impl Error {
             Error::WrongExpectedVersion { .. } => ErrorCode::WrongExpectedRevision,
             Error::StreamNotFound(_) => ErrorCode::NotFound,
             Error::StreamDeleted(_) => ErrorCode::StreamDeleted,
-            Error::Unauthenticated | Error::PasswordFile { .. } => ErrorCode::Unauthenticated,
+            Error::Unauthenticated | Error::PasswordFile { .. } | Error::Token(_) => {
+                ErrorCode::Unauthenticated
+            }
             Error::AccessDenied(_) => ErrorCode::AccessDenied,
             Error::NoNode(_) => ErrorCode::Unavailable,
             Error::NoLeader { .. } => ErrorCode::NoLeader,

@@ -27,6 +27,7 @@ pub mod select;
 mod snapshots;
 pub mod sql;
 mod subscribe;
+mod token;
 mod users;
 pub mod when;
 
@@ -50,4 +51,5 @@ pub use projections::{
 pub use read::{Caveats, Cursor, Direction, Filter, Item, ReadOptions, Reading, Source};
 pub use snapshots::{Loading, Snapshots};
 pub use subscribe::Subscription;
+pub use token::{TOKEN_LOGIN, TokenError, TokenRequest, TokenSource};
 pub use users::{User, Users};

@@ -27,6 +27,9 @@ pub(crate) struct PasswordFile {
 impl PasswordFile {
     /// Returns the password file of these settings, if they have one. It is not read yet.
     pub(crate) fn of(settings: &Settings) -> Option<PasswordFile> {
+        if settings.token.is_some() {
+            return None;
+        }
         Some(PasswordFile {
             path: settings.password_file.clone()?,
             user: settings.credentials.as_ref()?.user.clone(),
@@ -47,12 +50,13 @@ impl PasswordFile {
     /// # Errors
     /// [`Error::PasswordFile`].
     pub(crate) async fn reload(&self) -> Result<(), Error> {
-        let password = read(&self.path)
-            .await
-            .map_err(|error| Error::PasswordFile {
-                path: self.path.clone(),
-                why: error.to_string(),
-            })?;
+        let password =
+            read(&self.path, FILE_BYTES_MAX)
+                .await
+                .map_err(|error| Error::PasswordFile {
+                    path: self.path.clone(),
+                    why: error.to_string(),
+                })?;
         let header = basic_authorization(&self.user, &password);
         let authorization = self.authorization.write();
         *authorization.unwrap_or_else(PoisonError::into_inner) = Some(header);
@@ -60,17 +64,13 @@ impl PasswordFile {
     }
 }
 
-/// Returns the password in a file, without trailing line endings.
-async fn read(path: &Path) -> io::Result<String> {
+/// Returns the secret in a file, without trailing line endings.
+pub(crate) async fn read(path: &Path, bytes_max: u64) -> io::Result<String> {
     let mut text = String::new();
     let file = tokio::fs::File::open(path).await?;
-    file.take(FILE_BYTES_MAX + 1)
-        .read_to_string(&mut text)
-        .await?;
-    if text.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!(
-            "it exceeds {FILE_BYTES_MAX} bytes"
-        )));
+    file.take(bytes_max + 1).read_to_string(&mut text).await?;
+    if text.len() as u64 > bytes_max {
+        return Err(io::Error::other(format!("it exceeds {bytes_max} bytes")));
     }
     let password = text.trim_end_matches(['\r', '\n']);
     if password.is_empty() {

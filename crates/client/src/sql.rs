@@ -75,15 +75,16 @@ impl Login {
     }
 
     /// Returns the name and password that a client sends, or the anonymous login if it sends none.
-    /// A client with a password file must have connected.
+    /// A client with a password file or a token must have connected.
     pub fn of(client: &Client) -> Self {
         let parse = || {
             let headers = client.headers();
-            let (_scheme, encoded) = headers
-                .get("authorization")?
-                .to_str()
-                .ok()?
-                .split_once(' ')?;
+            let authorization = headers.get("authorization")?.to_str().ok()?;
+            let (_scheme, encoded) = authorization.split_once(' ')?;
+            // A JWT has dots, and base64 has none.
+            if encoded.contains('.') {
+                return Some(Login::new(crate::TOKEN_LOGIN, encoded.trim()));
+            }
             let decoded = String::from_utf8(BASE64.decode(encoded.trim()).ok()?).ok()?;
             let (user, password) = decoded.split_once(':')?;
             Some(Login::new(user, password))

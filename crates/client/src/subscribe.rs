@@ -1,4 +1,4 @@
-//! A subscription that resumes automatically when a node fails.
+//! A subscription that resumes automatically when a node fails, or its credentials are replaced.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::{Client, Error, Reading};
 
 /// The delays before the attempts to resubscribe. Together they take about half a minute, which is longer than an
 /// election or a restart. After the last attempt the error is returned.
-const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+pub(crate) const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(100))
     .with_max_delay(Duration::from_secs(3))
     .with_max_times(15);
@@ -112,7 +112,8 @@ impl Subscription {
     /// Waits for the next item.
     ///
     /// # Errors
-    /// The stream was tombstoned, or no node was available for about half a minute. A client from
+    /// The stream was tombstoned, or no node or no valid credentials were available for about half a
+    /// minute. A client from
     /// [`Client::on_channel`] retries its node only once.
     pub async fn next(&mut self) -> Result<Item, Error> {
         loop {
@@ -129,8 +130,8 @@ impl Subscription {
                 Err(error) if error.kind() == Kind::Unavailable || is_broken(&error) => {
                     self.resume(error).await?
                 }
-                // The server ends a subscription when its password changes.
-                Err(error @ Error::Unauthenticated) if self.client.has_password_file() => {
+                // The server ends a subscription when its token expires or its password changes.
+                Err(error @ Error::Unauthenticated) if self.client.can_renew_credentials() => {
                     self.resume(error).await?
                 }
                 Err(error) => return Err(error),
@@ -155,7 +156,9 @@ impl Subscription {
         }
 
         for delay in BACKOFF.build() {
-            self.client.disconnect().await;
+            if !cause.is_about_credentials() {
+                self.client.disconnect().await;
+            }
             tokio::time::sleep(delay).await;
             match self.wanted.open(&self.client).await {
                 Ok(reading) => {

@@ -49,8 +49,8 @@ struct ConnectorWorker {
 /// Runs connectors until `stop` completes. If the cluster is unreachable, it keeps retrying.
 ///
 /// # Errors
-/// The cluster rejects the worker's credentials, or TLS is misconfigured. A password file that has worked
-/// before is retried instead.
+/// The cluster rejects the worker's credentials, or TLS is misconfigured. A password file or token
+/// file that has worked before is retried instead.
 pub fn run(
     client: Client,
     options: WorkerOptions,
@@ -90,9 +90,9 @@ async fn work(
         let mut last_logged = String::new();
         loop {
             let Err(error) = worker.follow().await;
-            // When a password is rotated, the cluster and the worker's file change at different times.
-            let may_be_rotating = worker.has_subscribed && worker.client.has_password_file();
-            let is_rejected = matches!(error, Error::Unauthenticated | Error::PasswordFile { .. });
+            // A file with a password, a key or a token may be replaced after the old one has become invalid.
+            let may_be_rotating = worker.has_subscribed && worker.client.can_renew_credentials();
+            let is_rejected = error.is_about_credentials();
             if matches!(error, Error::Tls(_)) || (is_rejected && !may_be_rotating) {
                 return error;
             }

@@ -7,20 +7,39 @@ use annals_proto::event_store::client::persistent_subscriptions::read_req::{self
 use annals_proto::event_store::client::persistent_subscriptions::read_resp::{self, read_event};
 use annals_proto::event_store::client::persistent_subscriptions::{ReadReq, ReadResp};
 use annals_proto::event_store::client::{Empty, Uuid as WireUuid, streams, uuid as wire_uuid};
-use futures::StreamExt as _;
+use backon::BackoffBuilder as _;
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use super::{ALL, Group, Groups, service};
 use crate::client::{Deadline, MESSAGE_BYTES_MAX, identifier};
+use crate::subscribe::BACKOFF;
 use crate::{Client, Error, Recorded, Resolved};
 
 /// The maximum number of acks and nacks that are buffered for sending.
 const ACKS_MAX: usize = 64;
 
 /// A consumer of a group. When it ends, its unacknowledged messages go to other consumers.
+///
+/// The server ends a consumer whose credentials expire. If the client
+/// [can renew them](Client::can_renew_credentials), the consumer joins again automatically.
 pub struct GroupConsumer {
     client: Client,
+    options: read_req::Options,
+    state: State,
+}
+
+enum State {
+    Joined(Box<Call>),
+    /// The future is kept here, so that a cancelled `next` does not restart its backoff.
+    Rejoining(BoxFuture<'static, Result<Call, Error>>),
+    Ended,
+}
+
+/// The two directions of a consumer's call.
+struct Call {
     messages: Streaming<ReadResp>,
     acks: mpsc::Sender<Content>,
 }
@@ -60,29 +79,49 @@ impl Groups {
             buffer_size: in_flight.into(),
             uuid_option: Some(UuidOption::default()),
         };
-        let call = |channel| {
-            let (acks, mut waiting) = mpsc::channel(ACKS_MAX);
-            let contents = futures::stream::iter([Content::Options(options.clone())]).chain(
-                futures::stream::poll_fn(move |context| waiting.poll_recv(context)),
-            );
-            let requests = contents.map(|content| ReadReq {
-                content: Some(content),
-            });
-            let request = self.client.request(requests, Deadline::None);
-            async move {
-                let response = service(channel)
-                    .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                    .read(request)
-                    .await?;
-                Ok(response.map(|messages| GroupConsumer {
-                    client: self.client.clone(),
-                    messages,
-                    acks,
-                }))
-            }
-        };
-        self.client.call(call).await
+        let call = join(&self.client, &options).await?;
+        Ok(GroupConsumer {
+            client: self.client.clone(),
+            options,
+            state: State::Joined(Box::new(call)),
+        })
     }
+}
+
+async fn join(client: &Client, options: &read_req::Options) -> Result<Call, Error> {
+    let call = |channel| {
+        let (acks, mut waiting) = mpsc::channel(ACKS_MAX);
+        let contents = futures::stream::iter([Content::Options(options.clone())]).chain(
+            futures::stream::poll_fn(move |context| waiting.poll_recv(context)),
+        );
+        let requests = contents.map(|content| ReadReq {
+            content: Some(content),
+        });
+        let request = client.request(requests, Deadline::None);
+        async move {
+            let response = service(channel)
+                .max_decoding_message_size(MESSAGE_BYTES_MAX)
+                .read(request)
+                .await?;
+            Ok(response.map(|messages| Call { messages, acks }))
+        }
+    };
+    client.call(call).await
+}
+
+/// Joins again after the credentials have expired. It waits about half a minute for new ones.
+async fn rejoin(client: Client, options: read_req::Options) -> Result<Call, Error> {
+    let mut cause = Error::Unauthenticated;
+    for delay in BACKOFF.build() {
+        tokio::time::sleep(delay).await;
+        // Any error is retried. For example, the previous call may still count towards the group's
+        // maximum number of consumers.
+        match join(&client, &options).await {
+            Ok(call) => return Ok(call),
+            Err(error) => cause = error,
+        }
+    }
+    Err(cause)
 }
 
 impl GroupConsumer {
@@ -92,11 +131,25 @@ impl GroupConsumer {
     /// The connection broke, or the leader or the group changed. Call [`Groups::consume`] again.
     pub async fn next(&mut self) -> Result<GroupMessage, Error> {
         loop {
-            let message = match self.messages.message().await {
+            let call = match &mut self.state {
+                State::Joined(call) => call,
+                State::Rejoining(rejoining) => {
+                    match rejoining.await {
+                        Ok(call) => self.state = State::Joined(Box::new(call)),
+                        Err(error) => {
+                            self.state = State::Ended;
+                            return Err(error);
+                        }
+                    }
+                    continue;
+                }
+                State::Ended => return Err(ended()),
+            };
+            let message = match call.messages.message().await {
                 Ok(message) => message.ok_or_else(ended)?,
                 Err(status) => {
-                    self.client.lost(&status).await;
-                    return Err(status.into());
+                    self.handle_end(status).await?;
+                    continue;
                 }
             };
             let Some(read_resp::Content::Event(event)) = message.content else {
@@ -128,7 +181,7 @@ impl GroupConsumer {
             ids: ids(message),
             ..Default::default()
         };
-        self.acks.send(Content::Ack(ack)).await.map_err(|_| ended())
+        self.send(Content::Ack(ack)).await
     }
 
     /// Reports that a message could not be handled, with a reason.
@@ -151,10 +204,45 @@ impl GroupConsumer {
             NackAction::Park => nack::Action::Park,
             NackAction::Skip => nack::Action::Skip,
         });
-        self.acks
-            .send(Content::Nack(nack))
-            .await
-            .map_err(|_| ended())
+        self.send(Content::Nack(nack)).await
+    }
+
+    /// Sends an ack or a nack. It is dropped while the consumer joins again, because the group
+    /// redelivers all messages of the previous call.
+    async fn send(&mut self, content: Content) -> Result<(), Error> {
+        let call = match &mut self.state {
+            State::Joined(call) => call,
+            State::Rejoining(_) => return Ok(()),
+            State::Ended => return Err(ended()),
+        };
+        if call.acks.send(content).await.is_ok() {
+            return Ok(());
+        }
+        if !self.client.can_renew_credentials() {
+            return Err(ended());
+        }
+
+        // The reason why the call has ended comes after the buffered messages, which can no longer
+        // be acknowledged.
+        let status = loop {
+            match call.messages.message().await {
+                Ok(Some(_)) => {}
+                Ok(None) => return Err(ended()),
+                Err(status) => break status,
+            }
+        };
+        self.handle_end(status).await
+    }
+
+    /// Starts to join again if new credentials may help. Otherwise returns the error.
+    async fn handle_end(&mut self, status: Status) -> Result<(), Error> {
+        if status.code() == Code::Unauthenticated && self.client.can_renew_credentials() {
+            let rejoining = rejoin(self.client.clone(), self.options.clone());
+            self.state = State::Rejoining(rejoining.boxed());
+            return Ok(());
+        }
+        self.client.lost(&status).await;
+        Err(status.into())
     }
 }
 
