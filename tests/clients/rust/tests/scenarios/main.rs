@@ -12,6 +12,7 @@ mod support;
 
 mod cluster;
 mod concurrency;
+mod credentials;
 mod deletion;
 mod derived;
 mod expected_state;
