@@ -35,15 +35,16 @@ pub mod register;
 mod session_ticket;
 pub mod session_token;
 mod sessions;
+mod throttle;
 pub mod users_file;
 
 /// The limits of password checks.
 pub mod limits {
     pub use crate::credentials::PASSWORD_BYTES_MAX;
     pub use crate::passwords::{
-        FREE_FAILURES, IN_FLIGHT_MAX, IN_FLIGHT_PER_ADDRESS_MAX, PAUSE_MAX, WAITING_MAX,
-        WAITING_PER_ADDRESS_MAX,
+        IN_FLIGHT_MAX, IN_FLIGHT_PER_ADDRESS_MAX, WAITING_MAX, WAITING_PER_ADDRESS_MAX,
     };
+    pub use crate::throttle::{FREE_FAILURES, PAUSE_MAX};
 }
 
 use std::sync::Arc;

@@ -17,7 +17,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::LazyLock;
 use std::sync::Weak;
-use std::time::{Duration, Instant};
 
 use annals_log::Failure;
 use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
@@ -30,6 +29,7 @@ use zeroize::Zeroizing;
 
 use crate::credentials::{Credentials, PASSWORD_BYTES_MAX};
 use crate::proofs::{Proofs, Secret};
+use crate::throttle::{LoginSource, Throttle};
 
 /// The maximum number of concurrent checks.
 pub const IN_FLIGHT_MAX: usize = 4;
@@ -43,15 +43,6 @@ pub const WAITING_MAX: usize = 1_024;
 /// The maximum number of queued checks for one client address.
 pub const WAITING_PER_ADDRESS_MAX: usize = 256;
 
-/// The number of consecutive wrong passwords before throttling starts.
-pub const FREE_FAILURES: u32 = 5;
-
-/// The maximum backoff after a wrong password.
-pub const PAUSE_MAX: Duration = Duration::from_secs(60);
-
-/// The maximum number of pairs of account and address whose failures are tracked.
-const CACHED_MAX: usize = 10_000;
-
 /// Memory in KiB, passes, lanes.
 const COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 
@@ -61,7 +52,7 @@ pub(crate) struct Passwords {
     slots: Slots,
     slots_by_address: Mutex<HashMap<Option<IpAddr>, Weak<Slots>>>,
     in_progress: Mutex<HashMap<CheckKey, WeakShared<CheckFuture>>>,
-    failures: Mutex<HashMap<LoginSource, Failures>>,
+    throttle: Throttle,
 }
 
 /// Identifies a check: the credentials, and the hash that they are checked against. The hash is
@@ -69,9 +60,6 @@ pub(crate) struct Passwords {
 type CheckKey = (Secret, Option<Arc<str>>);
 
 type CheckFuture = BoxFuture<'static, Result<bool, Failure>>;
-
-/// A login name, and the address from which its password is tried.
-type LoginSource = (String, Option<IpAddr>);
 
 /// The limits on running and queued checks.
 struct Slots {
@@ -88,22 +76,6 @@ impl Slots {
     }
 }
 
-#[derive(Clone, Copy)]
-struct Failures {
-    count: u32,
-    last: Instant,
-}
-
-impl Failures {
-    /// Returns the time before which further attempts are rejected.
-    fn until(&self) -> Instant {
-        match self.count.checked_sub(FREE_FAILURES) {
-            None | Some(0) => self.last,
-            Some(more) => self.last + Duration::from_secs(1 << more.min(6)).min(PAUSE_MAX),
-        }
-    }
-}
-
 impl Passwords {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Passwords {
@@ -111,7 +83,7 @@ impl Passwords {
             slots: Slots::new(IN_FLIGHT_MAX, WAITING_MAX),
             slots_by_address: Mutex::default(),
             in_progress: Mutex::default(),
-            failures: Mutex::default(),
+            throttle: Throttle::default(),
         })
     }
 
@@ -188,7 +160,7 @@ impl Passwords {
             Some(true) if self.may_use_cached_match(&key.0, source) => return ready(Ok(true)),
             Some(true) | None => {}
         }
-        if self.is_throttled(source) {
+        if self.throttle.is_throttled(source) {
             return ready(Err(Failure::Unauthenticated));
         }
         if let Some(checking) = in_progress.get(&key).and_then(WeakShared::upgrade) {
@@ -223,7 +195,7 @@ impl Passwords {
         }
         let slots = self.slots_by_address.lock().get(address).cloned();
         let has_pending_checks = slots.is_some_and(|slots| slots.strong_count() > 0);
-        !has_pending_checks && !self.is_throttled(source)
+        !has_pending_checks && !self.throttle.is_throttled(source)
     }
 
     /// Waits for a slot, verifies the password, and caches the result.
@@ -247,7 +219,7 @@ impl Passwords {
             .acquire()
             .await
             .map_err(|_| Failure::ShuttingDown)?;
-        if self.is_throttled(&source) {
+        if self.throttle.is_throttled(&source) {
             return Err(Failure::Unauthenticated);
         }
         let passwords = self.clone();
@@ -259,13 +231,13 @@ impl Passwords {
             let matches = verify(&password, hash.as_ref().unwrap_or(&*DUMMY_HASH));
             match hash {
                 Some(hash) if matches => {
-                    passwords.failures.lock().remove(&source);
+                    passwords.throttle.reset(&source);
                     passwords.proofs.record_use(secret, source.1);
                     passwords.proofs.cache_match(secret, &source.0, hash);
                     true
                 }
                 hash => {
-                    passwords.count_failure(source);
+                    passwords.throttle.count_failure(source);
                     passwords.proofs.cache_mismatch(secret, hash);
                     false
                 }
@@ -286,33 +258,6 @@ impl Passwords {
         ));
         slots_by_address.insert(address, Arc::downgrade(&slots));
         slots
-    }
-
-    /// Returns true while attempts are rejected without a check.
-    fn is_throttled(&self, source: &LoginSource) -> bool {
-        self.failures
-            .lock()
-            .get(source)
-            .is_some_and(|failures| Instant::now() < failures.until())
-    }
-
-    fn count_failure(&self, source: LoginSource) {
-        let now = Instant::now();
-        let mut failures = self.failures.lock();
-        if failures.len() >= CACHED_MAX {
-            failures.retain(|_, failures| now < failures.until());
-        }
-        // If the table is still full, the failure is not counted.
-        if failures.len() < CACHED_MAX {
-            let failures = failures.entry(source).or_insert(Failures {
-                count: 0,
-                last: now,
-            });
-            *failures = Failures {
-                count: failures.count.saturating_add(1),
-                last: now,
-            };
-        }
     }
 }
 
@@ -361,6 +306,7 @@ mod tests {
     use zeroize::Zeroizing;
 
     use super::*;
+    use crate::throttle::FREE_FAILURES;
 
     fn given(password: &str) -> Credentials {
         Credentials {
@@ -425,8 +371,10 @@ mod tests {
         assert_eq!(login_from(owner).await, Ok(hash.clone()));
 
         for _ in 0..10 * FREE_FAILURES {
-            passwords.count_failure(("ann".to_owned(), owner));
-            passwords.count_failure(("ann".to_owned(), attacker));
+            passwords.throttle.count_failure(("ann".to_owned(), owner));
+            passwords
+                .throttle
+                .count_failure(("ann".to_owned(), attacker));
         }
         assert_eq!(login_from(attacker).await, Err(Failure::Unauthenticated));
         // Guesses from its own address do not lock out a client that is in use.
