@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 pub mod definition;
+pub mod ldap;
 mod secrets;
 
 pub use self::definition::{DefinitionError, Protocol, Provider};
