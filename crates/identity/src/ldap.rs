@@ -2,6 +2,7 @@
 
 mod ber;
 mod dn;
+pub(crate) mod filter;
 pub mod reply;
 
 pub use self::ber::Malformed;
