@@ -177,7 +177,7 @@ impl Provider {
         }
         match self.protocol() {
             Some(Protocol::Oidc(oidc)) => oidc.validate()?,
-            Some(Protocol::Ldap(ldap)) => ldap.validate()?,
+            Some(Protocol::Ldap(ldap)) => ldap.validate(self)?,
             None => {
                 let problem = "a provider needs either the table [oidc] or the table [ldap]";
                 return Err(DefinitionError::new("definition", problem));
