@@ -109,6 +109,13 @@ impl Access {
         if stored.is_none() && self.awaits_admin() {
             return Err(Failure::NotReady);
         }
+
+        // Only a name without an account is looked up in the LDAP directory.
+        if stored.is_none()
+            && let Some(caller) = self.prove_ldap(secret, &given, address).await?
+        {
+            return Ok(caller);
+        }
         let hash = match &stored {
             Some(stored) if !stored.account.disabled => Some(stored.account.hash.clone()),
             Some(_) | None => None,
@@ -161,7 +168,11 @@ impl Access {
             return self.session_login(session_token::id_of(token)?).ok();
         }
         let proofs = &self.passwords.proofs;
-        let Some((login, hash)) = proofs.find(&proofs.secret(header)) else {
+        let secret = proofs.secret(header);
+        let Some((login, hash)) = proofs.find(&secret) else {
+            if let Some(name) = self.proved_ldap_login(&secret) {
+                return Some(name);
+            }
             let given = credentials::parse(header).ok()?;
             return self.session_of_ticket(&given).map(|_| given.login);
         };
@@ -204,7 +215,7 @@ impl Access {
 }
 
 /// Returns a caller without a session. `proved` is the hash of its verified password.
-fn known(name: String, proved: Option<Arc<str>>, address: Option<SocketAddr>) -> Caller {
+pub(crate) fn known(name: String, proved: Option<Arc<str>>, address: Option<SocketAddr>) -> Caller {
     Caller::Known(Arc::new(Identity {
         name,
         address,

@@ -26,6 +26,7 @@ mod credentials;
 mod directory;
 pub mod external;
 pub mod first_admin;
+pub mod ldap;
 pub mod local_token;
 mod password_file;
 mod passwords;
@@ -59,6 +60,7 @@ pub use annals_identity as identity;
 pub use self::account::{Account, StoredAccount};
 pub use self::authentication::NODE_LOGIN;
 pub use self::directory::Directory;
+use self::ldap::LdapLogins;
 use self::local_token::LocalToken;
 use self::passwords::Passwords;
 use self::users_file::UsersFile;
@@ -68,6 +70,7 @@ pub struct Access {
     log: Arc<Log>,
     directory: Arc<Directory>,
     passwords: Arc<Passwords>,
+    ldap: Arc<LdapLogins>,
     local_token: LocalToken,
     awaits_admin: AtomicBool,
     secrets: Secrets,
@@ -86,6 +89,7 @@ impl Access {
             log,
             directory,
             passwords: Passwords::new(),
+            ldap: Arc::default(),
             local_token,
             secrets,
         }
