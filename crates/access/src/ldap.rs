@@ -11,6 +11,7 @@
 //! - An identity has no expiry. It lasts until the directory no longer confirms it (`recheck`).
 
 mod attempts;
+mod recheck;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,6 +26,8 @@ use parking_lot::Mutex;
 
 use self::attempts::{Attempt, Attempts};
 pub use self::attempts::{CACHE_TTL, CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX};
+use self::recheck::LiveIdentities;
+pub use self::recheck::{OUTAGE_MAX, RECHECK_INTERVAL, keep};
 use crate::Access;
 use crate::authentication::known;
 use crate::credentials::Credentials;
@@ -58,6 +61,7 @@ pub struct Statistics {
 pub(crate) struct LdapLogins {
     attempts: Attempts,
     throttle: Throttle,
+    live: LiveIdentities,
     statistics: Mutex<Statistics>,
     /// True if the latest use of the directory has failed.
     is_failing: AtomicBool,
@@ -264,6 +268,7 @@ impl LdapLogins {
         let (stored, _) = attempt.provider.parts();
         let assertion = stored.assertion(user.name, groups, Some(issued_at), None);
         let identity = ExternalIdentity::new(assertion);
+        self.live.watch(&identity);
         Ok(Verdict::Accepted(identity))
     }
 

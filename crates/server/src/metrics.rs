@@ -15,6 +15,7 @@ mod declare;
 mod disk;
 mod erasure;
 mod groups;
+mod ldap;
 mod observer;
 mod operation;
 mod otlp;
@@ -47,6 +48,7 @@ use self::declare::{Declarator, EVENTS};
 use self::disk::DiskMetrics;
 use self::erasure::ErasureMetrics;
 use self::groups::GroupMetrics;
+use self::ldap::LdapMetrics;
 use self::operation::Operation;
 use self::otlp::Otlp;
 pub(crate) use self::otlp::OtlpCounts;
@@ -102,6 +104,7 @@ struct Inner {
     background: Background,
     operation: Operation,
     users_file: UsersFileGauges,
+    ldap: LdapMetrics,
     backups: BackupGauges,
     otlp: Otlp,
     lease_held: IntGauge,
@@ -260,6 +263,7 @@ impl Metrics {
         let background = Background::declare(&mut d, budget);
         let operation = Operation::declare(&mut d);
         let users_file = UsersFileGauges::declare(&mut d);
+        let ldap = LdapMetrics::declare(&mut d);
         let backups = BackupGauges::declare(&mut d);
         let otlp = Otlp::declare(&mut d);
         d.group = "maintenance";
@@ -324,6 +328,7 @@ impl Metrics {
             background,
             operation,
             users_file,
+            ldap,
             backups,
             otlp,
             lease_held,

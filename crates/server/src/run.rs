@@ -299,6 +299,7 @@ impl Server {
             .unwrap_or_default();
 
         tokio::spawn(annals_access::users_file::keep(access.clone()));
+        tokio::spawn(annals_access::ldap::keep(access.clone()));
         if context.log.requires_authentication() {
             tokio::spawn(annals_access::first_admin::mint(
                 access,

@@ -311,6 +311,8 @@ fn requests(config: &Config) -> Vec<Limit> {
 }
 
 fn credentials() -> Vec<Limit> {
+    use annals_access::identity::ldap::{SEARCH_BYTES_MAX, SEARCH_ENTRIES_MAX};
+    use annals_access::ldap;
     use annals_access::limits::{
         FREE_FAILURES, IN_FLIGHT_MAX, IN_FLIGHT_PER_ADDRESS_MAX, PASSWORD_BYTES_MAX, PAUSE_MAX,
         WAITING_MAX, WAITING_PER_ADDRESS_MAX,
@@ -366,6 +368,36 @@ fn credentials() -> Vec<Limit> {
             ),
             None,
             "`access/passwords`, before it is hashed",
+            "UNAUTHENTICATED",
+        ),
+        limit(
+            "connections to the LDAP directory for logins; per address; time for one login",
+            format!(
+                "{}; {}; {}",
+                count(ldap::CONNECTIONS_MAX as u64),
+                count(ldap::CONNECTIONS_PER_ADDRESS_MAX as u64),
+                seconds(ldap::TIMEOUT)
+            ),
+            None,
+            "`access/ldap`",
+            "the login waits, and then fails with UNAVAILABLE",
+        ),
+        limit(
+            "size of the result of an LDAP search; its entries",
+            format!(
+                "{}; {}",
+                bytes(SEARCH_BYTES_MAX as u64),
+                count(u64::from(SEARCH_ENTRIES_MAX))
+            ),
+            None,
+            "`identity/ldap/connection`, before it is read",
+            "UNAVAILABLE",
+        ),
+        limit(
+            "time for which the calls of an LDAP user outlast an outage of the directory",
+            seconds(ldap::OUTAGE_MAX),
+            None,
+            "`access/ldap/recheck`",
             "UNAUTHENTICATED",
         ),
         limit(

@@ -86,6 +86,7 @@ impl Metrics {
         if let Some(file) = context.access.users_file() {
             inner.users_file.refresh(file);
         }
+        inner.ldap.refresh(&context.access);
         inner.backups.refresh(node.store());
         let drain_waiting = node.stop_intent().waiting_seconds();
         inner.drain_waiting.set(gauge(drain_waiting));
