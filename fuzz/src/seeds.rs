@@ -28,12 +28,27 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     seeds.extend(of_erasures());
     seeds.extend(of_clients());
     seeds.extend(of_indexes());
+    seeds.extend(of_a_directory());
     seeds.extend(of_people());
     seeds
 }
 
 fn name() -> StreamName {
     StreamName::new("orders-1").expect("a name")
+}
+
+/// The replies of an LDAP server to StartTLS, a bind and a search.
+fn of_a_directory() -> Vec<(&'static str, Vec<u8>)> {
+    let replies: [&[u8]; 5] = [
+        b"\x02\x01\x01\x78\x07\x0a\x01\x00\x04\x00\x04\x00",
+        b"\x02\x01\x02\x61\x84\x00\x00\x00\x07\x0a\x01\x31\x04\x00\x04\x00",
+        b"\x02\x01\x03\x64\x3f\x04\x0cuid=ann,dc=x\x30\x2f\x30\x0c\x04\x03uid\x31\x05\x04\x03ann\
+          \x30\x1f\x04\x08memberOf\x31\x13\x04\x11cn=a\\2c+o=b, dc=x",
+        b"\x02\x01\x03\x73\x0a\x04\x08ldap://x",
+        b"\x02\x01\x03\x65\x07\x0a\x01\x00\x04\x00\x04\x00",
+    ];
+    let seeds = replies.map(|reply| ("ldap-reply", reply.to_vec()));
+    seeds.to_vec()
 }
 
 fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {

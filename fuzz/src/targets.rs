@@ -4,6 +4,8 @@ use annals_client::Settings;
 use annals_core::filter::{Filter, Subject};
 use annals_core::projection::Schema;
 use annals_core::{Batch, Command, Metadata, Outcome, StreamName, metadata};
+use annals_identity::ldap::Dn;
+use annals_identity::ldap::reply::{Body, Reply};
 use annals_server::Config;
 use bytes::Bytes;
 use figment::Figment;
@@ -118,6 +120,11 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "timeout",
         run: annals_server::fuzzing::timeout,
+    },
+    // Messages of an LDAP directory.
+    Target {
+        name: "ldap-reply",
+        run: ldap_reply,
     },
     // Input of operators and applications.
     Target {
@@ -247,6 +254,26 @@ fn filter(bytes: &[u8]) -> String {
         // Only the kind of the error: its text repeats the expression.
         Err(invalid) => format!("{:?}", std::mem::discriminant(&invalid)),
     }
+}
+
+/// The content of a message. The name and values of an entry are also parsed as DNs, as groups are.
+fn ldap_reply(bytes: &[u8]) -> String {
+    let entry = match Reply::parse(bytes).map(|reply| reply.body) {
+        Ok(Body::Entry(entry)) => entry,
+        Ok(other) => return format!("{:?}", std::mem::discriminant(&other)),
+        Err(malformed) => return malformed.to_string(),
+    };
+    let mut texts = vec![entry.dn.as_bytes()];
+    for (_, values) in &entry.attributes {
+        texts.extend(values.iter().map(Vec::as_slice));
+    }
+    let mut names = 0;
+    for text in &texts {
+        let name = Dn::parse(text);
+        assert_eq!(Dn::parse(&text.to_ascii_uppercase()), name);
+        names += usize::from(name.is_some());
+    }
+    format!("{} {}", texts.len().min(5), names.min(5))
 }
 
 fn configuration(bytes: &[u8]) -> String {

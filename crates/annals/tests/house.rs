@@ -185,6 +185,7 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
             BTreeSet::from([
                 "annals-client",
                 "annals-core",
+                "annals-identity",
                 "annals-proto",
                 "annals-raft",
                 "annals-server",
