@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use annals_client::Kind;
 use annals_client::identities::{AppliedProvider, Effect, Provider};
 use anyhow::{Context as _, anyhow};
 use clap_complete::engine::ArgValueCandidates;
@@ -63,6 +64,9 @@ Examples:
         /// Name of the provider.
         #[arg(add = ArgValueCandidates::new(complete::providers))]
         name: String,
+        /// Succeed if there is no such provider.
+        #[arg(long)]
+        if_exists: bool,
         #[command(flatten)]
         consent: Consent,
     },
@@ -113,13 +117,21 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             };
             print_definition(provider, format)?;
         }
-        Command::Delete { name, consent } => {
+        Command::Delete {
+            name,
+            if_exists,
+            consent,
+        } => {
             let what = format!("this locks out all identities of the provider {name}");
             consent.ask(&what, &name)?;
-            identities.delete_provider(&name).await?;
+            let change = match identities.delete_provider(&name).await {
+                Ok(()) => "deleted",
+                Err(error) if if_exists && error.kind() == Kind::NotFound => "unchanged",
+                Err(error) => return Err(error.into()),
+            };
             let deleted = ChangedProvider {
                 name,
-                change: "deleted",
+                change,
                 problem: None,
             };
             print_change(&deleted, format)?;
