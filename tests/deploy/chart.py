@@ -6,6 +6,7 @@
 reads the installed objects from a value. tests/kubernetes runs the chart itself.
 """
 
+import base64
 import json
 import re
 import shutil
@@ -15,6 +16,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import tomllib
 import yaml
 
 ROOT = Path(sys.argv.pop(1))
@@ -25,6 +27,7 @@ EVERYTHING = ROOT / "tests/deploy/values/everything.yaml"
 NO_TLS = "tls.mode=disabled"
 RESTORE = "restore.enabled=true,bootstrap=false,restore.source=s3://b"
 EXTERNAL = "externalAccess.hostnames={e.example.net},externalAccess.service.enabled=true"
+TOKENS = "auth.kubernetes.enabled=true,auth.kubernetes.serviceAccounts.shop/api={sales}"
 
 # Every value that names something, and the features that render it.
 NAMES = """
@@ -37,6 +40,7 @@ tls: { mode: existingSecret, existingSecret: NAME, public: { existingSecret: NAM
 auth:
   admin: { existingSecret: NAME, passwordKey: NAME }
   users: [{ login: NAME, existingSecret: NAME, passwordKey: NAME }]
+  deletedProviders: [NAME]
 externalAccess:
   hostnames: [NAME]
   service: { enabled: true, loadBalancerClass: NAME }
@@ -154,6 +158,14 @@ class Rejections(unittest.TestCase):
             (f"{NO_TLS},auth.users[0].login=a", [], "Accounts need TLS"),
             ("auth.users[0].login=admin", [], "declared twice"),
             ("auth.users[0].login=Ann", [], "name of a Secret"),
+            ("auth.users[0].login=a,auth.users[0].apiKeys={k}", [], "either a password"),
+            ("auth.users[0].login=a,auth.users[0].service=true,auth.users[0].passwordKey=k", [], "either a password"),
+            (f"{NO_TLS},{TOKENS}", [], "Providers and policies need TLS"),
+            ("auth.kubernetes.enabled=true", [], "Set auth.kubernetes.serviceAccounts"),
+            (f"{TOKENS},auth.providers.k8s=a", [], "provider k8s is declared twice"),
+            ("auth.providers.corp=name = 'other'", [], 'name = "corp"'),
+            (f"{TOKENS},auth.deletedProviders={{k8s}}", [], "both declared and deleted"),
+            ("", install(TOKENS), "would keep their access"),
             ("tls.public.existingSecret=s,tls.public.issuerRef.name=i", [], "only one of tls.public"),
             (f"{NO_TLS},tls.public.existingSecret=s", [], "public certificate needs TLS"),
             (f"{NO_TLS},{EXTERNAL}", [], "allowInsecure=true"),
@@ -203,6 +215,8 @@ class Rejections(unittest.TestCase):
     def test_the_documented_procedures_are_accepted(self):
         render("stopped=false", install(f"{NO_TLS},stopped=true"))
         render("replicaCount=5", [*install(), claim(0), claim(1), claim(2)])
+
+        render("auth.deletedProviders={k8s}", install(TOKENS))
 
         restoring = install(RESTORE)
         render(RESTORE, restoring)
@@ -256,6 +270,66 @@ class Changes(unittest.TestCase):
         password = find(first, "Secret", "annals-admin")["data"]
         self.assertEqual(find(render("", first), "Secret", "annals-admin")["data"], password)
         self.assertNotEqual(find(render(), "Secret", "annals-admin")["data"], password)
+
+
+class Identity(unittest.TestCase):
+    def test_the_hook_applies_policies_before_providers(self):
+        objects = render(values=EVERYTHING)
+        spec = pod(find(objects, "Job", "annals-auth"))["spec"]
+        commands = [" ".join(container["args"]) for container in spec["initContainers"] + spec["containers"]]
+        expected = [
+            "provider delete former --if-exists --yes",
+            "policy apply /etc/annals/definitions/policies.json",
+            "provider apply /etc/annals/definitions/corp.toml",
+            "provider apply /etc/annals/definitions/k8s.toml",
+        ]
+        self.assertEqual(commands, expected)
+
+        files = find(objects, "ConfigMap", "annals-auth")["data"]
+        values = yaml.safe_load(EVERYTHING.read_text())["auth"]
+        self.assertEqual(json.loads(files["policies.json"]), values["policies"])
+        self.assertEqual(files["corp.toml"], values["providers"]["corp"])
+
+    def test_the_hook_does_not_wait_for_a_stopped_cluster(self):
+        for settings in ["stopped=true", RESTORE]:
+            jobs = [item["metadata"]["name"] for item in render(f"{TOKENS},{settings}") if item["kind"] == "Job"]
+            self.assertNotIn("annals-auth", jobs)
+
+    def test_all_nodes_have_the_files_that_the_kubernetes_provider_names(self):
+        objects = render(f"{TOKENS},readReplicas.count=1")
+        provider = tomllib.loads(find(objects, "ConfigMap", "annals-auth")["data"]["k8s.toml"])
+        self.assertEqual(provider["subjects"], {"system:serviceaccount:shop:api": ["sales"]})
+
+        for name in ["annals", "annals-replica"]:
+            nodes = find(objects, "StatefulSet", name)
+            spec = pod(nodes)["spec"]
+            [mount] = [mount for mount in spec["containers"][0]["volumeMounts"] if mount["name"] == "auth"]
+            self.assertEqual(mount["mountPath"], environment(nodes)["ANNALS_AUTH_SECRETS_DIR"])
+            [[token, ca]] = [volume["projected"]["sources"] for volume in spec["volumes"] if volume["name"] == "auth"]
+            self.assertEqual(token["serviceAccountToken"]["path"], provider["oidc"]["jwks_token_file"])
+            self.assertEqual(ca["configMap"]["items"][0]["path"], provider["oidc"]["ca_file"])
+
+    def test_mappings_and_policies_restart_no_pod(self):
+        changed = f"{TOKENS},auth.kubernetes.serviceAccounts.a/b={{c}},auth.policies.streamRules[0].startsWith=a"
+        self.assertEqual(
+            pod(find(render(changed), "StatefulSet", "annals")), pod(find(render(TOKENS), "StatefulSet", "annals"))
+        )
+
+    def test_a_new_api_key_is_generated_beside_the_old_one(self):
+        service = "auth.users[0].login=billing,auth.users[0].service=true"
+        first = install(service)
+        second = render(f"{service},auth.users[0].apiKeys={{key,next}}", first)
+        keys = find(second, "Secret", "annals-user-billing")["data"]
+        self.assertEqual(keys["key"], find(first, "Secret", "annals-user-billing")["data"]["key"])
+        self.assertNotEqual(keys["next"], keys["key"])
+        self.assertRegex(base64.b64decode(keys["next"]), rb"^annals_[0-9a-f]{16}_[0-9a-f]{64}$")
+
+        voter = pod(find(second, "StatefulSet", "annals"))
+        [_admin, billing] = tomllib.loads(voter["metadata"]["annotations"]["annals/users"])["user"]
+        [users] = [volume for volume in voter["spec"]["volumes"] if volume["name"] == "users"]
+        mounted = [f"/etc/annals/users/{item['path']}" for item in users["projected"]["sources"][-1]["secret"]["items"]]
+        self.assertEqual(billing, {"login": "billing", "service": True, "key_files": mounted, "groups": []})
+        self.assertEqual(len(mounted), 2)
 
 
 class Objects(unittest.TestCase):

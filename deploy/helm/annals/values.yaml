@@ -110,7 +110,7 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
 
-# Annals never talks to the API server, so the account has no permissions and no token is mounted.
+# The account needs no permissions. Its token is mounted only with auth.kubernetes.
 serviceAccount:
   create: true
   # Default: FULLNAME, or `default` if create is false.
@@ -177,7 +177,48 @@ auth:
   #     disabled: false
   #     existingSecret: shop-password   # default: the generated Secret FULLNAME-user-LOGIN
   #     passwordKey: password
+  #     delegates: [shop-team]          # groups of a provider that may run projections as this account
+  # A service account has API keys in place of a password. `apiKeys` names the keys of its Secret that
+  # hold them. To rotate, add a name, move the application to that key, and remove the old name.
+  #   - login: billing
+  #     service: true
+  #     apiKeys: [key]                  # the default
   users: []
+
+  # A hook applies the next four values after each install, upgrade and rollback. See "Company login
+  # and permissions" in the guide.
+  #
+  # The permissions by stream prefix: the document of docs/guides/permissions.md, as YAML. If it is
+  # empty, the chart leaves the cluster's policies as they are.
+  policies: {}
+  # For each OIDC or LDAP provider, its name and its definition in TOML (docs/reference/providers.md).
+  # For example: --set-file auth.providers.corp=corp.toml
+  providers: {}
+  # The names of providers to delete. A provider that is only removed from the values stays in the
+  # cluster, and its users keep their access.
+  deletedProviders: []
+  # Lets pods log in with the tokens of their service accounts.
+  kubernetes:
+    enabled: false
+    # For each NAMESPACE/NAME of a service account, its groups in Annals. All others are rejected.
+    serviceAccounts: {}
+    # The name of the provider. An identity is NAME:system:serviceaccount:NAMESPACE:ACCOUNT.
+    name: k8s
+    # The audience that the pods request for their tokens. Give each Annals cluster its own.
+    audience: annals
+    # The `issuer` that `kubectl get --raw /.well-known/openid-configuration` prints.
+    # Default: https://kubernetes.default.svc.CLUSTER_DOMAIN, as with kubeadm.
+    issuer: ""
+    # The local account as which these identities' projections run.
+    runAs: ""
+    # Kubernetes lets all service accounts read its public keys by default. If yours does not, this
+    # allows it for the nodes, with a ClusterRoleBinding.
+    createRoleBinding: false
+  # The files that definitions name, such as passwords and CAs, as the sources of a projected volume.
+  # A change to the list restarts the nodes one at a time; a changed file does not.
+  #   - secret: { name: ldap }
+  #   - configMap: { name: company-ca, items: [{ key: ca.crt, path: ldap-ca.pem }] }
+  secrets: []
 
 # --- network -------------------------------------------------------------------------------------
 
@@ -194,6 +235,11 @@ networkPolicy:
   monitoringFrom:
     - namespaceSelector:
         matchLabels: { kubernetes.io/metadata.name: monitoring }
+  # The egress rules from the nodes to identity providers, if `auth` has providers or secrets.
+  # Default: HTTPS, the API server, LDAP and LDAPS at any address. Policies see the port of a
+  # Service's pods, not that of the Service.
+  providersEgress:
+    - ports: [{ port: 443 }, { port: 6443 }, { port: 8443 }, { port: 389 }, { port: 636 }]
   # More egress rules for all pods, for example to an OpenTelemetry collector.
   extraEgress: []
 

@@ -7,6 +7,19 @@ auth:
   users:
     - { login: shop, groups: [sales], fullName: 'The "shop"' }
     - { login: Ann@example.net, existingSecret: ann, passwordKey: secret, disabled: true }
+    - { login: billing, service: true, apiKeys: [old, new], delegates: [sales] }
+  policies:
+    streamPolicies:
+      orders: { $r: [sales], $w: [sales], $d: [], $mr: [sales], $mw: [] }
+    streamRules: [{ startsWith: order-, policy: orders }]
+  providers:
+    corp: |
+      name = "corp"
+      groups = { shop-team = ["sales"] }
+      oidc = { issuer = "https://login.example.net", audience = "annals", ca_file = "corp-ca.pem" }
+  deletedProviders: [former]
+  kubernetes: { enabled: true, createRoleBinding: true, serviceAccounts: { shop/api: [sales] } }
+  secrets: [{ configMap: { name: company-ca, items: [{ key: ca.crt, path: corp-ca.pem }] } }]
 externalAccess:
   hostnames: [events.example.net]
   service: { enabled: true, loadBalancerSourceRanges: [192.0.2.0/24] }

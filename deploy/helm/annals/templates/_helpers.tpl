@@ -201,7 +201,8 @@ kurrentdb://{{ $host }}:2113?tls=false
 
 {{/*
 All accounts whose passwords the chart knows, as a JSON array. Each has the keys of an entry of
-auth.users, and also `secret`, the name of its Secret. It is empty without TLS.
+auth.users, and also `secret`, the name of its Secret, and `files`, the items of that Secret as the
+nodes mount them. It is empty without TLS.
 */}}
 {{- define "annals.accounts" -}}
 {{- $fullname := include "annals.fullname" . }}
@@ -225,6 +226,17 @@ auth.users, and also `secret`, the name of its Secret. It is empty without TLS.
   {{- $account := deepCopy . }}
   {{- $_ := set $account "secret" (.existingSecret | default $generated) }}
   {{- $_ := set $account "passwordKey" (.passwordKey | default "password") }}
+  {{- $files := list }}
+  {{- if .service }}
+    {{- range ternary .apiKeys (list "key") (hasKey . "apiKeys") }}
+      {{- $files = append $files (dict "key" . "path" (printf "%s.keys/%s" $account.login .)) }}
+      {{- /* A client presents a key as its password. */}}
+      {{- $_ := set $account "passwordKey" . }}
+    {{- end }}
+  {{- else }}
+    {{- $files = list (dict "key" $account.passwordKey "path" (printf "%s.password" .login)) }}
+  {{- end }}
+  {{- $_ := set $account "files" $files }}
   {{- $accounts = append $accounts $account }}
 {{- end }}
 {{- toJson $accounts }}
@@ -236,8 +248,16 @@ auth.users, and also `secret`, the name of its Secret. It is empty without TLS.
 {{- if or (ne .login "admin") $.Values.auth.admin.managed }}
 [[user]]
 login = {{ toRawJson .login }}
+{{- if .service }}
+service = true
+key_files = [{{ range $index, $file := .files }}{{ if $index }}, {{ end }}"/etc/annals/users/{{ $file.path }}"{{ end }}]
+{{- else }}
 password_file = "/etc/annals/users/{{ .login }}.password"
+{{- end }}
 groups = {{ .groups | default list | toRawJson }}
+{{- with .delegates }}
+delegates = {{ toRawJson . }}
+{{- end }}
 {{- with .fullName }}
 full_name = {{ toRawJson . }}
 {{- end }}

@@ -65,6 +65,10 @@ time, and a rollback undoes it. Nothing here may depend on replicaCount.
 - name: ANNALS_TLS_PUBLIC_KEY
   value: /etc/annals/public/tls.key
 {{- end }}
+{{- if include "annals.hasAuthSecrets" $root }}
+- name: ANNALS_AUTH_SECRETS_DIR
+  value: /etc/annals/auth
+{{- end }}
 {{- if $isVoter }}
 - name: ANNALS_ADMIN_PASSWORD_FILE
   value: /etc/annals/users/admin.password
@@ -154,6 +158,9 @@ volumeMounts:
   {{- if include "annals.tls" $root }}
   # Mount directories, because subPath mounts are not updated when a Secret changes.
   - { name: tls, mountPath: /etc/annals/tls, readOnly: true }
+  {{- if include "annals.hasAuthSecrets" $root }}
+  - { name: auth, mountPath: /etc/annals/auth, readOnly: true }
+  {{- end }}
   {{- if $isVoter }}
   - { name: users, mountPath: /etc/annals/users, readOnly: true }
   {{- if include "annals.publicSecret" $root }}
@@ -176,6 +183,9 @@ volumeMounts:
   secret:
     secretName: {{ include "annals.nodeSecret" $root | quote }}
     defaultMode: 288 # 0440
+{{- if include "annals.hasAuthSecrets" $root }}
+{{ include "annals.authVolume" $root }}
+{{- end }}
 {{- if eq (index . 1) "voter" }}
 - name: users
   projected:
@@ -188,9 +198,11 @@ volumeMounts:
               fieldRef: { apiVersion: v1, fieldPath: "metadata.annotations['annals/users']" }
       {{- end }}
       {{- range include "annals.accounts" $root | fromJsonArray }}
+      {{- if .files }}
       - secret:
           name: {{ quote .secret }}
-          items: [{ key: {{ quote .passwordKey }}, path: "{{ .login }}.password" }]
+          items: [{{ range $index, $file := .files }}{{ if $index }}, {{ end }}{ key: {{ quote $file.key }}, path: {{ quote $file.path }} }{{ end }}]
+      {{- end }}
       {{- end }}
 {{- with include "annals.publicSecret" $root }}
 - name: public

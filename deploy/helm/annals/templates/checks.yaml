@@ -23,7 +23,7 @@ tests/deploy/chart.py has a test for each message.
   "insecure" "use tls.mode" "authentication" "use tls.mode" "cluster_name" "use tls.clusterName"
   "tls_cert" "use tls.mode" "tls_key" "use tls.mode" "tls_ca" "use tls.mode"
   "tls_public_cert" "use tls.public" "tls_public_key" "use tls.public"
-  "admin_password_file" "use auth.admin" "users_file" "use auth.users"
+  "admin_password_file" "use auth.admin" "users_file" "use auth.users" "auth_secrets_dir" "use auth.secrets"
   "connector_worker" "use connectors.enabled" "url" "it is not a node option"
 }}
 {{- if $values.sql.enabled }}
@@ -86,6 +86,33 @@ tests/deploy/chart.py has a test for each message.
   {{- $logins = append $logins .login }}
   {{- if not (or .existingSecret (regexMatch "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$" .login)) }}
     {{- fail (printf "The login %s cannot be part of the name of a Secret. Set existingSecret for this account, or use only lower-case letters, digits and hyphens." .login) }}
+  {{- end }}
+{{- end }}
+{{- range $values.auth.users }}
+  {{- if ternary (hasKey . "passwordKey") (hasKey . "apiKeys") (.service | default false) }}
+    {{- fail (printf "The account %s has either a password (passwordKey), or service=true and API keys (apiKeys)." .login) }}
+  {{- end }}
+{{- end }}
+
+{{- /* --- identity providers and policies --- */}}
+
+{{- $auth := $values.auth }}
+{{- $providers := include "annals.providers" . | fromJson }}
+{{- if and (not $tls) (or $providers $auth.deletedProviders $auth.policies $auth.secrets) }}
+  {{- fail "Providers and policies need TLS: with tls.mode=disabled, every caller is an administrator. Enable TLS, or remove them from auth." }}
+{{- end }}
+{{- if and $auth.kubernetes.enabled (not ($auth.kubernetes.serviceAccounts | default dict | values | compact)) }}
+  {{- fail "Set auth.kubernetes.serviceAccounts, for example to {shop/api: [orders]}. A service account without a group is rejected." }}
+{{- end }}
+{{- if and $auth.kubernetes.enabled (get ($auth.providers | default dict) $auth.kubernetes.name) }}
+  {{- fail (printf "The provider %s is declared twice. Rename it in auth.providers, or set auth.kubernetes.name." $auth.kubernetes.name) }}
+{{- end }}
+{{- range $name, $definition := $providers }}
+  {{- if not (regexMatch (printf "(?m)^\\s*name\\s*=\\s*[\"']%s[\"']" $name) $definition) }}
+    {{- fail (printf "auth.providers.%s must be a definition in TOML with the line: name = \"%s\"" $name $name) }}
+  {{- end }}
+  {{- if has $name ($auth.deletedProviders | default list) }}
+    {{- fail (printf "The provider %s is both declared and deleted. Remove it from auth.deletedProviders, or remove its declaration." $name) }}
   {{- end }}
 {{- end }}
 
@@ -205,6 +232,13 @@ it. Nor do they protect `helm rollback`, which renders no templates.
   {{- $isRunning := or (int $statefulSet.spec.replicas) (int (dig "status" "replicas" 0 $statefulSet)) }}
   {{- if and (ne $installedName $wantedName) $isRunning (not $stopping) }}
     {{- fail "Turning TLS on or off, or changing tls.clusterName, needs a full stop, because the old and the new pods cannot talk to each other. Upgrade with stopped=true, wait until the pods are gone, and then upgrade with the new values and stopped=false." }}
+  {{- end }}
+{{- end }}
+
+{{- range $file, $_ := (lookup "v1" "ConfigMap" $namespace (printf "%s-auth" $fullname)).data }}
+  {{- $name := trimSuffix ".toml" $file }}
+  {{- if and $tls (ne $name $file) (not (hasKey $providers $name)) (not (has $name ($auth.deletedProviders | default list))) }}
+    {{- fail (printf "The provider %s is no longer in the values, but its users would keep their access. Add it to auth.deletedProviders." $name) }}
   {{- end }}
 {{- end }}
 

@@ -1,8 +1,8 @@
 {{- range include "annals.accounts" . | fromJsonArray }}
-{{- if not .existingSecret }}
+{{- if and .files (not .existingSecret) }}
 {{- $existing := (lookup "v1" "Secret" $.Release.Namespace .secret).data | default dict }}
 ---
-# Generated once. It has only letters and digits, because it goes into connection strings.
+# Generated once. It has only letters, digits and underscores, because it goes into connection strings.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -15,6 +15,13 @@ metadata:
     helm.sh/resource-policy: keep
 type: Opaque
 data:
-  {{ quote .passwordKey }}: {{ get $existing .passwordKey | default (randAlphaNum 32 | b64enc) | quote }}
+  {{- $isService := .service }}
+  {{- range .files }}
+  {{- $generated := randAlphaNum 32 }}
+  {{- if $isService }}
+    {{- $generated = printf "annals_%s_%s" (randAlphaNum 32 | sha256sum | trunc 16) (randAlphaNum 64 | sha256sum) }}
+  {{- end }}
+  {{ quote .key }}: {{ get $existing .key | default (b64enc $generated) | quote }}
+  {{- end }}
 {{- end }}
 {{- end }}

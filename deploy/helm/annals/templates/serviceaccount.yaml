@@ -1,5 +1,5 @@
 {{- if .Values.serviceAccount.create }}
-# Annals never talks to the API server: it finds its peers by DNS.
+# Annals needs no permissions in Kubernetes: it finds its peers by DNS.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -98,7 +98,7 @@ spec:
       app.kubernetes.io/name: "annals"
       app.kubernetes.io/component: voter
 ---
-# Annals never talks to the API server: it finds its peers by DNS.
+# Annals needs no permissions in Kubernetes: it finds its peers by DNS.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -10,7 +10,7 @@ metadata:
     pod-security.kubernetes.io/enforce: restricted
     pod-security.kubernetes.io/warn: restricted
 ---
-# Annals never talks to the API server: it finds its peers by DNS.
+# Annals needs no permissions in Kubernetes: it finds its peers by DNS.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
