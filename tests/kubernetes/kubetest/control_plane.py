@@ -47,9 +47,17 @@ def _create_network():
 def _create_credentials():
     """All programs share one token of an administrator."""
     world = world_directory()
+    certify = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 365".split()
     run(
-        *("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"),
-        *("-days", "365", "-subj", "/CN=kubernetes", "-addext", f"subjectAltName=IP:{BRIDGE_ADDRESS},IP:10.96.0.1"),
+        *certify,
+        *("-subj", "/CN=kubernetes-ca", "-addext", "keyUsage=critical,keyCertSign"),
+        *("-keyout", world / "api-ca.key", "-out", world / "api-ca.crt"),
+    )
+    run(
+        *certify,
+        *("-subj", "/CN=kubernetes", "-CA", world / "api-ca.crt", "-CAkey", world / "api-ca.key"),
+        *("-addext", "basicConstraints=critical,CA:FALSE"),
+        *("-addext", f"subjectAltName=IP:{BRIDGE_ADDRESS},IP:10.96.0.1,DNS:kubernetes.default.svc"),
         *("-keyout", world / "api.key", "-out", world / "api.crt"),
     )
     run("openssl", "genrsa", "-out", world / "accounts.key", "2048")
@@ -58,7 +66,7 @@ def _create_credentials():
     (world / "token").write_text(token)
     (world / "tokens.csv").write_text(f"{token},admin,admin,system:masters\n")
 
-    cluster = {"server": f"https://{BRIDGE_ADDRESS}:{API_PORT}", "certificate-authority": str(world / "api.crt")}
+    cluster = {"server": f"https://{BRIDGE_ADDRESS}:{API_PORT}", "certificate-authority": str(world / "api-ca.crt")}
     kubeconfig = {
         "apiVersion": "v1",
         "kind": "Config",
@@ -85,7 +93,7 @@ def _start_api_server():
         f"--token-auth-file={world / 'tokens.csv'}",
         "--authorization-mode=RBAC",
         f"--service-cluster-ip-range={SERVICE_NETWORK}",
-        "--service-account-issuer=https://kubernetes.default.svc",
+        "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
         f"--service-account-key-file={world / 'accounts.key'}",
         f"--service-account-signing-key-file={world / 'accounts.key'}",
         "--kubelet-preferred-address-types=InternalIP",  # The names of machines are not in DNS.
@@ -110,7 +118,7 @@ def _start_controllers():
         "kube-controller-manager",
         *common,
         f"--service-account-private-key-file={world / 'accounts.key'}",
-        f"--root-ca-file={world / 'api.crt'}",
+        f"--root-ca-file={world / 'api-ca.crt'}",
         "--flex-volume-plugin-dir=/run/flex-volumes",  # It creates this directory.
     )
 

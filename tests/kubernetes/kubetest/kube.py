@@ -98,4 +98,4 @@ def _path(resource, namespace):
 
 @functools.cache
 def _tls():
-    return ssl.create_default_context(cafile=world_directory() / "api.crt")
+    return ssl.create_default_context(cafile=world_directory() / "api-ca.crt")
