@@ -7,6 +7,7 @@
 //! | `leader`, `job` | the leader | redacts derived events, and has projections correct their states |
 //! | `derived` | the leader | recognizes the events that were derived from erased ones |
 //! | `scrub` | every node | removes the replaced bytes from the node's files, and reports that |
+//! | `resent` | every node | requests another scrub when a client sends erased content again |
 //! | `report`, `preview` | any node | answers what is left, and what an erasure would do |
 //!
 //! # Invariants
@@ -22,6 +23,7 @@ mod journal;
 mod leader;
 mod preview;
 mod report;
+mod resent;
 mod running_backups;
 mod scrub;
 
@@ -61,7 +63,7 @@ impl Erasures {
     /// Runs the jobs whenever this node leads, and scrubs its files on request. Returns when the process
     /// stops.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(leader::run(&self), scrub::run(&self));
+        tokio::join!(leader::run(&self), scrub::run(&self), resent::run(&self));
     }
 
     /// Returns the number of jobs that are running or waiting on this node. It is 0 on a follower.

@@ -172,11 +172,14 @@ fn report_of(
     if copies.is_empty() {
         copies = pending_rows(&recorded.request, "waiting to start");
     }
-    copies.extend(scrubs.rows(progress, status));
+    let redactions = erasure::redactions_stream();
+    let first_revision = Revision::saturating(recorded.request.first_redaction);
+    let first_redaction = store.position_at(&redactions, first_revision)?;
+    let first_redaction = first_redaction.unwrap_or(recorded.position);
+    copies.extend(scrubs.rows(progress, first_redaction, status));
     copies.extend(backup_rows(store, &recorded)?);
 
     // Redactions after the end of the job belong to other erasures, which connectors need not finish first.
-    let redactions = erasure::redactions_stream();
     let redactions_until = match progress.scrub.filter(|_| progress.is_finished) {
         Some(end) => store.stream_len_at(&redactions, Position::new(end))?,
         None => journal::length(store, &redactions)?,

@@ -15,7 +15,7 @@ use annals_core::erasure::{self, CopyKind, CopyState, CopyStatus, Progress};
 use annals_core::{Expected, Position, Revision};
 use annals_log::{Author, Component, Failure, Log, blocking};
 use annals_raft::{Phase, Status};
-use annals_store::Store;
+use annals_store::{Resent, Store};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -29,6 +29,32 @@ const AUTHOR: Author<'static> = Author::Component(Component::Erasure);
 
 /// The delay before a failed scrub or report is repeated.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The data of a request that follows [`Resent`] content: the range of positions, both inclusive, in which
+/// that content was redacted. The data of a job's request is an empty object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Redactions {
+    redacted_from: u64,
+    redacted_through: u64,
+}
+
+impl Redactions {
+    fn of(resent: Resent) -> Redactions {
+        Redactions {
+            redacted_from: resent.redacted_from.get(),
+            redacted_through: resent.redacted_through.get(),
+        }
+    }
+
+    fn overlaps(self, other: Redactions) -> bool {
+        self.redacted_from <= other.redacted_through && other.redacted_from <= self.redacted_through
+    }
+
+    fn contains(self, other: Redactions) -> bool {
+        self.redacted_from <= other.redacted_from && other.redacted_through <= self.redacted_through
+    }
+}
 
 /// The data of a node's report.
 #[derive(Debug, Serialize, Deserialize)]
@@ -47,6 +73,10 @@ pub(crate) struct Scrubs {
     length: u64,
     /// The position of the latest request.
     requested: Position,
+    /// The position of the latest request for each content that was sent again.
+    requested_again: HashMap<Redactions, Position>,
+    /// The content that was sent again, and for which this node may not have seen a request yet.
+    resent: Option<Resent>,
     /// The latest request that each node has reported, by the ids of its cluster and itself.
     reported: HashMap<(Uuid, u64), Position>,
 }
@@ -54,11 +84,17 @@ pub(crate) struct Scrubs {
 impl Scrubs {
     /// Reads the events that were added since the last call. Blocking.
     fn catch_up(&mut self, store: &Store) -> Result<(), Failure> {
+        // The notice is read first, because it is dismissed after its request was applied.
+        self.resent = *store.watch_resent().borrow();
+
         let stream = erasure::scrubs_stream();
         for revision in self.length..journal::length(store, &stream)? {
             if let Some(record) = store.record_at(&stream, Revision::saturating(revision))? {
                 if record.event_type() == REQUESTED {
                     self.requested = record.position();
+                    if let Ok(redactions) = serde_json::from_slice(record.data_slice()) {
+                        self.requested_again.insert(redactions, self.requested);
+                    }
                 } else if let Ok(report) = serde_json::from_slice::<Scrubbed>(record.data_slice()) {
                     let known = self
                         .reported
@@ -84,11 +120,48 @@ impl Scrubs {
             .count()
     }
 
-    /// Returns the rows of an erasure's report about the files of each node.
-    pub(crate) fn rows(&self, progress: &Progress, status: &Status) -> Vec<CopyStatus> {
+    /// True if a scrub was requested for this content since it was last sent.
+    pub(crate) fn covers(&self, resent: Resent) -> bool {
+        let mut requests = self.requested_again.iter();
+        requests.any(|(redactions, position)| {
+            *position > resent.at && redactions.contains(Redactions::of(resent))
+        })
+    }
+
+    /// Returns the position that a member must have reported for an erasure, given its first redaction and
+    /// the request of its job. It is later than that request if the content was sent again.
+    fn required(&self, first_redaction: Position, job_request: u64) -> u64 {
+        let of_erasure = Redactions {
+            redacted_from: first_redaction.get(),
+            redacted_through: job_request,
+        };
+        let mut required = job_request;
+        for (redactions, position) in &self.requested_again {
+            if redactions.overlaps(of_erasure) {
+                required = required.max(position.get());
+            }
+        }
+        if let Some(resent) = self.resent
+            && Redactions::of(resent).overlaps(of_erasure)
+        {
+            required = required.max(resent.at.next().get());
+        }
+        required
+    }
+
+    /// Returns the rows of an erasure's report about the files of each node. None of its redactions is
+    /// before `first_redaction`.
+    pub(crate) fn rows(
+        &self,
+        progress: &Progress,
+        first_redaction: Position,
+        status: &Status,
+    ) -> Vec<CopyStatus> {
         let requested = progress.scrub.filter(|_| progress.is_finished);
-        let has_scrubbed =
-            |node| requested.is_some_and(|at| self.reported_by(status, node).get() >= at);
+        let required = requested.map(|at| self.required(first_redaction, at));
+        let has_reported = |node, position: Option<u64>| {
+            position.is_some_and(|at| self.reported_by(status, node).get() >= at)
+        };
         let row = |node: u64, state, detail: String| {
             let name = match status.members.iter().find(|member| member.id == node) {
                 Some(member) => format!("node {node} ({})", member.address),
@@ -100,8 +173,12 @@ impl Scrubs {
 
         let mut rows = Vec::new();
         for member in &status.members {
-            rows.push(if has_scrubbed(member.id) {
+            rows.push(if has_reported(member.id, required) {
                 row(member.id, CopyState::Done, DONE.to_owned())
+            } else if has_reported(member.id, requested) {
+                let detail = "A client may have sent the content again. Waiting for the node to purge its \
+                              Raft log once more. If it is down, start it or remove it.";
+                row(member.id, CopyState::Pending, detail.to_owned())
             } else if requested.is_none() {
                 row(
                     member.id,
@@ -123,7 +200,7 @@ impl Scrubs {
             if status.members.iter().any(|member| member.id == node) {
                 continue;
             }
-            rows.push(if has_scrubbed(node) {
+            rows.push(if has_reported(node, requested) {
                 row(node, CopyState::Done, DONE.to_owned())
             } else {
                 let detail = "It was removed from the cluster before it had rewritten its files. \
@@ -170,6 +247,12 @@ pub(crate) async fn current(erasures: &Erasures) -> Result<Scrubs, Failure> {
 /// Requests a scrub of everything that was replaced so far. Returns the position of the request.
 pub(crate) async fn request(log: &Log) -> Result<Position, Failure> {
     append(log, REQUESTED, Bytes::from_static(b"{}")).await
+}
+
+/// Requests a scrub of content that was sent again. Returns the position of the request.
+pub(crate) async fn request_again(log: &Log, resent: Resent) -> Result<Position, Failure> {
+    let data = serde_json::to_vec(&Redactions::of(resent)).expect("numbers are always JSON");
+    append(log, REQUESTED, data.into()).await
 }
 
 async fn append(log: &Log, event_type: &'static str, data: Bytes) -> Result<Position, Failure> {

@@ -30,6 +30,7 @@ use crate::effects::Effects;
 use crate::error::Error;
 use crate::idempotency_window::IdempotencyWindow;
 use crate::record::{Author, Marks, Record, WriteMark};
+use crate::resent::{self, Resent};
 use crate::state::State;
 use crate::store::Mark;
 
@@ -39,6 +40,8 @@ pub(crate) struct Writer {
     /// Memory for records, many from one allocation.
     arena: BytesMut,
     holds: HoldsCache,
+    /// The commands of the latest entry that have sent erased content again.
+    pub(crate) resent: Option<Resent>,
     stopped: bool,
 }
 
@@ -55,6 +58,7 @@ impl Writer {
             remembered,
             arena: BytesMut::with_capacity(ARENA_BYTES),
             holds: HoldsCache::default(),
+            resent: None,
             stopped: false,
         }
     }
@@ -184,6 +188,7 @@ impl Writer {
                 examined: RefCell::default(),
             };
             let decision = decide(&known, command)?;
+            resent::notice(&known, command, &decision.outcome, &mut self.resent)?;
             let examined = known.examined.into_inner();
             if let Outcome::Node(id) = decision.outcome {
                 effects.take_node(id);

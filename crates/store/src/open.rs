@@ -55,6 +55,7 @@ pub(crate) fn open(data: &Path, options: Options) -> Result<Store, OpenError> {
             tail,
             registers,
             projections,
+            resent: watch::Sender::new(None),
             compacting: Mutex::new(()),
             watches,
         }),

@@ -38,6 +38,7 @@ use crate::options::Options;
 use crate::read::{Direction, PageLimit, StreamPage, StreamView};
 use crate::reclaim::{Compacted, Gone, ScanLimit};
 use crate::record::Record;
+use crate::resent::Resent;
 use crate::select::{SelectError, Selection};
 use crate::state::State;
 use crate::statistics::Statistics;
@@ -61,6 +62,7 @@ pub(crate) struct Inner {
     pub(crate) tail: watch::Sender<Position>,
     pub(crate) registers: watch::Sender<Registers>,
     pub(crate) projections: watch::Sender<Registry>,
+    pub(crate) resent: watch::Sender<Option<Resent>>,
     /// Held while reclaimed events are compacted, and during each step of a scrub.
     pub(crate) compacting: Mutex<()>,
     pub(crate) watches: Arc<ListWatches>,
@@ -123,7 +125,7 @@ impl Store {
         let mut writer = self.inner.writer.lock();
         let state = self.state();
         let outcomes = writer.apply(&state, mark, batch)?;
-        self.announce(&state);
+        self.announce(&mut writer, &state);
         Ok(outcomes)
     }
 
@@ -143,13 +145,18 @@ impl Store {
         let state = self.state();
         let outcomes = writer.try_apply(&state, mark, batch)?;
         if outcomes.is_some() {
-            self.announce(&state);
+            self.announce(&mut writer, &state);
         }
         Ok(outcomes)
     }
 
     /// Notifies watchers of what an entry has changed.
-    fn announce(&self, state: &State) {
+    fn announce(&self, writer: &mut Writer, state: &State) {
+        if let Some(resent) = writer.resent.take() {
+            self.inner
+                .resent
+                .send_modify(|notice| resent.add_to(notice));
+        }
         self.inner
             .tail
             .send_if_modified(|tail| std::mem::replace(tail, state.tail()) != state.tail());

@@ -1,13 +1,15 @@
 //! Erasures in a cluster without faults.
 
-use annals_client::{Client, ErrorCode, Expected, GroupConsumer, NackAction, NewEvent};
+use annals_client::{Client, Error, ErrorCode, Expected, GroupConsumer, NackAction, NewEvent};
 use annals_proto::annals::v1::erasure_copy::State;
 use anyhow::ensure;
 use serde_json::json;
 
 use crate::cluster::{Cluster, EXIT_FOUND, PASSWORD, files_containing, utf8};
-use crate::copies::{ADA, Copies, MARKED_REVISION, append, event, join_new_group, receive};
-use crate::erasures::{self, Erasures, REASON, assert_rejected, in_state};
+use crate::copies::{
+    ADA, Copies, MARKED_REVISION, append, event, join_new_group, new_marker, receive,
+};
+use crate::erasures::{self, Erasures, REASON, assert_rejected, in_state, state_of_node};
 use crate::support::run;
 use crate::until;
 
@@ -190,9 +192,56 @@ async fn a_retry_of_the_append_does_not_bring_the_event_back() {
     retry_append(&cluster.admin().await, &copies).await;
     copies.assert_in_no_response(&cluster).await;
 
-    // The Raft log records every request, so it has the retries until the job runs again.
+    // The Raft log records every request, so the erasure is done only after another scrub.
     let erasures = Erasures(cluster.admin().await);
-    erasures.retry(&request.id).await.expect("retried");
     let report = erasures.wait(&request.id).await;
     copies.assert_erased(&mut cluster, &report).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_rejected_retry_makes_its_erasure_pending_until_every_node_has_scrubbed_again() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    let client = cluster.admin().await;
+    let erasures = Erasures(client.clone());
+    let marker = new_marker();
+    let marked = event("Noted", &json!({ "email": marker }));
+    append(&client, ADA, marked.clone()).await;
+    let unrelated = append(&client, "notes", event("Noted", &json!({}))).await;
+    let unrelated = erasures::of_event(unrelated);
+    let mut request = erasures::of_stream(ADA);
+    request.tombstone = true;
+    for request in [&unrelated, &request] {
+        erasures.start(request).await.expect("started");
+        erasures.wait(&request.id).await;
+    }
+
+    // A node that is down cannot scrub, so the report stays pending however fast the others are.
+    let absent = cluster.follower().await;
+    cluster.kill(absent);
+
+    // An ordinary conflict on a stream with a redaction needs no scrub.
+    let conflicting = vec![event("Noted", &json!({}))];
+    let conflict = client.append("notes", Expected::Exactly(7), conflicting);
+    conflict.await.expect_err("the revision is wrong");
+    let report = erasures.get(&unrelated.id).await.expect("a report");
+    assert_eq!(state_of_node(&report, absent), State::Done);
+
+    let retried = client.append(ADA, Expected::Any, vec![marked]).await;
+    assert!(
+        matches!(retried, Err(Error::StreamDeleted(_))),
+        "{retried:?}"
+    );
+    let report = erasures.get(&request.id).await.expect("a report");
+    assert_eq!(state_of_node(&report, absent), State::Pending);
+    let report = erasures.wait_until_pending(&request.id, 1).await;
+    assert_eq!(state_of_node(&report, absent), State::Pending);
+    let report = erasures.get(&unrelated.id).await.expect("a report");
+    assert_eq!(state_of_node(&report, absent), State::Done);
+
+    cluster.spawn(absent);
+    erasures.wait(&request.id).await;
+    cluster.kill_all();
+    for port in cluster.ports.clone() {
+        cluster.assert_files_clean(port, &marker);
+    }
 }

@@ -1,0 +1,148 @@
+//! Notices commands that send erased content again.
+//!
+//! A client may repeat an append after its events were redacted. That writes no event, but the Raft log has
+//! the command, and only a scrub removes it. Every node notices such a command when it applies it, whether
+//! or not the client waits for the outcome.
+//!
+//! # Invariants
+//! - This changes no outcome and no stored state. The notice is kept in memory only.
+//! - A notice may be needless, because a stream's head does not show which of its events were redacted. But
+//!   an ordinary conflict on a live stream never causes one.
+
+use annals_core::decide::Heads;
+use annals_core::{Actual, Command, Outcome, Position, Rejection, Revision, Role, StreamName};
+use tokio::sync::watch;
+
+use crate::store::Store;
+
+/// One or more commands in the Raft log that may contain erased content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Resent {
+    /// The tail when the latest of them was applied. A scrub that is requested after this position removes
+    /// them all.
+    pub at: Position,
+    /// The redactions of that content are not before this position.
+    pub redacted_from: Position,
+    /// Nor are they after this one.
+    pub redacted_through: Position,
+}
+
+impl Resent {
+    /// Adds these commands to those that were noticed earlier.
+    pub(crate) fn add_to(self, notice: &mut Option<Resent>) {
+        let earlier = notice.unwrap_or(self);
+        *notice = Some(Resent {
+            at: self.at.max(earlier.at),
+            redacted_from: self.redacted_from.min(earlier.redacted_from),
+            redacted_through: self.redacted_through.max(earlier.redacted_through),
+        });
+    }
+}
+
+impl Store {
+    /// Watches the commands that have sent erased content again, and were not [dismissed](Store::dismiss_resent).
+    /// It changes before their outcomes are returned.
+    pub fn watch_resent(&self) -> watch::Receiver<Option<Resent>> {
+        self.inner.resent.subscribe()
+    }
+
+    /// Dismisses a notice for which a scrub was requested, unless a further command has changed it.
+    pub fn dismiss_resent(&self, handled: Resent) {
+        self.inner
+            .resent
+            .send_if_modified(|notice| notice.take_if(|current| *current == handled).is_some());
+    }
+}
+
+/// Adds a command to the notice if its outcome shows that it may contain erased content. `heads` is the
+/// state before the command.
+#[inline]
+pub(crate) fn notice<H: Heads>(
+    heads: &H,
+    command: &Command,
+    outcome: &Outcome,
+    notice: &mut Option<Resent>,
+) -> Result<(), H::Error> {
+    if let Outcome::Appended(appended) = outcome
+        && appended.repeated
+    {
+        notice_repeated(heads, command, &appended.revisions, notice)?;
+    } else if let Outcome::Rejected(rejection) = outcome {
+        notice_rejected(heads, command, rejection, notice)?;
+    }
+    Ok(())
+}
+
+/// Examines a command that has found its events at these revisions.
+fn notice_repeated<H: Heads>(
+    heads: &H,
+    command: &Command,
+    revisions: &[Option<Revision>],
+    notice: &mut Option<Resent>,
+) -> Result<(), H::Error> {
+    for (stream, revision) in written_streams(command).into_iter().zip(revisions) {
+        if let (Some(stream), Some(revision)) = (stream, revision)
+            && let Some(latest_redaction) = heads.head(stream)?.redacted_at
+            && let Some((_, original)) = heads.event_at(stream, *revision)?
+            && original < latest_redaction
+        {
+            let resent = Resent {
+                at: heads.tail(),
+                redacted_from: original,
+                redacted_through: latest_redaction,
+            };
+            resent.add_to(notice);
+        }
+    }
+    Ok(())
+}
+
+/// Examines a rejected command. A retry to an erased stream can be rejected because that stream is deleted,
+/// before any id is compared.
+fn notice_rejected<H: Heads>(
+    heads: &H,
+    command: &Command,
+    rejection: &Rejection,
+    notice: &mut Option<Resent>,
+) -> Result<(), H::Error> {
+    for violation in &rejection.violations {
+        let is_deleted = matches!(
+            violation.actual,
+            Actual::SoftDeleted(_) | Actual::Tombstoned
+        );
+        if is_deleted
+            && let Some(latest_redaction) = heads.head(&violation.stream)?.redacted_at
+            && written_streams(command).contains(&Some(&violation.stream))
+        {
+            let resent = Resent {
+                at: heads.tail(),
+                redacted_from: latest_redaction,
+                redacted_through: latest_redaction,
+            };
+            resent.add_to(notice);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the streams for which a client's command has events, in the order of the revisions in its
+/// outcome. A stream that is only checked is `None`.
+fn written_streams(command: &Command) -> Vec<Option<&StreamName>> {
+    match command {
+        Command::Append(append) => append
+            .targets
+            .iter()
+            .map(|target| (target.role == Role::Write).then_some(&target.stream))
+            .collect(),
+        Command::Import(import) => import
+            .events
+            .iter()
+            .map(|imported| Some(&imported.stream))
+            .collect(),
+        Command::For { command, .. } => written_streams(command),
+        Command::Delete { .. }
+        | Command::Tombstone { .. }
+        | Command::Project(_)
+        | Command::Housekeeping(_) => Vec::new(),
+    }
+}
