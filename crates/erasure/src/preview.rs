@@ -1,13 +1,13 @@
 //! What an erasure would do, without doing it.
 
 use annals_core::erasure::{
-    self, CopyStatus, EVENTS_MAX, RedactedEvent, Rejection, Request, Subject,
+    self, CopyState, CopyStatus, EVENTS_MAX, Progress, RedactedEvent, Rejection, Request, Subject,
 };
 use annals_core::{Position, Revision};
 use annals_log::{Failure, blocking, check_erasure_request};
 use annals_store::{Direction, Record, Store};
 
-use crate::{Erasures, derived};
+use crate::{Erasures, derived, report};
 
 /// The maximum number of a stream's events from which the affected projections are determined.
 const EXAMINED_MAX: u64 = 10_000;
@@ -19,7 +19,8 @@ pub struct Preview {
     pub event_count: u64,
     /// The first [`EVENTS_MAX`] of them, each with the correlation id that its stub would keep.
     pub events: Vec<(RedactedEvent, Option<String>)>,
-    /// The projections that may have read the events, with the state in which the report would end.
+    /// The projections that may have read the events and the backups that may contain them, with the state
+    /// in which the report would end.
     pub copies: Vec<CopyStatus>,
 }
 
@@ -32,13 +33,14 @@ impl Erasures {
         let store = self.log.store().clone();
         let rebuild = request.rebuild;
         let (mut preview, examined) = blocking(move || examine(&store, &request)).await?;
-        preview.copies =
+        let projections =
             annals_projections::erasure::preview(&self.projections, &examined, rebuild).await?;
+        preview.copies.splice(..0, projections);
         Ok(preview)
     }
 }
 
-/// Returns a preview without its copies, and the events from which to determine those.
+/// Returns a preview without its projections, and the events from which to determine those.
 fn examine(store: &Store, request: &Request) -> Result<(Preview, Vec<RedactedEvent>), Failure> {
     if store.registers().cluster_version() < erasure::MIN_CLUSTER_VERSION {
         return Err(Rejection::ClusterVersionTooLow.into());
@@ -68,10 +70,15 @@ fn examine(store: &Store, request: &Request) -> Result<(Preview, Vec<RedactedEve
         examined.push(event);
     }
 
+    // Only the backups that an operator would have to delete are affected.
+    let first_erased = examined.first().map_or(0, |event| event.position);
+    let mut backups = report::backup_rows(store, first_erased, &Progress::default())?;
+    backups.retain(|row| row.state == CopyState::Manual);
+
     let preview = Preview {
         event_count,
         events,
-        copies: Vec::new(),
+        copies: backups,
     };
     Ok((preview, examined))
 }

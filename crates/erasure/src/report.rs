@@ -177,7 +177,8 @@ fn report_of(
     let first_redaction = store.position_at(&redactions, first_revision)?;
     let first_redaction = first_redaction.unwrap_or(recorded.position);
     copies.extend(scrubs.rows(progress, first_redaction, status));
-    copies.extend(backup_rows(store, &recorded)?);
+    let first_erased = first_erased(store, &recorded.request)?;
+    copies.extend(backup_rows(store, first_erased, progress)?);
 
     // Redactions after the end of the job belong to other erasures, which connectors need not finish first.
     let redactions_until = match progress.scrub.filter(|_| progress.is_finished) {
@@ -220,8 +221,11 @@ pub(crate) fn pending_rows(request: &Started, activity: &str) -> Vec<CopyStatus>
 
 /// Returns a row for each recorded backup that may have erased content, the latest first. Those that
 /// were deleted follow the others.
-fn backup_rows(store: &Store, recorded: &Recorded) -> Result<Vec<CopyStatus>, Failure> {
-    let first_erased = first_erased(store, &recorded.request)?;
+pub(crate) fn backup_rows(
+    store: &Store,
+    first_erased: u64,
+    progress: &Progress,
+) -> Result<Vec<CopyStatus>, Failure> {
     let stream = StreamName::new(names::BACKUPS)?;
 
     // A backup is reported after its last event, so the earlier reports need not be read.
@@ -249,7 +253,7 @@ fn backup_rows(store: &Store, recorded: &Recorded) -> Result<Vec<CopyStatus>, Fa
             unreadable += 1;
             continue;
         };
-        if !may_have_content(&report, first_erased, &recorded.progress) {
+        if !may_have_content(&report, first_erased, progress) {
             continue;
         }
         if let Some(author) = deleted_by.get(&report.backup) {

@@ -93,6 +93,19 @@ async fn a_redaction_reaches_every_copy() {
     let marked = receive(&mut retrying).await;
     assert!(format!("{marked:?}").contains(marker));
 
+    // A preview names the backup.
+    let position = copies.position.to_string();
+    let preview = [
+        "event",
+        "redact",
+        &position,
+        "--reason",
+        REASON,
+        "--dry-run",
+    ];
+    let preview = cluster.command(leader, &preview).exits(0);
+    assert!(preview.out.contains(utf8(&backups)), "{preview:#?}");
+
     let request = erasures::of_event(copies.position);
     let erasures = Erasures(cluster.client(follower));
     erasures.start(&request).await.expect("started");

@@ -132,7 +132,7 @@ fn describe(request: &Request, preview: &Preview) -> Markup {
         @if omitted > 0 { p.quiet { "And " (count(omitted)) " more." } }
         h3 { "Affected copies" }
         @if preview.copies.is_empty() {
-            p { "No projection or connector is affected." }
+            p { "No projection, connector or recorded backup is affected." }
         } @else {
             p { "Each copy is shown with the state that it would end in." }
             (copies(&preview.copies))

@@ -199,7 +199,7 @@ pub(super) fn describe_preview(request: &Request, preview: &Preview) -> Vec<Stri
     );
 
     if preview.copies.is_empty() {
-        lines.push("No projection or connector is affected.".to_owned());
+        lines.push("No projection, connector or recorded backup is affected.".to_owned());
     } else {
         lines.push("Affected copies, with the state that each would end in:".to_owned());
     }
