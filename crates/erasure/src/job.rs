@@ -12,24 +12,25 @@
 //! change of leader the job simply starts again at the head of its queue.
 
 mod findings;
+mod scan;
 
 use std::collections::{HashMap, HashSet};
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use annals_background::{Kind, StepSize, Task};
+use annals_background::{Kind, Task};
 use annals_core::erasure::{
     self, Change, CopyKind, CopyState, CopyStatus, EVENTS_MAX, Progress, RedactedEvent,
 };
 use annals_core::{Position, Revision, StreamName};
 use annals_log::{Author, Component, Failure, blocking};
 use annals_raft::Route;
-use annals_store::{Direction, PageLimit, Store};
+use annals_store::{Direction, Store};
 use uuid::Uuid;
 
 use self::findings::Findings;
-use crate::derived::{self, Causes, Links, Relation};
+use self::scan::{Found, Scan, causes_of};
+use crate::derived::{self, Links, Relation};
 use crate::journal::{self, COMMAND_TIMEOUT, Recorded};
 use crate::{Erasures, scrub};
 
@@ -41,12 +42,6 @@ const BATCH_EVENTS: usize = 100_000 - EVENTS_MAX;
 /// The maximum number of times that a job finds its queue refilled after it has reached the end. Only
 /// projections that read each other's results in a cycle can get this far.
 const ROUNDS_MAX: usize = 100;
-
-/// The most that one step of a scan reads.
-const SCAN_STEP: StepSize = StepSize {
-    entries: 20_000,
-    bytes: 4 * 1024 * 1024,
-};
 
 /// The interval at which a long job records its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
@@ -98,12 +93,6 @@ struct Job<'a> {
     scanned_through: HashMap<u64, Position>,
     /// The links that earlier scans have found. A projection may resolve one until it is fenced.
     links: Links,
-}
-
-/// An event that a scan has found.
-struct Found {
-    event: RedactedEvent,
-    relation: Relation,
 }
 
 impl Job<'_> {
@@ -247,60 +236,74 @@ impl Job<'_> {
     /// Scans the log for the events that were derived from these, and redacts them.
     async fn scan_for_copies(&mut self, events: Vec<RedactedEvent>) -> Result<(), Failure> {
         let end = self.erasures.log.store().tail();
-        let mut followed: Vec<u64> = events.iter().map(|event| event.position).collect();
-        let (mut causes, write_starts) = self.read(move |store| causes_of(store, &events)).await?;
+        let mut scan = self.start_scan(events, end).await?;
 
-        causes.links = std::mem::take(&mut self.links);
-
-        // Start at the earliest position that has not been searched for one of these events.
-        let mut scanned = end;
-        for (position, before_write) in followed.iter().zip(write_starts) {
-            let known = self.scanned_through.get(position).copied();
-            scanned = scanned.min(known.unwrap_or(before_write));
-        }
-
-        while scanned < end {
+        while scan.through < end {
             let permit = self.task.admit().await;
-            let size = permit.size(SCAN_STEP);
-            let limit = PageLimit {
-                records: size.entries,
-                bytes: size.bytes,
-            };
             let step = move |store: &Store| {
-                let page = permit.run(|| scan_page(store, &mut causes, scanned, limit))?;
-                Ok((page, causes))
+                let found = scan.next_page(store, permit)?;
+                Ok((scan, found))
             };
-            let ((found, through), extended_causes) = self.read(step).await?;
-            assert!(through > scanned, "a page before the tail is not empty");
-            scanned = through;
-            causes = extended_causes;
+            let found;
+            (scan, found) = self.read(step).await?;
 
-            let mut copies = Vec::new();
-            for Found { event, relation } in found {
-                match relation {
-                    Relation::Copy(kind) => {
-                        followed.push(event.position);
-                        copies.push((event, kind));
-                    }
-                    Relation::Suspect => self.findings.note_suspect(event.position),
-                }
-            }
-            for chunk in copies.chunks(EVENTS_MAX) {
-                self.redact(chunk.to_vec()).await?;
-            }
-            self.record_if_due(|| format!("searched the log up to position {scanned} of {end}"))
+            self.handle_found(found).await?;
+            let through = scan.through;
+            self.record_if_due(|| format!("searched the log up to position {through} of {end}"))
                 .await?;
         }
 
-        self.links = causes.links;
+        self.finish_scan(scan);
+        Ok(())
+    }
 
-        // The derived events return through the queue. Their next scan need not repeat this range.
-        for position in followed {
-            if self.redacted.contains(&position) {
-                self.scanned_through.insert(position, scanned);
+    /// Prepares a scan that starts at the earliest position that was not yet searched for one of these events.
+    async fn start_scan(
+        &mut self,
+        events: Vec<RedactedEvent>,
+        end: Position,
+    ) -> Result<Scan, Failure> {
+        let followed: Vec<u64> = events.iter().map(|event| event.position).collect();
+        let (mut causes, write_starts) = self.read(move |store| causes_of(store, &events)).await?;
+        causes.links = std::mem::take(&mut self.links);
+
+        let mut through = end;
+        for (position, before_write) in followed.iter().zip(write_starts) {
+            let searched = self.scanned_through.get(position).copied();
+            through = through.min(searched.unwrap_or(before_write));
+        }
+        Ok(Scan {
+            causes,
+            followed,
+            through,
+        })
+    }
+
+    /// Redacts the copies that a scan has found, and notes the suspects for the report.
+    async fn handle_found(&mut self, found: Vec<Found>) -> Result<(), Failure> {
+        let mut copies = Vec::new();
+        for Found { event, relation } in found {
+            match relation {
+                Relation::Copy(kind) => copies.push((event, kind)),
+                Relation::Suspect => self.findings.note_suspect(event.position),
             }
         }
+        for chunk in copies.chunks(EVENTS_MAX) {
+            self.redact(chunk.to_vec()).await?;
+        }
         Ok(())
+    }
+
+    /// Keeps what later scans need from one that has reached its end.
+    fn finish_scan(&mut self, scan: Scan) {
+        self.links = scan.causes.links;
+
+        // The derived events return through the queue. Their next scan need not repeat this range.
+        for position in scan.followed {
+            if self.redacted.contains(&position) {
+                self.scanned_through.insert(position, scan.through);
+            }
+        }
     }
 
     /// Redacts up to [`EVENTS_MAX`] events. Those that a hold or a rule protects are noted for the report.
@@ -438,51 +441,4 @@ fn describe_at(
         events.push((event, kind));
     }
     Ok(events)
-}
-
-/// Returns the events as causes, and for each of them the position after which its copies can be.
-fn causes_of(store: &Store, events: &[RedactedEvent]) -> Result<(Causes, Vec<Position>), Failure> {
-    let mut causes = Causes::default();
-    let mut starts = Vec::with_capacity(events.len());
-    let mut redacted_at: HashMap<&str, Option<Position>> = HashMap::new();
-    for event in events {
-        let stream = event.stream.as_str();
-        let mut start = Position::new(event.position - 1);
-
-        // A view can precede the event in its write. Only the first event of a stream can move that
-        // start, and finding it reads the whole write.
-        if !redacted_at.contains_key(stream) {
-            let head = store.head(&StreamName::new(stream)?)?;
-            redacted_at.insert(stream, head.redacted_at);
-            start = store.cut_at(start)?.map_or(start, |cut| cut.before);
-        }
-        causes.add(event, start, redacted_at[stream]);
-        starts.push(start);
-    }
-    Ok((causes, starts))
-}
-
-/// Examines one page of the log after a position, and adds the copies in it to the causes. Returns what
-/// it has found, and the position of the page's last event.
-fn scan_page(
-    store: &Store,
-    causes: &mut Causes,
-    after: Position,
-    limit: PageLimit,
-) -> Result<(Vec<Found>, Position), Failure> {
-    let mut found = Vec::new();
-    let mut through = after;
-    store.scan_all(after.next(), limit, |record| {
-        through = record.position();
-        causes.add_if_link(record);
-        if let Some(relation) = causes.relation_of(record) {
-            let event = derived::describe(record);
-            if let Relation::Copy(_) = relation {
-                causes.add(&event, through, None);
-            }
-            found.push(Found { event, relation });
-        }
-        ControlFlow::<()>::Continue(())
-    })?;
-    Ok((found, through))
 }
