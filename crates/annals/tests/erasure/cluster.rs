@@ -12,7 +12,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::secure::Certs;
-use crate::support::{CommandOutput, Running, Serve, free_ports, run, send_request};
+use crate::support::{CommandOutput, Running, Serve, free_ports, run, send_request, signal};
 use crate::until;
 
 /// The password of every account.
@@ -27,6 +27,8 @@ const LOG_LINES_SHOWN: usize = 25;
 pub(crate) struct Cluster {
     /// The running nodes, by port.
     running: BTreeMap<u16, Running>,
+    /// The nodes that are cut off, by port.
+    paused: BTreeMap<u16, Running>,
     /// The administrator's connection to each node. A restart replaces it.
     clients: BTreeMap<u16, Client>,
     pub(crate) ports: Range<u16>,
@@ -43,6 +45,7 @@ impl Cluster {
         let first = free_ports(nodes);
         let mut cluster = Cluster {
             running: BTreeMap::new(),
+            paused: BTreeMap::new(),
             clients: BTreeMap::new(),
             ports: first..first + nodes,
             options: options.iter().map(|option| (*option).to_owned()).collect(),
@@ -77,6 +80,20 @@ impl Cluster {
     /// Sends SIGKILL, so that a shutdown cannot remove what an erasure has left.
     pub(crate) fn kill(&mut self, port: u16) {
         self.running.remove(&port).expect("it is running").kill();
+    }
+
+    /// Pauses a node with SIGSTOP. Its connections stay open, as in a partition.
+    pub(crate) fn cut_off(&mut self, port: u16) {
+        let node = self.running.remove(&port).expect("it is running");
+        signal(node.child.id(), "STOP");
+        self.paused.insert(port, node);
+    }
+
+    /// Resumes a node that was cut off.
+    pub(crate) fn reconnect(&mut self, port: u16) {
+        let node = self.paused.remove(&port).expect("it is cut off");
+        signal(node.child.id(), "CONT");
+        self.running.insert(port, node);
     }
 
     pub(crate) fn kill_all(&mut self) {

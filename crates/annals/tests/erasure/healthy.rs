@@ -7,7 +7,8 @@ use serde_json::json;
 
 use crate::cluster::{Cluster, EXIT_FOUND, PASSWORD, files_containing, utf8};
 use crate::copies::{
-    ADA, Copies, MARKED_REVISION, append, event, join_new_group, new_marker, receive,
+    ADA, Copies, MARKED_REVISION, append, create_projection, event, join_new_group, new_marker,
+    receive,
 };
 use crate::erasures::{self, Erasures, REASON, assert_rejected, in_state, state_of_node};
 use crate::support::run;
@@ -257,4 +258,43 @@ async fn a_rejected_retry_makes_its_erasure_pending_until_every_node_has_scrubbe
     for port in cluster.ports.clone() {
         cluster.assert_files_clean(port, &marker);
     }
+}
+
+/// One node and empty events keep this test short.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_stream_that_exceeds_one_batch_of_the_job_loses_the_copies_of_every_batch() {
+    /// The job takes at most this many events from its queue at once.
+    const BATCH_EVENTS: usize = 100_000;
+    const EVENTS_PER_APPEND: usize = 5_000;
+    const COPIER: &str = "fromCategory('customer').when({
+        Noted: (state, event) => { emit('outbox', 'Copied', event.data); },
+    })";
+
+    // The marker is in the first and in the last event, and in an emitted copy of each.
+    let mut cluster = Cluster::start(1, &[]).await;
+    let client = cluster.admin().await;
+    create_projection(&client, "sender", COPIER).await;
+    let marker = new_marker();
+    let marked = || event("Noted", &json!({ "email": marker }));
+    append(&client, ADA, marked()).await;
+    for _ in 0..BATCH_EVENTS / EVENTS_PER_APPEND {
+        let filler = (0..EVENTS_PER_APPEND).map(|_| NewEvent::new("Filler", false, Vec::new()));
+        let appended = client.append(ADA, Expected::Any, filler.collect()).await;
+        appended.expect("appended");
+    }
+    append(&client, ADA, marked()).await;
+    until("both copies are emitted", async || {
+        ensure!(cluster.read("outbox").await.len() == 2);
+        Ok(())
+    })
+    .await;
+
+    let request = erasures::of_stream(ADA);
+    let erasures = Erasures(client);
+    erasures.start(&request).await.expect("started");
+    erasures.wait(&request.id).await;
+    assert_eq!(cluster.read("outbox").await, []);
+    let port = cluster.leader().await;
+    cluster.kill(port);
+    cluster.assert_files_clean(port, &marker);
 }

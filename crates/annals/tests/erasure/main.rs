@@ -8,7 +8,7 @@
 //! | `cluster` | the nodes, and the search of their files |
 //! | `erasures` | the calls of the service `Erasures`, and assertions about a report |
 //! | `copies` | puts the marker into every copy, and finds it there |
-//! | `healthy`, `faults`, `holds` | the tests |
+//! | `healthy`, `faults`, `interruptions`, `holds` | the tests |
 
 mod cluster;
 mod copies;
@@ -16,6 +16,7 @@ mod erasures;
 mod faults;
 mod healthy;
 mod holds;
+mod interruptions;
 #[path = "../support/mod.rs"]
 mod support;
 
