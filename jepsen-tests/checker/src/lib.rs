@@ -30,6 +30,7 @@ mod properties;
 mod quote;
 mod replay;
 pub mod report;
+pub mod revocation;
 mod rules;
 pub mod scavenge;
 mod settings;
