@@ -25,6 +25,7 @@ mod mix;
 mod offline;
 mod power_loss;
 mod projections;
+mod revocation;
 mod scavenge;
 mod scenario;
 mod smoke;

@@ -12,7 +12,7 @@ use anyhow::{Result, bail};
 use crate::harness::{self, Harness, Job, Report, Shape};
 use crate::{
     access, client_faults, corruption, directed, disks, erasure, minority, mix, power_loss,
-    projections, scavenge, upgrade,
+    projections, revocation, scavenge, upgrade,
 };
 
 /// How much of a scenario to run.
@@ -188,6 +188,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         about: "users whose permissions change, while leaders are killed, paused and partitioned",
     },
     Scenario {
+        name: "revocation",
+        classes: &[],
+        about: "tokens, API keys and prefix rules that are withdrawn while a node lags or is partitioned",
+    },
+    Scenario {
         name: "scavenge",
         classes: &[],
         about: "streams deleted, truncated and restored under scavenges whose leader is killed, paused and partitioned",
@@ -281,6 +286,7 @@ async fn run_to_its_end(job: Job, amount: Amount) -> Result<Report> {
             .await
         }
         "access" => access::run(job, amount).await,
+        "revocation" => revocation::run(job, amount).await,
         "interrupted" => client_faults::interrupted(job).await,
         "pipelined" => client_faults::pipelined(job, faults).await,
         "minority" => minority::run(job, faults).await,

@@ -57,6 +57,7 @@ const PARTS: &[Part] = &[
     part("minority", 3, 2, 90),
     part("projections-catch-up", 3, 1, 60),
     part("erasure", 3, 4, 30),
+    part("revocation", 3, 6, 60),
 ];
 
 /// Runs all parts, or the scenarios with these names, or a share of each.

@@ -47,7 +47,7 @@ const USERS: [(&str, &str); 2] = [("ann", "anns"), ("bob", "bobs")];
 const STREAMS: usize = 6;
 /// Tasks that work for each user.
 const HANDS: usize = 2;
-const CONNECT: Duration = Duration::from_secs(1);
+pub(crate) const CONNECT: Duration = Duration::from_secs(1);
 const CALL: Duration = Duration::from_secs(4);
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -71,7 +71,7 @@ fn stream(number: usize) -> String {
     format!("permissions-{number}")
 }
 
-fn request<T>(message: T, (login, password): (&str, &str)) -> Request<T> {
+pub(crate) fn request<T>(message: T, (login, password): (&str, &str)) -> Request<T> {
     let mut request = Request::new(message);
     let basic = format!("Basic {}", STANDARD.encode(format!("{login}:{password}")));
     request
@@ -119,9 +119,8 @@ pub async fn start_access(endpoints: Endpoints, seed: u64) -> Result<AccessLoad>
         open: HashMap::new(),
         rng: StdRng::seed_from_u64(seed.wrapping_mul(31).wrapping_add(salt)),
     };
-    let mut first = wires(0);
     for user in USERS {
-        make(&mut first, user).await?;
+        create_account(&endpoints, user).await?;
     }
     tasks.spawn(administer(wires(1), stopped.clone()));
     for (number, user) in (2..).zip(USERS.into_iter().flat_map(|user| [user; HANDS])) {
@@ -135,7 +134,16 @@ pub async fn start_access(endpoints: Endpoints, seed: u64) -> Result<AccessLoad>
     })
 }
 
-async fn make(wires: &mut Wires, (login, password): (&str, &str)) -> Result<()> {
+/// Creates an account in the group `sales`, and retries until the cluster is available.
+pub(crate) async fn create_account(
+    endpoints: &Endpoints,
+    (login, password): (&str, &str),
+) -> Result<()> {
+    let mut wires = Wires {
+        endpoints: endpoints.clone(),
+        open: HashMap::new(),
+        rng: StdRng::seed_from_u64(0),
+    };
     let deadline = tokio::time::Instant::now() + PATIENCE;
     loop {
         let said = match wires.any().await {
@@ -296,11 +304,11 @@ async fn work(
 }
 
 /// True if the connection is of no use any more.
-fn is_broken(status: &Status) -> bool {
+pub(crate) fn is_broken(status: &Status) -> bool {
     std::error::Error::source(status).is_some() || status.code() == Code::Cancelled
 }
 
-async fn append(
+pub(crate) async fn append(
     wire: &Wire,
     who: (&str, &str),
     stream: &str,
@@ -402,52 +410,57 @@ impl AccessLoad {
     pub async fn stop(mut self) -> Result<AccessSeen> {
         self.stop.send_replace(true);
         while self.tasks.join_next().await.is_some() {}
-        let deadline = tokio::time::Instant::now() + PATIENCE;
-        let log = loop {
-            match self.read_log().await {
-                Ok(log) => break log,
-                Err(error) if tokio::time::Instant::now() > deadline => return Err(error),
-                Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
-            }
-        };
+        let log = read_whole_log(&self.endpoints).await?;
         let calls = std::mem::take(&mut *self.calls.lock());
         Ok(AccessSeen { log, calls })
     }
+}
 
-    async fn read_log(&self) -> Result<Vec<Logged>> {
-        let node = *self.endpoints.nodes().first().context("there is no node")?;
-        let wire = Wire::connect(&self.endpoints, node, CONNECT, None).await?;
-        let option = AllOptions {
-            all_option: Some(all_options::AllOption::Start(Empty {})),
-        };
-        let message = query(
-            StreamOption::All(option),
-            ReadDirection::Forwards,
-            u64::MAX >> 1,
-        );
-        let mut request = request(message, ADMIN);
-        request.set_timeout(PATIENCE);
-        request.metadata_mut().insert(
-            "annals-consistency",
-            MetadataValue::from_static("linearizable"),
-        );
-        let mut messages = wire.streams().read(request).await?.into_inner();
-        let mut log = Vec::new();
-        while let Some(message) = messages.message().await? {
-            let Some(read_resp::Content::Event(event)) = message.content else {
-                continue;
-            };
-            let event = event.event.context("an event without an event")?;
-            let stream = event
-                .stream_identifier
-                .context("an event without a stream")?
-                .stream_name;
-            log.push(Logged {
-                position: event.commit_position,
-                stream: String::from_utf8(stream.to_vec())?,
-                data: serde_json::from_slice(&event.data).unwrap_or(Value::Null),
-            });
+/// Reads the whole log as the administrator, and retries until the cluster is available.
+pub(crate) async fn read_whole_log(endpoints: &Endpoints) -> Result<Vec<Logged>> {
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    loop {
+        match read_log(endpoints).await {
+            Ok(log) => return Ok(log),
+            Err(error) if tokio::time::Instant::now() > deadline => return Err(error),
+            Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
         }
-        Ok(log)
     }
+}
+
+async fn read_log(endpoints: &Endpoints) -> Result<Vec<Logged>> {
+    let node = *endpoints.nodes().first().context("there is no node")?;
+    let wire = Wire::connect(endpoints, node, CONNECT, None).await?;
+    let option = AllOptions {
+        all_option: Some(all_options::AllOption::Start(Empty {})),
+    };
+    let message = query(
+        StreamOption::All(option),
+        ReadDirection::Forwards,
+        u64::MAX >> 1,
+    );
+    let mut request = request(message, ADMIN);
+    request.set_timeout(PATIENCE);
+    request.metadata_mut().insert(
+        "annals-consistency",
+        MetadataValue::from_static("linearizable"),
+    );
+    let mut messages = wire.streams().read(request).await?.into_inner();
+    let mut log = Vec::new();
+    while let Some(message) = messages.message().await? {
+        let Some(read_resp::Content::Event(event)) = message.content else {
+            continue;
+        };
+        let event = event.event.context("an event without an event")?;
+        let stream = event
+            .stream_identifier
+            .context("an event without a stream")?
+            .stream_name;
+        log.push(Logged {
+            position: event.commit_position,
+            stream: String::from_utf8(stream.to_vec())?,
+            data: serde_json::from_slice(&event.data).unwrap_or(Value::Null),
+        });
+    }
+    Ok(log)
 }

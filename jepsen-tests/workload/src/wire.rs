@@ -9,6 +9,8 @@ use std::time::Duration;
 use annals_checker::history::NodeNumber;
 use annals_proto::annals::v1::cluster_client::ClusterClient;
 use annals_proto::annals::v1::erasures_client::ErasuresClient;
+use annals_proto::annals::v1::identities_client::IdentitiesClient;
+use annals_proto::annals::v1::keys_client::KeysClient;
 use annals_proto::annals::v1::projections_client::ProjectionsClient as OwnProjectionsClient;
 use annals_proto::event_store::client::operations::operations_client::OperationsClient;
 use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;
@@ -85,6 +87,16 @@ impl Wire {
     /// Accounts.
     pub fn users(&self) -> UsersClient<Channel> {
         UsersClient::new(self.channel.clone())
+    }
+
+    /// Identity providers and revocations.
+    pub fn identities(&self) -> IdentitiesClient<Channel> {
+        IdentitiesClient::new(self.channel.clone())
+    }
+
+    /// Service accounts and API keys.
+    pub fn keys(&self) -> KeysClient<Channel> {
+        KeysClient::new(self.channel.clone())
     }
 
     /// Consumer groups.
