@@ -81,15 +81,20 @@ class Company(launcher.Cluster):
     def callback_url(self, provider):
         return f"{self.console_url}/sign-in/{provider}/callback"
 
-    def sign_in_to_console(self, server, user):
-        """Signs in with the authorization code flow, and returns the browser."""
+    def try_console_sign_in(self, server, user):
+        """Runs the authorization code flow. Returns the browser, and the status of the callback."""
         browser = FormBrowser(self.ca_file)
         status, headers, page = browser.request(f"{self.console_url}/sign-in/{server.name}")
         assert status == 303, page
         callback = server.sign_in(headers["Location"], user)
         assert callback.startswith(self.callback_url(server.name)), callback
-        status, _, page = browser.request(callback)
-        assert status == 200, page
+        status, _, _ = browser.request(callback)
+        return browser, status
+
+    def sign_in_to_console(self, server, user):
+        """Signs in with the authorization code flow, and returns the browser."""
+        browser, status = self.try_console_sign_in(server, user)
+        assert status == 200
         return browser
 
 
