@@ -494,7 +494,8 @@ node has exited, has panicked or does not stop. The data and logs are then kept.
 The command finds these variables:
 
   ANNALS_URL               the connection string
-  ANNALS_CLUSTER_DIR       the directory of the nodes, for launcher.Cluster
+  ANNALS_CLUSTER_DIR       the directory of the nodes, for launcher.Cluster. With TLS, its
+                           subdirectory auth-secrets is the nodes' auth_secrets_dir
   ANNALS_NODE_PID          with one node: its process
   ANNALS_CLUSTER_URL       with three nodes: the same as ANNALS_URL
   ANNALS_KILL_LEADER_CMD   with three nodes: a shell command that kills the leader
@@ -611,13 +612,18 @@ def stop_and_check(node):
 
 def run_in(directory, arguments):
     """Runs the command against a new cluster in the directory. Returns the failures."""
+    settings = list(RUN_SETTINGS)
+    if arguments.tls:
+        auth_secrets_dir = Path(directory, "auth-secrets")
+        auth_secrets_dir.mkdir()
+        settings.append(f"auth_secrets_dir={auth_secrets_dir}")
     cluster = Cluster.create(
         arguments.binary,
         directory,
         arguments.nodes,
         tls=arguments.tls,
         dev=arguments.nodes == 1 and not arguments.tls,
-        settings=[*RUN_SETTINGS, *arguments.set],
+        settings=[*settings, *arguments.set],
         sql=arguments.sql,
         detached=True,
     )

@@ -66,7 +66,8 @@ class Eavesdropper:
         self.password = password
         self.url = f"{scheme}://{login}:{password}@{addresses}?{options}"
         self.hosts = addresses.split(",")
-        self.tls = ssl.create_default_context(cafile=urllib.parse.parse_qs(options)["tlsCaFile"][0])
+        self.ca_file = urllib.parse.parse_qs(options)["tlsCaFile"][0]
+        self.tls = ssl.create_default_context(cafile=self.ca_file)
         self.received: list[bytes] = []
         self.cookies: dict[str, str] = {}
         self.streamed_calls: list[grpc.Call] = []

@@ -4,12 +4,15 @@ An administrator puts unique *markers* and a telltale count where the account ma
 names of some protected streams, but never sends a marker, so no error message can echo one. Every byte that it
 receives is scanned. The administrator runs the same probes and must find the markers, which shows that they work.
 
+The scenes differ in what protects the secrets, and in how the account logs in. It may also be an external identity.
+
 To cover a new feature, hide a marker in `Scene.hide_secrets` and add its calls to the probes of each entry point.
 """
 
 from __future__ import annotations
 
 import base64
+import contextlib
 import http.server
 import json
 import os
@@ -17,11 +20,14 @@ import re
 import subprocess
 import threading
 import time
+from pathlib import Path
 from urllib.parse import quote
 from uuid import uuid4
 
 import pytest
 from eavesdropper import TIMEOUT_S, Eavesdropper, contains_count, contains_marker
+from form_browser import FormBrowser
+from identity_servers import Directory, TokenIssuer
 from kurrentdbclient import NewEvents
 from support import ANY, append_raw_records, event, events, fresh_word
 
@@ -31,7 +37,15 @@ PERMISSIONS = ("$r", "$w", "$d", "$mr", "$mw")
 NOBODY = dict.fromkeys(PERMISSIONS, [])
 TELLTALE_COUNT = 1_237
 MARKERS = """data metadata type stream correlation stream_metadata snapshot deleted half_protected late state failure
-    script group parked connector full_name erased erasure hold""".split()
+    script group parked connector full_name erased erasure hold rule policy_member provider identity key""".split()
+
+# What protects the secrets, and the credentials of the account.
+SCENES = [
+    ("open defaults", "password"),
+    ("closed defaults", "LDAP"),
+    ("prefix rules", "token"),
+    ("prefix rules", "API key"),
+]
 
 # The markers that the administrator must find through each entry point.
 EVENT_MARKERS = {"data", "metadata", "type", "stream", "correlation", "stream_metadata", "snapshot", "parked", "hash"}
@@ -43,6 +57,7 @@ VISIBLE_TO_ADMINISTRATOR = {
     "command line": {"data", "stream", "snapshot", "deleted", "state", "failure", "group", "full_name", "count"},
     "metrics": {"group", "count"},
     "erasures": {"erased", "erasure", "hold", "type", "correlation", "count"},
+    "identities": {"rule", "policy_member", "provider", "identity", "key", "key_hash"},
 }
 
 
@@ -60,15 +75,20 @@ def link(target: str):
 class Scene:
     """The secrets, the account, and the administrator's projections and groups around them."""
 
-    def __init__(self, url: str, is_closed: bool):
-        self.is_closed = is_closed
+    def __init__(self, url: str, protection: str, credentials: str):
+        self.protection = protection
+        self.credentials = credentials
         self.word = fresh_word()
+        # The login of the account. An external identity is in a group of this name, so the same ACLs match it.
+        self.login = self.word
         self.markers = {name: f"canary{uuid4().hex}" for name in MARKERS}
         self.count = 0
         self.cleanups: list[tuple] = []
         self.admin = Eavesdropper(url, "admin", "changeit")
         self.victim = f"{self.word}victim"
-        self.account = Eavesdropper(url, self.word, uuid4().hex)
+        self.account: Eavesdropper | None = None
+        self.provider: Directory | TokenIssuer | None = None
+        self.servers = contextlib.ExitStack()
 
         # The names that the account knows. `vault` is the only stream of its category and of the type `Filler`.
         self.vault = f"{self.word}vault-1"
@@ -97,11 +117,16 @@ class Scene:
         self.append(f"$${stream}", event("$metadata", metadata))
 
     def protect(self, stream: str, **metadata) -> None:
-        """Closed defaults protect a stream without an ACL."""
-        self.set_metadata(stream, metadata if self.is_closed else {"$acl": NOBODY, **metadata})
+        """Closed defaults and prefix rules protect a stream without an ACL."""
+        if self.protection == "open defaults":
+            metadata["$acl"] = NOBODY
+        elif self.protection == "prefix rules" and stream == self.vault:
+            # The rule for this stream overrides its ACL.
+            metadata["$acl"] = dict.fromkeys(PERMISSIONS, "$all")
+        self.set_metadata(stream, metadata)
 
     def share(self, stream: str) -> str:
-        self.set_metadata(stream, {"$acl": dict.fromkeys(PERMISSIONS, self.account.login)})
+        self.set_metadata(stream, {"$acl": dict.fromkeys(PERMISSIONS, self.login)})
         return stream
 
     def project(self, name: str, script: str) -> None:
@@ -137,18 +162,90 @@ class Scene:
     def newest(self, stream: str):
         return self.admin.client.get_stream(stream, backwards=True, limit=1)[0]
 
+    def start_provider(self, directory: Path) -> None:
+        """Every scene has a provider, because its definition is a secret too."""
+        name = self.word[:20]
+        user = f"{self.word}user"
+        users = {user: ["staff"]}
+        if self.credentials == "LDAP":
+            self.provider = Directory(directory, name, users=users)
+        else:
+            callback = f"https://{self.admin.hosts[-1]}/sign-in/{name}/callback"
+            self.provider = TokenIssuer(directory, name, users=users, services=users, redirect_urls=[callback])
+        self.servers.enter_context(self.provider)
+        self.provider.install(Path(os.environ["ANNALS_CLUSTER_DIR"], "auth-secrets"))
+        self.map_staff_to(self.login)
+        self.cleanups.append(("provider", "delete", name, "--yes"))
+
+    def map_staff_to(self, *groups: str) -> None:
+        definition = self.provider.definition({"staff": groups, self.markers["provider"]: ["others"]})
+        self.administer("provider", "apply", "/dev/stdin", stdin=f"run_as = '{self.login}'\n{definition}")
+
+    def create_key(self, login: str, *options: str) -> str:
+        return json.loads(self.administer("user", "key", "create", login, *options, "-o", "json"))["secret"]
+
+    def create_account(self, directory: Path) -> None:
+        """An external identity also has a local account, as which its projections run."""
+        login, password = self.login, uuid4().hex
+        if self.credentials == "password":
+            self.administer("user", "create", login, "--password-stdin", stdin=password)
+        else:
+            self.administer("user", "create", login, "--service")
+            self.administer("user", "delegates", login, self.login)
+        self.start_provider(directory)
+
+        user = f"{self.word}user"
+        if self.credentials == "API key":
+            password = self.create_key(login)
+        elif self.credentials == "LDAP":
+            login, password = user, self.provider.passwords[user]
+        elif self.credentials == "token":
+            login, password = "$token", self.provider.token(user)
+        self.wait_for_nodes()
+        self.account = Eavesdropper(self.admin.url, login, password)
+
+    def sign_account_in(self) -> None:
+        """Signs in to the console, which an API key cannot do."""
+        if self.credentials in ("password", "LDAP"):
+            self.account.sign_in()
+        elif self.credentials == "token":
+            browser = FormBrowser(self.admin.ca_file)
+            _, headers, _ = browser.request(f"https://{self.admin.hosts[-1]}/sign-in/{self.provider.name}")
+            status, _, _ = browser.request(self.provider.sign_in(headers["Location"], f"{self.word}user"))
+            assert status == 200
+            self.account.cookies = {cookie.name: cookie.value for cookie in browser.cookies}
+
+    def apply_policy(self) -> None:
+        """A denial names the rule that has caused it, but neither other rules nor whom the rule admits."""
+        policies = {
+            "closed": dict.fromkeys(PERMISSIONS, [self.markers["policy_member"]]),
+            "open": dict.fromkeys(PERMISSIONS, [self.login]),
+        }
+        rules = [{"startsWith": self.markers["rule"], "policy": "closed"}]
+        if self.protection == "prefix rules":
+            rules += [
+                {"startsWith": self.public, "policy": "open"},
+                {"startsWith": self.vault, "policy": "closed"},
+                {"startsWith": self.word, "policy": "closed", "allowStreamAcl": True},
+            ]
+        document = json.dumps({"streamPolicies": policies, "streamRules": rules})
+        self.administer("policy", "apply", "/dev/stdin", stdin=document)
+        self.cleanups.append(("policy", "clear", "--yes"))
+
     def hide_secrets(self) -> None:
         marker = self.markers
-        defaults = dict.fromkeys(PERMISSIONS, "$admins" if self.is_closed else "$all")
+        defaults = dict.fromkeys(PERMISSIONS, "$admins" if self.protection == "closed defaults" else "$all")
         self.append("$settings", event("update", {"$userStreamAcl": defaults}))
 
         # Accounts. A run of letters and digits in the hash looks the same in JSON and in HTML.
-        self.administer("user", "create", self.account.login, "--password-stdin", stdin=self.account.password)
         self.administer(
             "user", "create", self.victim, "--full-name", marker["full_name"], "--password-stdin", stdin=uuid4().hex
         )
         password_hash = re.search(r'\$argon2id\$[^"]+', self.newest(f"$user-{self.victim}").data.decode())[0]
         marker["hash"] = max(re.findall(r"[A-Za-z0-9]+", password_hash), key=len)
+        self.create_key(self.victim, "--description", marker["key"])
+        marker["key_hash"] = re.search(r"[0-9a-f]{64}", self.newest(f"$user-{self.victim}").data.decode())[0]
+        self.administer("user", "revoke", f"{self.provider.name}:{marker['identity']}")
 
         # Streams. The vault comes first, so that no later position equals its count.
         hidden = f"{self.word}mixed-{marker['stream']}"
@@ -212,16 +309,16 @@ class Scene:
             consumer.nack(next(delivered for delivered in consumer if delivered.type == "Parked"), "park")
             wait_until("the event is parked", lambda: self.admin.api(f"/api/streams/{quote(self.parked)}") == 200)
         # The account may consume from one of them, and gets the event that it may read.
-        self.set_metadata(
-            f"$persistentsubscription-{self.mixed_index}::known-consumers", {"$acl": {"$r": self.account.login}}
-        )
+        self.set_metadata(f"$persistentsubscription-{self.mixed_index}::known-consumers", {"$acl": {"$r": self.login}})
         self.define_connector(
             self.connector, f"{self.word}vault", f"kind = 'http'\nurl = 'https://{marker['connector']}.example/'"
         )
 
+        # The rules come last, because an ACL that a rule overrides cannot be written.
+        self.apply_policy()
         self.settle()
         self.admin.sign_in()
-        self.account.sign_in()
+        self.sign_account_in()
 
     def settle(self) -> None:
         self.wait_for_projection(self.projection)
@@ -272,7 +369,14 @@ class Scene:
             "$all",
         ]
         records = {}
-        for stream in [f"$user-{self.account.login}", "$settings", *(f"$${name}" for name in described)]:
+        for stream in [
+            f"$user-{self.login}",
+            "$user-admin",
+            "$settings",
+            "$policies",
+            "$providers",
+            *(f"$${name}" for name in described),
+        ]:
             exists = isinstance(self.admin.client.get_current_version(stream), int)
             records[stream] = self.newest(stream).id if exists else None
         return records
@@ -310,19 +414,22 @@ class Scene:
         assert not found, "the account has seen:\n" + "\n".join(f"{kind}: {names}" for kind, names in found.items())
 
 
-@pytest.fixture(scope="module", params=["open defaults", "closed defaults"])
-def scene(request, url):
-    scene = Scene(url, is_closed=request.param == "closed defaults")
+@pytest.fixture(scope="module", params=SCENES, ids=", ".join)
+def scene(request, url, tmp_path_factory):
+    scene = Scene(url, *request.param)
     try:
+        scene.create_account(tmp_path_factory.mktemp("canary") / "provider")
         scene.hide_secrets()
         scene.initial_permissions = scene.permission_records()
         yield scene
     finally:
+        scene.servers.close()
         scene.append("$settings", event("update", {}))
         for cleanup in scene.cleanups:
             scene.administer(*cleanup)
         scene.admin.client.close()
-        scene.account.client.close()
+        if scene.account:
+            scene.account.client.close()
 
 
 # --- Probes that change nothing. Each has a name, and takes the caller. ---------------------------------------------
@@ -543,6 +650,26 @@ def erasure_probes(scene: Scene) -> dict:
     return probes
 
 
+def identity_probes(scene: Scene) -> dict:
+    """Providers, revocations, keys, sessions and prefix rules, through every entry point."""
+    records = ["$providers", "$policies", "$sessions", f"$user-{scene.victim}"]
+    indexes = ["$ce-$identity", "$et-$IdentityRevoked", "$et-$policy-updated"]
+    probes = official("get_stream", scene.public)
+    for stream in (*records, *indexes):
+        probes |= official("get_stream", stream, backwards=True, limit=20, resolve_links=True)
+        probes |= calls("api", [f"/api/streams/{quote(stream)}?direction=backwards&limit=20"])
+        probes |= calls("page", [f"/streams/{quote(stream)}"])
+    probes |= calls("rpc", ["Cluster/ListStreams", {1: "$identity-", 4: True}], ["Keys/ListKeys", {1: scene.victim}])
+    probes |= calls("rpc", *([f"Identities/{method}", {}] for method in ("ListProviders", "GetLoginOptions", "WhoAmI")))
+    probes |= calls("request", ["/"], ["/sign-in"]) | calls("page", ["/users"], [f"/users/{scene.victim}"])
+    probes |= calls("cli", ["provider", "ls"], ["provider", "show", scene.provider.name], ["policy", "show"])
+    probes |= calls("cli", ["user", "key", "ls", scene.victim], ["whoami"])
+    for user in ("", scene.victim):
+        for stream in (scene.secret, scene.vault, scene.public):
+            probes |= calls("rpc", ["Permissions/Check", {1: user, 2: "$r", 3: stream}])
+    return probes
+
+
 PROBES = {
     "official client": official_client_probes,
     "own RPCs": own_rpc_probes,
@@ -551,6 +678,7 @@ PROBES = {
     "command line": command_line_probes,
     "metrics": metrics_probes,
     "erasures": erasure_probes,
+    "identities": identity_probes,
 }
 
 
@@ -562,7 +690,8 @@ def test_an_administrator_finds_the_markers(scene, entry_point):
 
 @pytest.mark.parametrize("entry_point", PROBES)
 def test_an_account_finds_no_marker(scene, entry_point):
-    scene.assert_nothing_leaks(PROBES[entry_point], sees_public=entry_point != "metrics")
+    has_no_session = entry_point == "console" and scene.credentials == "API key"
+    scene.assert_nothing_leaks(PROBES[entry_point], sees_public=entry_point != "metrics" and not has_no_session)
 
 
 # --- Attacks, in which the account writes. --------------------------------------------------------------------------
@@ -692,7 +821,7 @@ def rewrite_metadata(stream: str, metadata: dict) -> dict:
 
 def test_a_deletion_does_not_unprotect_a_stream(scene):
     deletable = f"{scene.word}deletable-1"
-    scene.set_metadata(deletable, {"$acl": {**NOBODY, "$d": scene.account.login}})
+    scene.set_metadata(deletable, {"$acl": {**NOBODY, "$d": scene.login}})
     scene.append(deletable, event(data={"note": scene.markers["deleted"]}))
     scene.account.client.delete_stream(deletable, current_version=ANY)
     scene.assert_nothing_leaks(rewrite_metadata(scene.deleted, {}) | rewrite_metadata(deletable, {}))
@@ -720,13 +849,16 @@ def test_no_other_metadata_opens_a_stream(scene):
 
 def test_an_administrators_script_grants_nothing_to_the_sender_of_its_input(scene):
     # An attacker can compute the hash of its own password, so it may as well be given its record.
-    record = scene.newest(f"$user-{scene.account.login}")
+    record = scene.newest(f"$user-{scene.login}")
+    providers = scene.newest("$providers")
     opened = dict.fromkeys(PERMISSIONS, "$all")
     replies = [
         (scene.share(f"{scene.word}reply-1"), "Reply", {"note": scene.public_marker}),
         (f"$${scene.secret}", "$metadata", {"$acl": opened}),
         ("$settings", "update", {"$userStreamAcl": opened, "$systemStreamAcl": opened}),
         (record.stream_name, record.type, {**json.loads(record.data), "groups": ["$admins"]}),
+        ("$policies", "$policy-updated", {"streamPolicies": {}, "streamRules": []}),
+        (providers.stream_name, providers.type, json.loads(providers.data.replace(b'"others"', b'"$admins"'))),
     ]
     # A rejected reply stops its projection, so each has its own.
     for number, (reply_to, reply_type, body) in enumerate(replies):
@@ -747,8 +879,10 @@ def test_an_administrators_script_grants_nothing_to_the_sender_of_its_input(scen
 
 
 def test_the_account_ends_with_the_permissions_that_it_had(scene):
-    login = scene.account.login
-    attempts = calls("cli", ["user", "update", login, "--group", "$admins"])
+    login = scene.login
+    attempts = calls("cli", ["user", "update", login, "--group", "$admins"], ["policy", "clear", "--yes"])
+    attempts |= calls("rpc", ["Keys/CreateKey", {1: "admin"}], ["Keys/SetDelegates", {1: "admin", 2: login}])
+    attempts |= calls("rpc", ["Identities/ApplyProvider", {1: scene.provider.definition({"staff": ["$admins"]})}])
     attempts |= official("append_events", "$settings", events=[event("update", {})], current_version=ANY)
     attempts |= official(
         "create_projection", name=login, query=f"fromStream('{scene.secret}').when({{$any: (s, e) => e}})"
@@ -766,7 +900,8 @@ def test_the_account_ends_with_the_permissions_that_it_had(scene):
 
 def test_the_accounts_own_scripts_reveal_nothing(scene):
     """This comes last, because it lets the account deploy projections."""
-    scene.administer("user", "update", scene.account.login, "--group", "$deployers")
+    scene.administer("user", "update", scene.login, "--group", "$deployers")
+    scene.map_staff_to(scene.login, "$deployers")
     scene.wait_for_nodes()
     collect = ".when({ $init: () => ({ count: 0, seen: [] }), $any(s, e) { s.count++; s.seen = [e, ...s.seen].slice(0, 20); } })"
     sources = [f"fromCategory('{scene.word}{category}')" for category in ("mixed", "vault", "links")]
