@@ -11,6 +11,7 @@
 
 pub mod definition;
 pub mod ldap;
+pub mod oidc;
 mod secrets;
 
 pub use self::definition::{DefinitionError, Protocol, Provider};

@@ -27,6 +27,7 @@ pub const FILE_TYPES: &[(&str, Encoding)] = &[
     ("recovered", Encoding::Plain),
     ("local-token", Encoding::Plain),
     ("admin-password", Encoding::Plain),
+    ("jwks-*", Encoding::Plain),
     ("*.tmp", Encoding::Plain),
     ("CURRENT_STATE", Encoding::Plain),
     ("CURRENT_STATE.next", Encoding::Plain),
