@@ -7,6 +7,7 @@ use std::sync::Arc;
 use annals_core::Principal;
 use annals_log::{Caller, Failure, Identity, IdentityKind};
 
+use crate::tokens::TokenHeader;
 use crate::{Access, credentials, local_token, session_token};
 
 /// The name of a caller that acts as a node. No account can have it, because it starts with `$`.
@@ -71,7 +72,8 @@ impl Access {
     }
 
     /// Authenticates a caller with the name and password in the value of an `authorization` header.
-    /// The password can be the ticket of a console session.
+    /// The password can be the ticket of a console session. The header can also have the token of an
+    /// OIDC provider ([`crate::tokens`]).
     ///
     /// # Errors
     /// [`Failure::Unauthenticated`]: the credentials are wrong or malformed.
@@ -82,6 +84,10 @@ impl Access {
         header: &[u8],
         address: Option<SocketAddr>,
     ) -> Result<Caller, Failure> {
+        if let Some(token) = TokenHeader::recognize(header) {
+            return self.prove_token(token, address).await;
+        }
+
         // Fast path: this address has authenticated with these credentials before.
         let client_ip = address.map(|address| address.ip());
         let passwords = &self.passwords;
@@ -166,6 +172,9 @@ impl Access {
     pub fn proved_login(&self, header: &[u8]) -> Option<String> {
         if let Some(token) = header.strip_prefix(session_token::SCHEME.as_bytes()) {
             return self.session_login(session_token::id_of(token)?).ok();
+        }
+        if let Some(token) = TokenHeader::recognize(header) {
+            return self.proved_token_name(token);
         }
         let proofs = &self.passwords.proofs;
         let secret = proofs.secret(header);

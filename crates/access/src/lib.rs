@@ -30,6 +30,7 @@ pub mod ldap;
 pub mod local_token;
 mod password_file;
 mod passwords;
+mod probe;
 mod proofs;
 pub mod providers;
 pub mod register;
@@ -37,6 +38,7 @@ mod session_ticket;
 pub mod session_token;
 mod sessions;
 mod throttle;
+pub mod tokens;
 pub mod users_file;
 
 /// The limits of password checks.
@@ -48,6 +50,7 @@ pub mod limits {
     pub use crate::throttle::{FREE_FAILURES, PAUSE_MAX};
 }
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -63,6 +66,7 @@ pub use self::directory::Directory;
 use self::ldap::LdapLogins;
 use self::local_token::LocalToken;
 use self::passwords::Passwords;
+use self::tokens::Tokens;
 use self::users_file::UsersFile;
 
 /// The authentication state of a node. It lives as long as the process.
@@ -74,15 +78,18 @@ pub struct Access {
     local_token: LocalToken,
     awaits_admin: AtomicBool,
     secrets: Secrets,
+    tokens: Tokens,
 }
 
 impl Access {
-    /// Creates the handle. `directory` is the one with which `log` was created.
+    /// Creates the handle. `directory` is the one with which `log` was created, and `data` is the
+    /// data directory.
     pub fn new(
         log: Arc<Log>,
         directory: Arc<Directory>,
         local_token: LocalToken,
         secrets: Secrets,
+        data: &Path,
     ) -> Self {
         Access {
             awaits_admin: AtomicBool::new(log.requires_authentication()),
@@ -92,6 +99,7 @@ impl Access {
             ldap: Arc::default(),
             local_token,
             secrets,
+            tokens: Tokens::new(data),
         }
     }
 

@@ -117,7 +117,7 @@ impl Proofs {
 }
 
 /// A cache that evicts the least recently used entry when it is full. Idle entries expire.
-struct LruCache<K, V>(Mutex<HashMap<K, (V, Instant)>>);
+pub(crate) struct LruCache<K, V>(Mutex<HashMap<K, (V, Instant)>>);
 
 impl<K, V> Default for LruCache<K, V> {
     fn default() -> Self {
@@ -127,7 +127,7 @@ impl<K, V> Default for LruCache<K, V> {
 
 impl<K: Copy + Eq + Hash, V: Clone> LruCache<K, V> {
     /// Returns a value and extends its lifetime.
-    fn get(&self, key: &K) -> Option<V> {
+    pub(crate) fn get(&self, key: &K) -> Option<V> {
         let now = Instant::now();
         let mut entries = self.0.lock();
         let (value, expires) = entries.get_mut(key).filter(|(_, expires)| now < *expires)?;
@@ -135,7 +135,7 @@ impl<K: Copy + Eq + Hash, V: Clone> LruCache<K, V> {
         Some(value.clone())
     }
 
-    fn insert(&self, key: K, value: V) {
+    pub(crate) fn insert(&self, key: K, value: V) {
         let mut entries = self.0.lock();
         if entries.len() >= ENTRIES_MAX && !entries.contains_key(&key) {
             // This search happens only for the first request with new credentials or from a new address.

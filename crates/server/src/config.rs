@@ -305,8 +305,8 @@ options! {
     calls_per_second_max: u64 = 20_000,
 
     /// The maximum size of a request's headers, in bytes. Requests with larger headers are
-    /// rejected.
-    header_list_bytes_max: u32 = 16 * 1024,
+    /// rejected. The longest token of an identity provider takes 16 KiB when it is sent as a password.
+    header_list_bytes_max: u32 = 32 * 1024,
 
     /// The HTTP/2 flow control window of one request: the number of bytes that a client may send
     /// before the server has processed them. Smaller values reduce the throughput of large appends

@@ -252,7 +252,13 @@ impl Server {
             &stopping,
         );
         let secrets = Secrets::new(config.auth_secrets_dir.clone());
-        let access = Arc::new(Access::new(log.clone(), directory, local_token, secrets));
+        let access = Arc::new(Access::new(
+            log.clone(),
+            directory,
+            local_token,
+            secrets,
+            &config.data,
+        ));
         let projections = Arc::new(Projections::new(
             log.clone(),
             access.clone(),
@@ -301,6 +307,7 @@ impl Server {
         tokio::spawn(annals_access::users_file::keep(access.clone()));
         tokio::spawn(annals_access::ldap::keep(access.clone()));
         if context.log.requires_authentication() {
+            tokio::spawn(annals_access::tokens::keep(access.clone()));
             tokio::spawn(annals_access::first_admin::mint(
                 access,
                 config.data.clone(),
