@@ -20,6 +20,7 @@ mod observer;
 mod operation;
 mod otlp;
 mod projections;
+mod providers;
 mod raft;
 mod recent;
 mod redaction;
@@ -53,6 +54,7 @@ use self::operation::Operation;
 use self::otlp::Otlp;
 pub(crate) use self::otlp::OtlpCounts;
 use self::projections::ProjectionMetrics;
+use self::providers::ProviderMetrics;
 use self::raft::RaftMetrics;
 use self::scavenge::Scavenges;
 use self::selects::SelectMetrics;
@@ -105,6 +107,7 @@ struct Inner {
     operation: Operation,
     users_file: UsersFileGauges,
     ldap: LdapMetrics,
+    providers: ProviderMetrics,
     backups: BackupGauges,
     otlp: Otlp,
     lease_held: IntGauge,
@@ -264,6 +267,7 @@ impl Metrics {
         let operation = Operation::declare(&mut d);
         let users_file = UsersFileGauges::declare(&mut d);
         let ldap = LdapMetrics::declare(&mut d);
+        let providers = ProviderMetrics::declare(&mut d);
         let backups = BackupGauges::declare(&mut d);
         let otlp = Otlp::declare(&mut d);
         d.group = "maintenance";
@@ -329,6 +333,7 @@ impl Metrics {
             operation,
             users_file,
             ldap,
+            providers,
             backups,
             otlp,
             lease_held,

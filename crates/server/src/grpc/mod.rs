@@ -7,6 +7,7 @@ pub(crate) mod events;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 pub(crate) mod gossip;
+pub(crate) mod identities;
 pub(crate) mod logs;
 pub(crate) mod maintenance;
 pub(crate) mod monitoring;

@@ -6,8 +6,8 @@ use axum::Router;
 use tonic::service::{Routes, RoutesBuilder};
 
 use super::{
-    backup, cluster, erasures, events, gossip, logs, maintenance, monitoring, operations,
-    persistent_subscriptions, projections, server_features, streams, streams_v2, users,
+    backup, cluster, erasures, events, gossip, identities, logs, maintenance, monitoring,
+    operations, persistent_subscriptions, projections, server_features, streams, streams_v2, users,
 };
 use crate::context::Context;
 use crate::tls;
@@ -21,6 +21,7 @@ pub(crate) fn all(context: &Arc<Context>, streams: streams::Server) -> Router {
         .add_service(streams_v2::service(context.clone()))
         .add_service(persistent_subscriptions::service(context.clone()))
         .add_service(users::service(context.clone()))
+        .add_service(identities::service(context.clone()))
         .add_service(gossip::service(context.clone()))
         .add_service(server_features::service())
         .add_service(projections::service(context.clone()))

@@ -73,6 +73,10 @@ pub fn groups() -> Vec<LimitGroup> {
             limits: credentials(),
         },
         LimitGroup {
+            title: "Identity providers and tokens",
+            limits: tokens(),
+        },
+        LimitGroup {
             title: "Appends",
             limits: appends(&config),
         },
@@ -306,6 +310,67 @@ fn requests(config: &Config) -> Vec<Limit> {
             "request_timeout_ms",
             "`server/consistency`",
             "UNAVAILABLE or DEADLINE_EXCEEDED",
+        ),
+    ]
+}
+
+fn tokens() -> Vec<Limit> {
+    use annals_access::identity::definition::DEFINITION_BYTES_MAX;
+    use annals_access::identity::oidc::{
+        KEYS_MAX, REFRESH_INTERVAL_MIN, REQUEST_TIMEOUT, RESPONSE_BYTES_MAX, TOKEN_BYTES_MAX,
+    };
+    use annals_access::providers::PROVIDERS_MAX;
+    use annals_access::tokens::{FAILED_CPU_PERCENT_MAX, WAITING_MAX, WAITING_PER_ADDRESS_MAX};
+    vec![
+        limit(
+            "identity providers; size of the definition of one",
+            format!("{PROVIDERS_MAX}; {}", bytes(DEFINITION_BYTES_MAX as u64)),
+            None,
+            "`access/providers`; `identity/definition`, before it is parsed",
+            "INVALID_ARGUMENT",
+        ),
+        limit(
+            "size of a token",
+            bytes(TOKEN_BYTES_MAX as u64),
+            None,
+            "`access/tokens/header`, before it is decoded",
+            "UNAUTHENTICATED",
+        ),
+        limit(
+            "processor time for invalid tokens",
+            format!("{FAILED_CPU_PERCENT_MAX}% of one processor"),
+            None,
+            "`access/tokens/throttle`",
+            "tokens that are not cached wait",
+        ),
+        limit(
+            "tokens waiting for verification; the same, per address",
+            format!(
+                "{}; {}",
+                count(WAITING_MAX as u64),
+                count(WAITING_PER_ADDRESS_MAX as u64)
+            ),
+            None,
+            "`access/tokens/throttle`, before it is parsed",
+            "UNAVAILABLE `Server Is Too Busy`",
+        ),
+        limit(
+            "interval between fetches of a provider's keys that unknown key ids cause",
+            seconds(REFRESH_INTERVAL_MIN),
+            None,
+            "`identity/oidc/issuer`",
+            "UNAUTHENTICATED",
+        ),
+        limit(
+            "response of an OIDC provider: size; duration; signing keys",
+            format!(
+                "{}; {}; {KEYS_MAX}",
+                bytes(RESPONSE_BYTES_MAX as u64),
+                seconds(REQUEST_TIMEOUT)
+            ),
+            None,
+            "`identity/oidc/client`, while it is received",
+            "the node keeps its previous keys; without any, UNAVAILABLE",
         ),
     ]
 }

@@ -87,6 +87,9 @@ impl Metrics {
             inner.users_file.refresh(file);
         }
         inner.ldap.refresh(&context.access);
+        inner
+            .providers
+            .refresh(|| context.access.token_statistics());
         inner.backups.refresh(node.store());
         let drain_waiting = node.stop_intent().waiting_seconds();
         inner.drain_waiting.set(gauge(drain_waiting));
