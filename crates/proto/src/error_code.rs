@@ -149,6 +149,8 @@ error_codes! {
     DoctorDrain = "ANN-3022",
     /// An erasure has been pending for a long time.
     DoctorErasures = "ANN-3023",
+    /// A node cannot use an identity provider.
+    DoctorProviders = "ANN-3024",
 }
 
 impl fmt::Display for ErrorCode {

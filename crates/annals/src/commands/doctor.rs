@@ -9,6 +9,7 @@ mod cluster;
 mod erasures;
 mod machine;
 mod names;
+mod providers;
 
 use std::path::PathBuf;
 

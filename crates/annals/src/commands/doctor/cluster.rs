@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::clocks::{self, Clock};
 use super::machine::gib;
-use super::{Check, Finding, certificates, erasures, names};
+use super::{Check, Finding, certificates, erasures, names, providers};
 use crate::commands::{host, member};
 use crate::duration;
 
@@ -87,7 +87,7 @@ pub(super) async fn check(settings: &Settings) -> Vec<Finding> {
     advertised.retain(|host| !settings.hosts.contains(host));
     findings.extend(names::check(&advertised).await);
     findings.extend(certificates::check_hosts(settings, &advertised).await);
-    let members = members(settings, &status).await;
+    let (members, clients) = members(settings, &status).await;
     findings.extend(reachable(&members));
     findings.extend(versions(&members));
     findings.extend(check_cluster_version(&members));
@@ -120,6 +120,7 @@ pub(super) async fn check(settings: &Settings) -> Vec<Finding> {
         findings.push(connectors(&all));
     }
     findings.extend(erasures::check(&client).await);
+    findings.extend(providers::check(&clients).await);
     match client.groups().list(None).await {
         Ok(groups) => {
             let counts = groups.iter().map(|group| {
@@ -278,21 +279,31 @@ struct ProbedMember {
     clock: Option<Clock>,
 }
 
-async fn members(settings: &Settings, status: &StatusReply) -> Vec<ProbedMember> {
+/// Probes all members. Also returns the address and a client of each one that has responded.
+async fn members(
+    settings: &Settings,
+    status: &StatusReply,
+) -> (Vec<ProbedMember>, Vec<(String, Client)>) {
     let probes = status.nodes.iter().map(|node| async {
         let connected = member::connect_by_name(settings, status, node).await;
         let clock = match &connected {
             Ok(member) => Clock::of(&member.client.cluster()).await,
             Err(_) => None,
         };
-        let response = connected.map(|member| member.status);
-        ProbedMember {
+        let client = match &connected {
+            Ok(member) => Some((node.address.clone(), member.client.clone())),
+            Err(_) => None,
+        };
+        let probed = ProbedMember {
             node: node.clone(),
-            response,
+            response: connected.map(|member| member.status),
             clock,
-        }
+        };
+        (probed, client)
     });
-    futures::future::join_all(probes).await
+    let (members, clients): (Vec<_>, Vec<_>) =
+        futures::future::join_all(probes).await.into_iter().unzip();
+    (members, clients.into_iter().flatten().collect())
 }
 
 fn reachable(members: &[ProbedMember]) -> Vec<Finding> {
