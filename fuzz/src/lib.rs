@@ -20,5 +20,6 @@
 pub mod mutate;
 pub mod seeds;
 pub mod targets;
+mod tokens;
 
 pub use targets::{TARGETS, Target};

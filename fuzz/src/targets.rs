@@ -76,6 +76,23 @@ pub const TARGETS: &[Target] = &[
         name: "raft-message",
         run: annals_raft::fuzzing::message,
     },
+    // Tokens, and the keys and definitions of their providers.
+    Target {
+        name: "token",
+        run: crate::tokens::token,
+    },
+    Target {
+        name: "token-parts",
+        run: crate::tokens::token_parts,
+    },
+    Target {
+        name: "jwks",
+        run: crate::tokens::jwks,
+    },
+    Target {
+        name: "provider",
+        run: crate::tokens::provider,
+    },
     // Messages of clients.
     Target {
         name: "filter",
