@@ -19,6 +19,7 @@ mod account;
 mod acl;
 mod authority;
 pub mod external;
+pub mod policies;
 
 pub use self::account::{ACCOUNT_PREFIX, LOGIN_BYTES_MAX, LoginError, account_stream, check_login};
 pub use self::acl::{Acl, Defaults};

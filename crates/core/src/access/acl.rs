@@ -40,8 +40,13 @@ impl Acl {
     pub const BYTES_MAX: usize = 16 * 1024;
 
     /// Returns an ACL that admits only administrators.
-    fn closed() -> Self {
+    pub(super) fn closed() -> Self {
         Acl(std::array::from_fn(|_| Some(Vec::new())))
+    }
+
+    /// Returns an ACL that mentions every permission, in the order of [`Permission::ALL`].
+    pub(super) fn complete(lists: [Vec<String>; 5]) -> Self {
+        Acl(lists.map(Some))
     }
 
     /// The value of `$acl` in a stream's metadata, if it has the key.

@@ -1,0 +1,320 @@
+//! Permissions by stream prefix, in the format of KurrentDB's `$policies`.
+//!
+//! A [`Policy`] is a named, complete ACL. A [`Rule`] applies a policy to all streams with a prefix. One
+//! JSON document has all of them, and each event in `$policies` replaces the previous document.
+//!
+//! ```
+//! use annals_core::access::policies::Policies;
+//!
+//! let policies = Policies::parse(br#"{
+//!     "streamPolicies": {
+//!         "orders": {"$r": ["$all"], "$w": ["shop"], "$d": [], "$mr": ["$all"], "$mw": []}
+//!     },
+//!     "streamRules": [{"startsWith": "order-", "policy": "orders"}]
+//! }"#)?;
+//! assert_eq!(policies.rule_for("order-1").map(|rule| rule.policy().name()), Some("orders"));
+//! assert!(policies.rule_for("invoice-1").is_none());
+//! # Ok::<(), annals_core::access::policies::Invalid>(())
+//! ```
+//!
+//! # Invariants
+//! - The document in force is the last one that was written at [`MIN_CLUSTER_VERSION`] or later
+//!   ([`crate::Registers::policies`]). Earlier releases did not validate this stream, so raising the
+//!   cluster version activates nothing. Deletion and retention do not affect the document.
+//! - No rule is shadowed by an earlier one. So the first match, which KurrentDB uses, is the longest match.
+//! - No rule matches a security-sensitive system stream ([`SYSTEM_PREFIXES`]).
+//! - A stored document that cannot be parsed admits only administrators.
+//! - `apply` uses the parser, so a change of what it accepts needs a new cluster version.
+
+mod document;
+
+use std::sync::Arc;
+
+use annals_system_streams::names;
+
+pub use self::document::Invalid;
+use super::{Acl, Principal};
+use crate::StreamName;
+use crate::cluster_version::ClusterVersion;
+
+/// The stream whose events are the documents.
+pub const STREAM: &str = names::POLICIES;
+
+/// The type of those events.
+pub const EVENT_TYPE: &str = "$policy-updated";
+
+/// The cluster version from which an event in [`STREAM`] takes effect.
+pub const MIN_CLUSTER_VERSION: ClusterVersion = ClusterVersion::THIRD;
+
+/// The maximum number of rules in a document.
+pub const RULES_MAX: usize = 10_000;
+
+/// The maximum number of policies in a document: one for each rule, and two defaults.
+pub const POLICIES_MAX: usize = RULES_MAX + 2;
+
+/// The maximum size of a document, in bytes. Every node parses it and keeps it in memory.
+pub const DOCUMENT_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// The maximum length of a policy's name, in bytes. The name is part of each denial.
+pub const NAME_BYTES_MAX: usize = 128;
+
+/// The system streams for which there may be rules. They only show events of other streams, or belong
+/// to a consumer group or a projection. A rule's prefix must start with one of these.
+///
+/// This list is separate from the table of system streams, which `apply` must not depend on. The table
+/// still limits what a rule grants.
+pub const SYSTEM_PREFIXES: [&str; 9] = [
+    names::ALL,
+    names::CATEGORY,
+    names::EVENT_TYPE,
+    names::CORRELATION,
+    names::STREAMS,
+    names::INDEX_FILTER,
+    names::GROUP,
+    names::PROJECTION,
+    // Annals has no such streams, but KurrentDB's default document has a rule for them.
+    "$category-",
+];
+
+/// Returns the name of [`STREAM`].
+pub fn stream() -> StreamName {
+    StreamName::new(STREAM).expect("our own names are valid")
+}
+
+/// A permission that only a rule can grant. KurrentDB has neither.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Privilege {
+    /// Consume from the consumer groups of the streams.
+    Consume,
+    /// Create, change and delete the consumer groups of the streams. In a rule for `$projections-…`, also
+    /// create and change the projections with that prefix.
+    Manage,
+}
+
+impl Privilege {
+    /// The key in a policy.
+    pub fn key(self) -> &'static str {
+        match self {
+            Privilege::Consume => "$consume",
+            Privilege::Manage => "$manage",
+        }
+    }
+}
+
+/// A named ACL that mentions every permission.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Policy {
+    name: String,
+    acl: Acl,
+    consumers: Option<Vec<String>>,
+    managers: Option<Vec<String>>,
+}
+
+impl Policy {
+    /// Its key in `streamPolicies`.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The permissions on streams.
+    pub fn acl(&self) -> &Acl {
+        &self.acl
+    }
+
+    /// Returns the users and groups that have a privilege, or `None` if the policy does not mention it.
+    pub fn names(&self, privilege: Privilege) -> Option<&[String]> {
+        match privilege {
+            Privilege::Consume => self.consumers.as_deref(),
+            Privilege::Manage => self.managers.as_deref(),
+        }
+    }
+}
+
+/// The policy of all streams with a prefix.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Rule {
+    prefix: String,
+    policy: Arc<Policy>,
+    allows_stream_acl: bool,
+}
+
+impl Rule {
+    /// Its `startsWith`. It is empty only for the rule that stands for an unreadable document.
+    pub fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
+    /// The policy that it applies.
+    pub fn policy(&self) -> &Policy {
+        &self.policy
+    }
+
+    /// True if a stream's own `$acl` takes precedence. Otherwise that ACL is ignored.
+    pub fn allows_stream_acl(&self) -> bool {
+        self.allows_stream_acl
+    }
+
+    /// True if its policy grants a privilege to a principal.
+    pub fn grants(&self, principal: &Principal, privilege: Privilege) -> bool {
+        let names = self.policy.names(privilege);
+        names.is_some_and(|names| principal.is_among(names))
+    }
+}
+
+/// A parsed document.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Policies {
+    /// Sorted by prefix.
+    rules: Vec<IndexedRule>,
+    user_default: Option<Arc<Policy>>,
+    system_default: Option<Arc<Policy>>,
+    /// The rule for all streams, if the document is unreadable.
+    closed: Option<Arc<Rule>>,
+}
+
+/// A rule with its place in the tree of prefixes.
+#[derive(Debug, PartialEq, Eq)]
+struct IndexedRule {
+    rule: Arc<Rule>,
+    /// The index of the rule with the longest prefix with which this rule's prefix starts.
+    parent: Option<usize>,
+}
+
+/// The parts of a document that apply to one stream.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Applicable<'a> {
+    /// The rule that matches it.
+    pub rule: Option<&'a Arc<Rule>>,
+    /// The policy that `defaultStreamRules` names for its kind. It replaces the defaults in `$settings`.
+    pub default: Option<&'a Arc<Policy>>,
+}
+
+impl<'a> Applicable<'a> {
+    /// Looks a stream up. `stream` is as [`super::asked`] returns it.
+    #[inline]
+    pub fn of(policies: Option<&'a Policies>, stream: &StreamName) -> Self {
+        let Some(policies) = policies else {
+            return Applicable::default();
+        };
+        let default = if stream.is_system() {
+            &policies.system_default
+        } else {
+            &policies.user_default
+        };
+        Applicable {
+            rule: policies.rule_for(stream.as_str()),
+            default: default.as_ref(),
+        }
+    }
+
+    /// Returns the stream's own ACL, unless the rule overrides it.
+    #[inline]
+    pub fn effective<'acl>(&self, stream_acl: Option<&'acl Acl>) -> Option<&'acl Acl> {
+        match self.rule {
+            Some(rule) if !rule.allows_stream_acl => None,
+            Some(_) | None => stream_acl,
+        }
+    }
+}
+
+impl Policies {
+    /// Parses and validates a document.
+    ///
+    /// # Errors
+    /// [`Invalid`]. No part of a document is ever ignored.
+    pub fn parse(json: &[u8]) -> Result<Policies, Invalid> {
+        document::parse(json)
+    }
+
+    /// Parses a stored document. The admission gate rejects invalid ones, but if one is in the log, the
+    /// result admits only administrators to every stream that a rule could match.
+    pub fn parse_stored(json: &[u8]) -> Policies {
+        Policies::parse(json).unwrap_or_else(|_| {
+            let policy = Arc::new(Policy {
+                name: String::new(),
+                acl: Acl::closed(),
+                consumers: Some(Vec::new()),
+                managers: Some(Vec::new()),
+            });
+            let rule = Rule {
+                prefix: String::new(),
+                policy,
+                allows_stream_acl: false,
+            };
+            Policies {
+                closed: Some(Arc::new(rule)),
+                ..Policies::default()
+            }
+        })
+    }
+
+    /// Returns the rule with the longest prefix of a name. The cost is logarithmic in the number of rules.
+    pub fn rule_for(&self, name: &str) -> Option<&Arc<Rule>> {
+        if let Some(closed) = &self.closed
+            && may_have_rule(name)
+        {
+            return Some(closed);
+        }
+
+        // Every prefix of the name is also a prefix of the last rule that does not sort after the name.
+        let after = self
+            .rules
+            .partition_point(|indexed| indexed.rule.prefix.as_str() <= name);
+        let mut candidate = after.checked_sub(1);
+        while let Some(index) = candidate {
+            let IndexedRule { rule, parent } = &self.rules[index];
+            if name.starts_with(&rule.prefix) {
+                return Some(rule);
+            }
+            candidate = *parent;
+        }
+        None
+    }
+
+    /// Returns the rule that decides a privilege on the consumer groups of a source, if one mentions it.
+    ///
+    /// The rule for `order-` also covers the category `$ce-order`, unless the rule for that index mentions
+    /// the privilege. A prefix could not express this, because `$ce-order` also matches `$ce-orderbook`.
+    pub fn group_rule(&self, source: &str, privilege: Privilege) -> Option<&Arc<Rule>> {
+        let mentioning = |name: &str| {
+            self.rule_for(name)
+                .filter(|rule| rule.policy.names(privilege).is_some())
+        };
+        if let Some(rule) = mentioning(source) {
+            return Some(rule);
+        }
+        let category = source.strip_prefix(names::CATEGORY)?;
+        if category.starts_with('$') {
+            return None;
+        }
+        mentioning(&format!("{category}-"))
+    }
+
+    /// True if some rule lets a principal manage projections.
+    pub fn has_projections_managed_by(&self, principal: &Principal) -> bool {
+        self.rules.iter().any(|IndexedRule { rule, .. }| {
+            rule.prefix.starts_with(names::PROJECTION) && rule.grants(principal, Privilege::Manage)
+        })
+    }
+
+    /// Returns what applies to the application streams that no rule matches.
+    pub fn for_unmatched_application_streams(&self) -> Applicable<'_> {
+        Applicable {
+            rule: None,
+            default: self.user_default.as_ref(),
+        }
+    }
+
+    /// The number of rules.
+    pub fn rule_count(&self) -> usize {
+        self.rules.len()
+    }
+}
+
+/// True if a rule may match this name, or have it as its prefix.
+fn may_have_rule(name: &str) -> bool {
+    !name.starts_with('$')
+        || SYSTEM_PREFIXES
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+}
