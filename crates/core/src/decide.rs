@@ -20,6 +20,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::access;
+use crate::access::policies::{self, Policies};
 use crate::erasure::{self, Holds};
 use crate::event::{Content, Event, EventId, EventType, Properties};
 use crate::head::{Head, State};
@@ -71,6 +72,15 @@ pub trait Heads {
     fn holds(&self) -> Result<Arc<Holds>, Self::Error> {
         let data = self.newest_data(&erasure::holds_stream())?;
         Ok(Arc::new(Holds::parse(&data)))
+    }
+    /// The permissions by prefix that are in force. An implementation may cache them by
+    /// [`Registers::policies`].
+    fn policies(&self) -> Result<Option<Arc<Policies>>, Self::Error> {
+        if self.registers().policies.is_none() {
+            return Ok(None);
+        }
+        let data = self.newest_data(&policies::stream())?;
+        Ok(Some(Arc::new(Policies::parse_stored(&data))))
     }
 }
 

@@ -26,6 +26,9 @@ pub struct Registers {
     /// The position of the latest event in `$redactions`. It is derived from events, like
     /// `raised_version`. Whoever holds events in memory watches it.
     pub last_redaction: Option<Position>,
+    /// The position of the event in `$policies` that is in force ([`crate::access::policies`]). It is
+    /// derived from events too.
+    pub policies: Option<Position>,
     /// The cluster version, if it was ever raised. It is derived from
     /// events: a command changes it only through the event that it writes.
     pub raised_version: Option<ClusterVersion>,
@@ -34,6 +37,7 @@ pub struct Registers {
 }
 
 const LEASE: &str = "lease";
+const POLICIES: &str = "policies";
 const REDACTION: &str = "redaction";
 const RULES: &str = "rules";
 const SCAVENGE: &str = "scavenge";
@@ -46,7 +50,7 @@ impl Registers {
     }
 
     /// The names of all registers.
-    pub const NAMES: [&str; 4] = [LEASE, REDACTION, RULES, SCAVENGE];
+    pub const NAMES: [&str; 5] = [LEASE, POLICIES, REDACTION, RULES, SCAVENGE];
 
     /// Returns the current cluster version.
     pub fn cluster_version(&self) -> ClusterVersion {
@@ -59,6 +63,7 @@ impl Registers {
         Registers {
             lease: changes.lease.or(self.lease),
             last_redaction: changes.last_redaction.or(self.last_redaction),
+            policies: changes.policies.or(self.policies),
             raised_version: changes.raised_version.or(self.raised_version),
             scavenge: changes.scavenge.or(self.scavenge),
         }
@@ -76,8 +81,12 @@ impl Registers {
         let redaction = self
             .last_redaction
             .map(|position| written(|out| out.put_u64_le(position.get())));
+        let policies = self
+            .policies
+            .map(|position| written(|out| out.put_u64_le(position.get())));
         let values = [
             (LEASE, lease),
+            (POLICIES, policies),
             (REDACTION, redaction),
             (RULES, rules),
             (SCAVENGE, scavenge),
@@ -94,11 +103,8 @@ impl Registers {
     pub fn decode(&mut self, name: &str, value: Bytes) -> Result<(), DecodeError> {
         match name {
             LEASE => self.lease = Some(Lease::decode(value)?),
-            REDACTION => {
-                let mut input = Input::new(value);
-                self.last_redaction = Some(Position::new(input.u64()?));
-                input.end()?;
-            }
+            POLICIES => self.policies = Some(decode_position(value)?),
+            REDACTION => self.last_redaction = Some(decode_position(value)?),
             RULES => self.raised_version = Some(ClusterVersion::decode(value)?),
             SCAVENGE => self.scavenge = Some(Scavenge::decode(value)?),
             _ => {
@@ -107,6 +113,13 @@ impl Registers {
         }
         Ok(())
     }
+}
+
+fn decode_position(value: Bytes) -> Result<Position, DecodeError> {
+    let mut input = Input::new(value);
+    let position = Position::new(input.u64()?);
+    input.end()?;
+    Ok(position)
 }
 
 /// Layouts of the concatenated values in a snapshot. Registers that earlier releases support keep
@@ -213,6 +226,7 @@ mod tests {
                 ended: false,
             }),
             last_redaction: Some(Position::new(13)),
+            policies: Some(Position::new(14)),
             raised_version: Some(ClusterVersion::FIRST.next()),
             scavenge: Some(Scavenge {
                 id: Uuid::from_u128(5),
@@ -251,6 +265,7 @@ mod tests {
         let full = full();
         let known_before = Registers {
             last_redaction: None,
+            policies: None,
             raised_version: None,
             ..full
         };

@@ -24,6 +24,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
+use crate::access::policies;
 use crate::decide::{Decision, Heads, Placing, own_event};
 use crate::event::{Content, EventType};
 use crate::head::State;
@@ -177,7 +178,16 @@ pub fn is_gone(
 /// True if the stub of an event of this stream keeps the data. A node may have the stub before it
 /// decides to reclaim the event, and the rules may read the data until then.
 pub fn keeps_data(stream: &StreamName) -> bool {
-    stream.is_metastream() || stream.as_str() == annals_system_streams::names::SETTINGS
+    stream.is_metastream() || [crate::access::SETTINGS, policies::STREAM].contains(&stream.as_str())
+}
+
+/// True if the bytes of a reclaimed event count in the report of a scavenge. The report is replicated, and
+/// members of earlier releases do not keep the data of `$policies`.
+fn counts_as_freed(stream: &StreamName, registers: Registers) -> bool {
+    if stream.as_str() == policies::STREAM {
+        return registers.cluster_version() < policies::MIN_CLUSTER_VERSION;
+    }
+    !keeps_data(stream)
 }
 
 const VERSION: u8 = 1;
@@ -401,7 +411,7 @@ pub(crate) fn decide_reclaim<H: Heads>(heads: &H, step: &Reclaim) -> Result<Deci
             .transpose()?;
         if is_gone(*position, &event, &head, parent.as_ref(), scavenge.started) {
             scavenge.events += 1;
-            if !keeps_data(&event.stream) {
+            if counts_as_freed(&event.stream, heads.registers()) {
                 scavenge.bytes += event.bytes;
             }
             reclaimed.push(*position);

@@ -13,6 +13,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use annals_core::access::policies::Policies;
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, decide};
 use annals_core::erasure::{self, Holds};
@@ -29,6 +30,7 @@ use crate::database::Reach;
 use crate::effects::Effects;
 use crate::error::Error;
 use crate::idempotency_window::IdempotencyWindow;
+use crate::policies::PoliciesCache;
 use crate::record::{Author, Marks, Record, WriteMark};
 use crate::resent::{self, Resent};
 use crate::state::State;
@@ -42,6 +44,7 @@ pub(crate) struct Writer {
     holds: HoldsCache,
     /// The commands of the latest entry that have sent erased content again.
     pub(crate) resent: Option<Resent>,
+    policies: PoliciesCache,
     stopped: bool,
 }
 
@@ -59,6 +62,7 @@ impl Writer {
             arena: BytesMut::with_capacity(ARENA_BYTES),
             holds: HoldsCache::default(),
             resent: None,
+            policies: PoliciesCache::default(),
             stopped: false,
         }
     }
@@ -184,6 +188,7 @@ impl Writer {
                 effects: RefCell::new(effects),
                 remembered: &self.remembered,
                 holds: &self.holds,
+                policies: &self.policies,
                 created,
                 examined: RefCell::default(),
             };
@@ -326,6 +331,7 @@ struct LogHeads<'a, 's> {
     effects: RefCell<&'a mut Effects<'s>>,
     remembered: &'a IdempotencyWindow,
     holds: &'a HoldsCache,
+    policies: &'a PoliciesCache,
     /// The creation time of the entry's events.
     created: Timestamp,
     /// The events that a step of a scavenge names, in the order of their positions.
@@ -441,5 +447,13 @@ impl Heads for LogHeads<'_, '_> {
             *cached_revision = latest;
         }
         Ok(Arc::clone(cached))
+    }
+
+    fn policies(&self) -> Result<Option<Arc<Policies>>, Error> {
+        let effects = self.effects.borrow();
+        let Some(at) = effects.registers().policies else {
+            return Ok(None);
+        };
+        self.policies.get(at, || effects.record(at)).map(Some)
     }
 }

@@ -11,6 +11,7 @@
 
 use std::collections::BTreeMap;
 
+use annals_core::access::policies;
 use annals_core::cluster_version::{self, ClusterVersion};
 use annals_core::erasure::{self, Redacted};
 use annals_core::limits::STREAM_NAME_BYTES_MAX;
@@ -438,7 +439,7 @@ impl<'s> Effects<'s> {
         Ok(())
     }
 
-    /// Updates the heads that a metadata event, a snapshot or a redaction affects.
+    /// Updates the heads and registers that a metadata event, a snapshot, a redaction or a policy affects.
     fn apply_system_event(&mut self, record: &Record, stream: &StreamName) -> Result<(), Error> {
         if let Some(described) = stream.described() {
             self.touched(&described)?
@@ -455,6 +456,12 @@ impl<'s> Effects<'s> {
         }
         if let Some(redacted) = redaction_in(record, self.totals.registers.cluster_version()) {
             self.redact(&redacted, record.position())?;
+        }
+        if stream.as_str() == policies::STREAM
+            && record.revision() != Revision::TOMBSTONE
+            && self.totals.registers.cluster_version() >= policies::MIN_CLUSTER_VERSION
+        {
+            self.totals.registers.policies = Some(record.position());
         }
         Ok(())
     }

@@ -44,6 +44,7 @@ mod moments;
 mod open;
 pub mod options;
 mod pace;
+mod policies;
 mod priority;
 pub mod read;
 mod recent;

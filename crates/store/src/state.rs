@@ -33,6 +33,7 @@ use crate::keys::{self, Column, Key, ListId, ListKind};
 use crate::known_runs::KnownRuns;
 use crate::list_watch::ListWatches;
 use crate::options::Options;
+use crate::policies::PoliciesCache;
 use crate::read::Direction;
 use crate::recent::RecentRecords;
 use crate::record::{Corruption, Record};
@@ -65,6 +66,8 @@ pub(crate) struct State {
     pub(crate) indexes: HeadsCache<IndexHead>,
     pub(crate) runs: KnownRuns,
     pub(crate) recent: RwLock<RecentRecords>,
+    /// For readers. The writer has its own, which may be ahead.
+    pub(crate) policies: PoliciesCache,
     newest: RwLock<Newest>,
     /// Held while views change, until the matching registry is published.
     pub(crate) folding: RwLock<()>,
@@ -158,6 +161,7 @@ impl State {
             indexes: HeadsCache::new(CACHED_INDEXES_MAX),
             runs: KnownRuns::default(),
             recent: RwLock::new(RecentRecords::new(options.ring_bytes)),
+            policies: PoliciesCache::default(),
             folding: RwLock::new(()),
             views_from: AtomicU64::new(views_from),
             missed: RwLock::default(),
@@ -180,6 +184,11 @@ impl State {
     /// Its totals.
     pub(crate) fn totals(&self) -> Totals {
         self.newest.read().applied.totals.clone()
+    }
+
+    /// See [`Registers::policies`].
+    pub(crate) fn policies_position(&self) -> Option<Position> {
+        self.newest.read().applied.totals.registers.policies
     }
 
     pub(crate) fn mark(&self) -> Option<Mark> {

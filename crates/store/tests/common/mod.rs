@@ -186,6 +186,13 @@ impl Reference {
                 self.registers.raised_version = placed
                     .raised_cluster_version()
                     .or(self.registers.raised_version);
+                if placed.stream.as_str() == annals_core::access::policies::STREAM
+                    && placed.revision != Revision::TOMBSTONE
+                    && self.registers.cluster_version()
+                        >= annals_core::access::policies::MIN_CLUSTER_VERSION
+                {
+                    self.registers.policies = Some(placed.position);
+                }
                 if let Some(redacted) = redaction_in(&placed) {
                     self.registers.last_redaction = Some(placed.position);
                     let positions = redacted.events.iter().map(|event| event.position);
