@@ -105,6 +105,7 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
         as_of: Position::new(7),
         stream: name(),
         permission: Permission::Write,
+        reason: Some("the $acl of the stream does not grant $w".into()),
     };
     let commands = [append.encode(), delete.encode()];
     let violation = Violation {

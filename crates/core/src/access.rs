@@ -4,13 +4,14 @@
 //! for them. A stream's [`Acl`] is part of its metadata. A permission that the ACL does not mention
 //! follows the [`Defaults`] in the stream `$settings`. If they do not mention it either, every
 //! account has it on application streams, and only administrators have it on streams whose name
-//! starts with `$`.
+//! starts with `$`. A rule in `$policies` sets the permissions of all streams with a prefix
+//! ([`policies`]). [`judge`] combines these sources.
 //!
 //! - All of this is in the replicated log, and `apply` checks it for every append. An append that
 //!   comes after a permission was revoked is rejected on every node, whatever the accepting node
 //!   had seen.
 //! - An `$acl` that cannot be parsed admits only administrators.
-//! - No permission can be escalated to another: see [`permits`] for metadata and [`needed`] for
+//! - No permission can be escalated to another: see [`judge`] for metadata and [`needed`] for
 //!   snapshots.
 //! - The table of system streams limits what ACLs and defaults can grant ([`grant`]). That is
 //!   checked before a command is proposed.
@@ -20,11 +21,14 @@ mod acl;
 mod authority;
 pub mod external;
 pub mod policies;
+mod verdict;
 
 pub use self::account::{ACCOUNT_PREFIX, LOGIN_BYTES_MAX, LoginError, account_stream, check_login};
 pub use self::acl::{Acl, Defaults};
 pub use self::authority::{Grant, grant, holds_secrets, is_implied};
+pub use self::verdict::{Guarded, Source, Verdict, judge};
 
+use self::policies::Applicable;
 use crate::cluster_version::ClusterVersion;
 use crate::command::{Append, Command, Role};
 use crate::decide::Heads;
@@ -239,57 +243,6 @@ pub fn needed(
     (subject, permissions)
 }
 
-/// Returns true if a principal has a permission on a stream, both as [`asked`] returns them.
-/// Administrators have every permission. `defaults` is called only if the stream's own ACL does not
-/// mention the permission.
-///
-/// A caller that writes metadata can replace the ACL. So unless an ACL mentions `$mw`, a caller
-/// that it restricts in any way may not write metadata either.
-///
-/// # Errors
-/// Returns the error of `defaults`.
-pub fn permits<E>(
-    principal: &Principal,
-    stream: &StreamName,
-    permission: Permission,
-    stream_acl: Option<&Acl>,
-    defaults: impl FnOnce() -> Result<Defaults, E>,
-) -> Result<bool, E> {
-    let is_mentioned = stream_acl.is_some_and(|acl| acl.names(permission).is_some());
-    if permission != Permission::WriteMetadata || is_mentioned || principal.is_admin() {
-        return is_listed(principal, stream, permission, stream_acl, defaults);
-    }
-
-    // The stream's ACL does not mention `$mw`. The principal must not be restricted by any ACL that
-    // applies.
-    let defaults = defaults()?;
-    let inherited = if stream.is_system() {
-        &defaults.system
-    } else {
-        &defaults.user
-    };
-    let defaults_mention_it = inherited.names(Permission::WriteMetadata).is_some();
-    for other in [
-        Permission::Read,
-        Permission::Write,
-        Permission::Delete,
-        Permission::ReadMetadata,
-    ] {
-        let inherited_names = if defaults_mention_it {
-            None
-        } else {
-            inherited.names(other)
-        };
-        let names = stream_acl
-            .and_then(|acl| acl.names(other))
-            .or(inherited_names);
-        if names.is_some_and(|names| !principal.is_among(names)) {
-            return Ok(false);
-        }
-    }
-    is_listed(principal, stream, permission, stream_acl, || Ok(defaults))
-}
-
 /// Looks one permission up: in the stream's own ACL, then in the defaults, then in the built-in
 /// rule. Below [`STRICT_ACL_VERSION`] this is all that `apply` checks.
 fn is_listed<E>(
@@ -328,6 +281,9 @@ pub enum Denied {
         stream: StreamName,
         /// The missing permission.
         permission: Permission,
+        /// The [`Verdict`] as a sentence. `None` below [`policies::MIN_CLUSTER_VERSION`], because members
+        /// of earlier releases could not decode it.
+        reason: Option<Box<str>>,
     },
     /// The principal's [`Proof`] is out of date: its account, the identity providers or its revocations
     /// have changed since the proposer read them. Nothing was applied; they have to be read again.
@@ -352,7 +308,8 @@ pub(crate) fn denies<H: Heads>(
     if !is_current(heads, principal)? {
         return Ok(Some(Denied::Account { as_of }));
     }
-    let is_strict = heads.registers().cluster_version() >= STRICT_ACL_VERSION;
+    let version = heads.registers().cluster_version();
+    let is_strict = version >= STRICT_ACL_VERSION;
     let lacks = |stream: &StreamName, permission: Permission| -> Result<Option<Denied>, H::Error> {
         if principal.is_admin() {
             return Ok(None);
@@ -371,28 +328,39 @@ pub(crate) fn denies<H: Heads>(
                 as_of,
                 stream,
                 permission,
+                reason: None,
             }));
         }
         // Members of earlier releases do not know this rule.
         if is_implied(principal, stream, permission)
-            && heads.registers().cluster_version() >= crate::erasure::MIN_CLUSTER_VERSION
+            && version >= crate::erasure::MIN_CLUSTER_VERSION
         {
             return Ok(None);
         }
         let (stream, permissions) = needed(principal, stream, permission);
         let stream_acl = heads.head(&stream)?.metadata.acl;
+        let policies = heads.policies()?;
+        let guarded = Guarded {
+            stream: &stream,
+            acl: stream_acl.as_deref(),
+            policies: Applicable::of(policies.as_deref(), &stream),
+        };
         for &permission in permissions {
-            if !permits(
+            let settings = || default_permissions(heads);
+            let verdict = judge(
                 principal,
-                &stream,
+                guarded,
                 permission,
-                stream_acl.as_deref(),
-                || default_permissions(heads),
-            )? {
+                Grant::AclOrDefaults,
+                settings,
+            )?;
+            if !verdict.is_allowed {
+                let has_reason = version >= policies::MIN_CLUSTER_VERSION;
                 return Ok(Some(Denied::Permission {
                     as_of,
-                    stream,
+                    stream: stream.clone(),
                     permission,
+                    reason: has_reason.then(|| verdict.to_string().into()),
                 }));
             }
         }
@@ -483,7 +451,13 @@ mod tests {
         let stream_acl = Acl::in_metadata(acl.as_bytes());
         let defaults = || Ok::<_, std::convert::Infallible>(Defaults::parse(settings.as_bytes()));
         permissions.iter().all(|permission| {
-            permits(who, &subject, *permission, stream_acl.as_ref(), defaults) == Ok(true)
+            let guarded = Guarded {
+                stream: &subject,
+                acl: stream_acl.as_ref(),
+                policies: Applicable::default(),
+            };
+            let Ok(verdict) = judge(who, guarded, *permission, Grant::AclOrDefaults, defaults);
+            verdict.is_allowed
         })
     }
 

@@ -247,11 +247,15 @@ impl Outcome {
                 as_of,
                 stream,
                 permission,
+                reason,
             }) => {
-                out.put_u8(5);
+                out.put_u8(if reason.is_some() { 7 } else { 5 });
                 out.put_u64_le(as_of.get());
                 out.put_u8(*permission as u8);
                 put_bytes(&mut out, stream.as_bytes());
+                if let Some(reason) = reason {
+                    put_bytes(&mut out, reason.as_bytes());
+                }
             }
             Outcome::Denied(Denied::Account { as_of }) => {
                 out.put_u8(6);
@@ -338,7 +342,7 @@ impl Outcome {
                 Outcome::Rejected(Rejection { as_of, violations })
             }
             3 => Outcome::Node(input.u64()?),
-            5 => {
+            kind @ (5 | 7) => {
                 let as_of = Position::new(input.u64()?);
                 let tag = input.u8()?;
                 let permission = Permission::ALL
@@ -346,10 +350,16 @@ impl Outcome {
                     .ok_or(DecodeError::tag("permission", tag))?;
                 let stream = StreamName::from_utf8(input.bytes()?)
                     .map_err(|_| DecodeError::Invalid("invalid stream name"))?;
+                let reason = if kind == 7 {
+                    Some(Box::from(&*input.text()?))
+                } else {
+                    None
+                };
                 Outcome::Denied(Denied::Permission {
                     as_of,
                     stream,
                     permission: *permission,
+                    reason,
                 })
             }
             6 => Outcome::Denied(Denied::Account {

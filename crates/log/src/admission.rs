@@ -146,6 +146,7 @@ impl Log {
                     as_of,
                     stream,
                     permission,
+                    ..
                 }) => {
                     let failure = permissions::denied(
                         self,

@@ -49,7 +49,7 @@ pub use index_end::visible_len;
 pub use page::{Page, ReadOptions, Sink, entry_at};
 pub use scan::{Conditions, Plan, Rows, Scan, ScanRange};
 pub use scope::{
-    ReadScope, is_projection_reader, may_read_projection, owns_projection, permits,
+    ReadScope, is_projection_reader, may_read_projection, owns_projection, permits, verdict,
     writers_may_read,
 };
 pub use source::{SelectedBy, Selection, Source, Start};

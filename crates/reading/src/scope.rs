@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use annals_core::access::{self, Acl, Defaults, Grant, SETTINGS};
+use annals_core::access::policies::{Applicable, Policies};
+use annals_core::access::{self, Acl, Defaults, Grant, Guarded, SETTINGS, Source, Verdict};
 use annals_core::projection::{self, Name, Projection, owner_in};
 use annals_core::{Permission, Principal, State, StreamName};
 use annals_store::Store;
@@ -40,16 +41,28 @@ impl ReadScope {
         }
     }
 
-    /// True if the application streams that have no ACL may be read now. Blocking.
-    pub(crate) fn includes_streams_without_acl(&self, store: &Store) -> Result<bool, Error> {
+    /// True if the application streams that have no ACL and match no rule may be read now. Blocking.
+    pub(crate) fn includes_streams_with_defaults(
+        &self,
+        store: &Store,
+        policies: Option<&Policies>,
+    ) -> Result<bool, Error> {
         let Some(principal) = &self.0 else {
             return Ok(true);
         };
         // The defaults do not depend on the name of an application stream.
         let any_stream = StreamName::new("any").expect("our own names are valid");
-        access::permits(principal, &any_stream, Permission::Read, None, || {
-            defaults(store)
-        })
+        let guarded = Guarded {
+            stream: &any_stream,
+            acl: None,
+            policies: policies
+                .map(Policies::for_unmatched_application_streams)
+                .unwrap_or_default(),
+        };
+        let settings = || defaults(store);
+        let grant = Grant::AclOrDefaults;
+        let verdict = access::judge(principal, guarded, Permission::Read, grant, settings)?;
+        Ok(verdict.is_allowed)
     }
 }
 
@@ -58,46 +71,90 @@ impl ReadScope {
 ///
 /// # Errors
 /// [`Error::Store`].
+#[inline]
 pub fn permits(
     store: &Store,
     principal: &Principal,
     permission: Permission,
     stream: &StreamName,
 ) -> Result<bool, Error> {
-    if principal.is_admin() || access::is_implied(principal, stream, permission) {
-        return Ok(true);
+    Ok(principal.is_admin() || verdict(store, principal, permission, stream)?.is_allowed)
+}
+
+/// As [`permits`], with the reason. If the operation needs several permissions, this is the verdict on the
+/// first missing one, or else on the one that was asked for.
+///
+/// # Errors
+/// [`Error::Store`].
+pub fn verdict(
+    store: &Store,
+    principal: &Principal,
+    permission: Permission,
+    stream: &StreamName,
+) -> Result<Verdict, Error> {
+    if access::is_implied(principal, stream, permission) {
+        return Ok(Verdict {
+            is_allowed: true,
+            key: permission.key(),
+            source: Source::SystemStream,
+        });
     }
     let (stream, permissions) = access::needed(principal, stream, permission);
     let head = store.head(&stream)?;
-    let stream_acl = head.metadata.acl.as_deref();
-    if permissions == [Permission::Read]
-        && stream.as_str().starts_with(projection::STREAMS)
-        && let Some(permitted) = permits_through_projections(store, principal, &stream, stream_acl)?
-    {
-        return Ok(permitted);
+    let policies = store.policies()?;
+    let guarded = Guarded {
+        stream: &stream,
+        acl: head.metadata.acl.as_deref(),
+        policies: Applicable::of(policies.as_deref(), &stream),
+    };
+    let judge = |permission| {
+        let grant = access::grant(principal, &stream, permission);
+        access::judge(principal, guarded, permission, grant, || defaults(store))
+    };
+
+    let (&asked, others) = permissions
+        .split_first()
+        .expect("every operation needs a permission");
+    let verdict = judge(asked)?;
+    if asked == Permission::Read && stream.as_str().starts_with(projection::STREAMS) {
+        return verdict_through_projections(store, principal, guarded, verdict);
     }
-    for &permission in permissions {
-        let is_mentioned = stream_acl.is_some_and(|acl| acl.names(permission).is_some());
-        let is_permitted = match access::grant(principal, &stream, permission) {
-            Grant::Never => false,
-            // An index shows each reader only what that reader may read (`Page::entry`).
-            Grant::AclOrAnyAccount if !is_mentioned => principal.is_known(),
-            Grant::Acl | Grant::AclOrAnyAccount => {
-                access::permits(principal, &stream, permission, stream_acl, || {
-                    Ok::<_, Error>(Defaults::default())
-                })?
+    if verdict.is_allowed {
+        for &other in others {
+            let other = judge(other)?;
+            if !other.is_allowed {
+                return Ok(other);
             }
-            Grant::AclOrDefaults => {
-                access::permits(principal, &stream, permission, stream_acl, || {
-                    defaults(store)
-                })?
-            }
-        };
-        if !is_permitted {
-            return Ok(false);
         }
     }
-    Ok(true)
+    Ok(verdict)
+}
+
+/// Decides a read of a stream that may belong to a projection. `plain` is the verdict if it belongs to none.
+/// The reason for a denial does not depend on whether the projection exists.
+fn verdict_through_projections(
+    store: &Store,
+    principal: &Principal,
+    guarded: Guarded<'_>,
+    plain: Verdict,
+) -> Result<Verdict, Error> {
+    if matches!(plain.source, Source::Administrator | Source::Anonymous) {
+        return Ok(plain);
+    }
+    let stream_acl = guarded.policies.effective(guarded.acl);
+    let permitted = permits_through_projections(store, principal, guarded.stream, stream_acl)?;
+    let is_allowed = permitted.unwrap_or(plain.is_allowed);
+
+    let is_specific = matches!(plain.source, Source::Rule(_) | Source::StreamAcl);
+    let is_plain_read = is_allowed && permitted.is_none();
+    if is_plain_read || (is_specific && is_allowed == plain.is_allowed) {
+        return Ok(plain);
+    }
+    Ok(Verdict {
+        is_allowed,
+        source: Source::Projection,
+        ..plain
+    })
 }
 
 /// Decides a read of a stream by the projections to which it may belong: the reader needs the
@@ -193,8 +250,8 @@ pub fn may_read_projection(
 }
 
 /// True if a principal is an administrator, or is named in the first of these lists that has `$r`:
-/// the ACL of the projection's stream of definitions, `$projectionAcl`, `$systemStreamAcl`.
-/// Blocking.
+/// the rule or the ACL of the projection's stream of definitions, `$projectionAcl`, the defaults for
+/// system streams. Blocking.
 ///
 /// # Errors
 /// [`Error::Store`].
@@ -205,19 +262,23 @@ pub fn is_projection_reader(
 ) -> Result<bool, Error> {
     let stream = name.definitions();
     let head = store.head(&stream)?;
-    access::permits(
-        principal,
-        &stream,
-        Permission::Read,
-        head.metadata.acl.as_deref(),
-        || {
-            let mut defaults = defaults(store)?;
-            if defaults.projections.names(Permission::Read).is_some() {
-                defaults.system = std::mem::take(&mut defaults.projections);
-            }
-            Ok(defaults)
-        },
-    )
+    let policies = store.policies()?;
+    let mut guarded = Guarded {
+        stream: &stream,
+        acl: head.metadata.acl.as_deref(),
+        policies: Applicable::of(policies.as_deref(), &stream),
+    };
+
+    // `$projectionAcl` is more specific than either default for system streams.
+    let mut settings = defaults(store)?;
+    if settings.projections.names(Permission::Read).is_some() {
+        settings.system = std::mem::take(&mut settings.projections);
+        guarded.policies.default = None;
+    }
+    let settings = || Ok::<_, Error>(settings);
+    let grant = Grant::AclOrDefaults;
+    let verdict = access::judge(principal, guarded, Permission::Read, grant, settings)?;
+    Ok(verdict.is_allowed)
 }
 
 /// True if a principal is the owner in the definition of a projection, and in that of its rebuild.
@@ -257,12 +318,26 @@ pub fn writers_may_read(
     target: &StreamName,
 ) -> Result<bool, Error> {
     let (target, permission) = access::asked(target, Permission::Read);
-    let defaults = defaults(store)?;
+    let policies = store.policies()?;
+    let settings = defaults(store)?;
+    let default_policy = policies
+        .as_deref()
+        .and_then(|policies| policies.for_unmatched_application_streams().default);
+    let default_acl = default_policy.map_or(&settings.user, |policy| policy.acl());
+
+    // Find the readers of the target.
     let target_acl = store.head(&target)?.metadata.acl;
-    let readers = match target_acl.as_deref().and_then(|acl| acl.names(permission)) {
+    let for_target = Applicable::of(policies.as_deref(), &target);
+    let inherited = for_target
+        .rule
+        .map_or(default_acl, |rule| rule.policy().acl());
+    let own_readers = for_target
+        .effective(target_acl.as_deref())
+        .and_then(|acl| acl.names(permission));
+    let readers = match own_readers {
         Some(readers) => readers,
         None if target.is_system() => &[],
-        None => match defaults.user.names(permission) {
+        None => match inherited.names(permission) {
             Some(readers) => readers,
             None => return Ok(true),
         },
@@ -271,13 +346,15 @@ pub fn writers_may_read(
         return Ok(true);
     }
 
-    // The stream may have got its own ACL after the write, so the defaults count too. A caller that
-    // may write its metadata can become a writer.
-    if defaults.user.names(Permission::Write).is_none() {
+    // The stream may have got its own ACL or its rule after the write, so the defaults count too. A
+    // caller that may write its metadata can become a writer.
+    if default_acl.names(Permission::Write).is_none() {
         return Ok(false);
     }
     let written_acl = store.head(written)?.metadata.acl;
-    let lists = [Some(&defaults.user), written_acl.as_deref()]
+    let written_rule = Applicable::of(policies.as_deref(), written).rule;
+    let rule_acl = written_rule.map(|rule| rule.policy().acl());
+    let lists = [Some(default_acl), rule_acl, written_acl.as_deref()]
         .into_iter()
         .flatten();
     let mut writers = lists
@@ -299,6 +376,10 @@ fn defaults(store: &Store) -> Result<Defaults, Error> {
     let State::Live(last) = head.state() else {
         return Ok(Defaults::default());
     };
-    let record = store.record_at(&settings, last)?;
+    // The event may have expired and been reclaimed. Its stub keeps the data, and `apply` uses it too.
+    let record = match store.position_at(&settings, last)? {
+        Some(position) => store.stored_record(position)?,
+        None => None,
+    };
     Ok(record.map_or_else(Defaults::default, |record| Defaults::parse(&record.data())))
 }

@@ -19,9 +19,9 @@ pub enum Grant {
     Never,
     /// The stream's own ACL.
     Acl,
-    /// The stream's own ACL, or else the defaults in `$settings`.
+    /// A rule in `$policies`, the stream's own ACL, or else the defaults.
     AclOrDefaults,
-    /// The stream's own ACL. If that does not mention the permission, every account has it.
+    /// A rule, or the stream's own ACL. If neither mentions the permission, every account has it.
     AclOrAnyAccount,
 }
 

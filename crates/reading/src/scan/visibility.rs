@@ -3,13 +3,14 @@
 //!
 //! The rule needs the head of each stream, and that lookup costs more than reading an event. Most
 //! logs have few streams with metadata or a tombstone. A long scan therefore lists those, and treats
-//! all other streams alike ([`Shortcut`]).
+//! all other streams alike, unless a rule in `$policies` matches them ([`Shortcut`]).
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use annals_core::access::policies::Policies;
 use annals_core::{Revision, State, StreamName, Timestamp};
 use annals_store::{IndexName, Record, Store, StreamView};
 
@@ -43,6 +44,8 @@ pub(super) struct RestrictedStreams {
     /// The sorted hashes of their names. A collision only costs a lookup.
     hashes: Vec<u64>,
     hasher: RandomState,
+    /// The rules, whose streams must be looked up too. `None` if they do not limit the caller.
+    policies: Option<Arc<Policies>>,
     /// True if the caller may read the other application streams.
     may_read_others: bool,
     listed_at: Instant,
@@ -74,7 +77,12 @@ impl Shortcut {
     fn list(store: &Store, scope: &ReadScope) -> Result<Shortcut, Error> {
         // Read the defaults first. A stream that is not listed afterwards had no ACL at this time.
         let listed_at = Instant::now();
-        let may_read_others = scope.includes_streams_without_acl(store)?;
+        let policies = if scope.is_limited() {
+            store.policies()?
+        } else {
+            None
+        };
+        let may_read_others = scope.includes_streams_with_defaults(store, policies.as_deref())?;
 
         let hasher = RandomState::new();
         let mut hashes = Vec::new();
@@ -88,6 +96,7 @@ impl Shortcut {
         Ok(Shortcut::Listed(Arc::new(RestrictedStreams {
             hashes,
             hasher,
+            policies,
             may_read_others,
             listed_at,
         })))
@@ -101,6 +110,11 @@ impl Shortcut {
         };
         let hash = streams.hasher.hash_one(stream);
         if stream.starts_with(b"$") || streams.hashes.binary_search(&hash).is_ok() {
+            return None;
+        }
+        if let Some(policies) = &streams.policies
+            && policies.rule_for(str::from_utf8(stream).ok()?).is_some()
+        {
             return None;
         }
         Some(streams.may_read_others)
