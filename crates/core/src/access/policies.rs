@@ -27,6 +27,8 @@
 //! - `apply` uses the parser, so a change of what it accepts needs a new cluster version.
 
 mod document;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
