@@ -258,7 +258,16 @@ fn denial(status: &Status, who: Option<&str>) -> String {
     let on = stream
         .map(|stream| format!(" on \"{stream}\""))
         .unwrap_or_default();
-    format!("{who} has no permission to {operation}{on}")
+    let cause = denied_by(status);
+    format!("{who} has no permission to {operation}{on}{cause}")
+}
+
+/// Returns the rule or ACL that has caused a denial, as the end of a message. Empty if it is not reported.
+fn denied_by(status: &Status) -> String {
+    let reason = trailer(status, "denied-by");
+    reason
+        .map(|reason| format!(": {reason}"))
+        .unwrap_or_default()
 }
 
 /// Returns the leader's address from a not-leader response.
@@ -283,6 +292,7 @@ fn describe(status: &Status) -> String {
         "" => status.code().description().to_owned(),
         message => message.to_owned(),
     };
+    text.push_str(&denied_by(status));
     // The message of a transport error is only "transport error". The reason is in its sources.
     let mut source = status.source();
     while let Some(error) = source {

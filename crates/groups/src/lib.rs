@@ -45,7 +45,9 @@ mod stats;
 pub use definition::{Definition, Selection};
 pub use handle::{ConsumerInfo, Deliveries, Delivery, Handle, Info, Who};
 pub use journal::written;
-pub use permission::{leads_to, may_consume, permit_consumer};
+pub use permission::{
+    consumer_verdict, leads_to, manager_verdict, may_consume, permit_consumer, permit_manager,
+};
 pub use registry::{Groups, Leading};
 pub use runner::LOADED_BYTES_WITHHOLDING;
 pub use source::{end, last_at, selected};

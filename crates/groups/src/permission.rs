@@ -1,26 +1,30 @@
-//! The permission to consume from a group, and to receive each of its events.
+//! The permissions to consume from a group, to receive each of its events, and to manage it.
 //!
 //! Consuming is more than reading: an event that one consumer acknowledges or parks is gone for all
 //! others. So an account needs `$r` on the source, and one of these:
 //!
 //! 1. If the group has a list of consumers, it is on that list. Nothing below applies then.
-//! 2. It is on the list for all groups, or it is an operator, who could delete the group anyway.
+//! 2. It is on the list for all groups, or it is an operator, who could delete the group anyway. Or the
+//!    rule for the source in `$policies` grants it `$consume` or `$manage`.
 //! 3. The source is a stream of an application that it may delete, which would do more harm.
 //! 4. The group is a connector's, and the account may run workers.
 //!
 //! A list is the `$r` in the `$acl` of a system stream without events. So only administrators change it,
 //! any client can, and it can be set before the group exists.
+//!
+//! Operators manage all groups. Another account needs `$r` on the source, and `$manage` in its rule.
 
 use std::collections::HashSet;
 
 use annals_access::register;
-use annals_core::access::{self, OPS};
+use annals_core::access::policies::Privilege;
+use annals_core::access::{self, OPS, Source, Verdict};
 use annals_core::group::GroupName;
 use annals_core::system_streams::CONNECTOR_WORKERS;
 use annals_core::system_streams::names::{CONNECTOR_OWNERS, GROUP};
 use annals_core::{Permission, Principal, StreamName};
-use annals_log::{Caller, Failure, Log};
-use annals_reading::{RecordedEvent, ResolvedEvent, link_target, permits};
+use annals_log::{Caller, Failure, Log, broken};
+use annals_reading::{RecordedEvent, ResolvedEvent, link_target, permits, verdict};
 use annals_store::{IndexName, Record, Store};
 
 /// Checks that a caller may consume from a group, according to the state that this node has
@@ -34,21 +38,94 @@ pub fn permit_consumer(log: &Log, caller: &Caller, group: &GroupName) -> Result<
     };
     let source = StreamName::new(group.source.clone())?;
     log.permit(caller, Permission::Read, &source)?;
-    if is_consumer(log.store(), &principal, group, &source)? {
+    let verdict = consumer_verdict(log.store(), &principal, group)?;
+    if verdict.is_allowed {
         return Ok(());
     }
     let operation = "subscriptions:processMessages";
-    log.audit().denied(
-        caller,
-        operation,
-        &group.to_string(),
-        "not a consumer of the group",
-    );
-    Err(Failure::AccessDenied {
+    let why = format!("not a consumer of the group: {verdict}");
+    Err(denied(log, caller, operation, group, why))
+}
+
+/// Checks that a caller may create, change, delete and replay a group. The result does not depend on whether
+/// the group exists.
+///
+/// # Errors
+/// As [`permit_consumer`].
+pub fn permit_manager(
+    log: &Log,
+    caller: &Caller,
+    operation: &'static str,
+    group: &GroupName,
+) -> Result<(), Failure> {
+    let Some(principal) = log.principal(caller)? else {
+        return Ok(());
+    };
+    let source = StreamName::new(group.source.clone())?;
+    let verdict = manager_verdict(log.store(), &principal, &source)?;
+    if verdict.is_allowed {
+        return Ok(());
+    }
+    Err(denied(log, caller, operation, group, verdict.to_string()))
+}
+
+fn denied(
+    log: &Log,
+    caller: &Caller,
+    operation: &'static str,
+    group: &GroupName,
+    why: String,
+) -> Failure {
+    log.audit()
+        .denied(caller, operation, &group.to_string(), &why);
+    Failure::AccessDenied {
         operation,
         stream: group.source.clone(),
         who: Some(caller.name().to_owned()),
-    })
+        reason: Some(why),
+    }
+}
+
+/// Decides whether a principal may manage the groups of a source.
+///
+/// # Errors
+/// The store cannot be read.
+pub fn manager_verdict(
+    store: &Store,
+    principal: &Principal,
+    source: &StreamName,
+) -> Result<Verdict, Failure> {
+    let decided = |is_allowed, source| {
+        Ok(Verdict {
+            is_allowed,
+            key: Privilege::Manage.key(),
+            source,
+        })
+    };
+    if principal.is_admin() {
+        return decided(true, Source::Administrator);
+    }
+    if principal.is_in(OPS) {
+        return decided(true, Source::Group(OPS));
+    }
+
+    let policies = store.policies().map_err(|error| broken(&error))?;
+    let rule = policies
+        .as_deref()
+        .and_then(|policies| policies.group_rule(source.as_str(), Privilege::Manage));
+    let Some(rule) = rule else {
+        return decided(false, Source::Group(OPS));
+    };
+    if !rule.grants(principal, Privilege::Manage) {
+        return decided(false, Source::Rule(rule.clone()));
+    }
+
+    // The statistics of a group reveal the length of its source.
+    let read = verdict(store, principal, Permission::Read, source)?;
+    if !read.is_allowed {
+        return Ok(read);
+    }
+    decided(true, Source::Rule(rule.clone()))
 }
 
 /// Returns true if [`permit_consumer`] would succeed. A missing permission is not audited.
@@ -56,9 +133,7 @@ pub fn may_consume(log: &Log, caller: &Caller, group: &GroupName) -> Result<bool
     let Some(principal) = log.principal(caller)? else {
         return Ok(true);
     };
-    let source = StreamName::new(group.source.clone())?;
-    Ok(log.has_permission(caller, Permission::Read, &source)?
-        && is_consumer(log.store(), &principal, group, &source)?)
+    Ok(consumer_verdict(log.store(), &principal, group)?.is_allowed)
 }
 
 /// Returns the subset of `streams` that neither a connected consumer nor any enabled account that
@@ -72,7 +147,6 @@ pub(crate) fn unreadable_for_group(
     streams: HashSet<StreamName>,
 ) -> Result<HashSet<StreamName>, Failure> {
     let store = log.store();
-    let source = StreamName::new(group.source.clone())?;
     let list = consumers_stream(group);
     // Collect the accounts that could connect as consumers.
     let mut consumers = Vec::new();
@@ -81,8 +155,7 @@ pub(crate) fn unreadable_for_group(
         let counts = if principal.is_admin() {
             is_listed(store, principal, &list)? == Some(true)
         } else {
-            is_consumer(store, principal, group, &source)?
-                && permits(store, principal, Permission::Read, &source)?
+            consumer_verdict(store, principal, group)?.is_allowed
         };
         if counts && !stored.account.disabled {
             consumers.push(stored.principal);
@@ -107,27 +180,67 @@ pub(crate) fn unreadable_for_group(
     Ok(unreadable)
 }
 
-/// Applies the rules at the top of this module.
-fn is_consumer(
+/// Decides whether a principal may consume from a group, by the rules at the top of this module.
+///
+/// # Errors
+/// The store cannot be read, or the source is not a valid name.
+pub fn consumer_verdict(
     store: &Store,
     principal: &Principal,
     group: &GroupName,
-    source: &StreamName,
-) -> Result<bool, Failure> {
+) -> Result<Verdict, Failure> {
+    let decided = |is_allowed, source| {
+        Ok(Verdict {
+            is_allowed,
+            key: Privilege::Consume.key(),
+            source,
+        })
+    };
     if principal.is_admin() {
-        return Ok(true);
+        return decided(true, Source::Administrator);
     }
+    let source = StreamName::new(group.source.clone())?;
+    let read = verdict(store, principal, Permission::Read, &source)?;
+    if !read.is_allowed {
+        return Ok(read);
+    }
+
+    // These two exclude all other ways to become a consumer.
     if let Some(is_listed) = is_listed(store, principal, &consumers_stream(group))? {
-        return Ok(is_listed);
+        return decided(is_listed, Source::ConsumerList);
     }
     if source.as_str() == CONNECTOR_OWNERS {
-        return Ok(principal.is_in(CONNECTOR_WORKERS));
+        let is_worker = principal.is_in(CONNECTOR_WORKERS);
+        return decided(is_worker, Source::Group(CONNECTOR_WORKERS));
     }
-    let default_list = format!("{GROUP}default-consumers");
-    if principal.is_in(OPS) || is_listed(store, principal, &default_list)? == Some(true) {
-        return Ok(true);
+
+    // Any of the following suffices.
+    if principal.is_in(OPS) {
+        return decided(true, Source::Group(OPS));
     }
-    Ok(!source.is_system() && permits(store, principal, Permission::Delete, source)?)
+    if is_listed(store, principal, &format!("{GROUP}default-consumers"))? == Some(true) {
+        return decided(true, Source::ConsumerList);
+    }
+    let policies = store.policies().map_err(|error| broken(&error))?;
+    let rule_for = |privilege| policies.as_deref()?.group_rule(source.as_str(), privilege);
+    for privilege in [Privilege::Consume, Privilege::Manage] {
+        if let Some(rule) = rule_for(privilege)
+            && rule.grants(principal, privilege)
+        {
+            return decided(true, Source::Rule(rule.clone()));
+        }
+    }
+    if !source.is_system() {
+        let delete = verdict(store, principal, Permission::Delete, &source)?;
+        if delete.is_allowed {
+            return Ok(delete);
+        }
+    }
+
+    match rule_for(Privilege::Consume) {
+        Some(rule) => decided(false, Source::Rule(rule.clone())),
+        None => decided(false, Source::ConsumerList),
+    }
 }
 
 /// Returns the name of the stream with a group's list. Colons in the group's name are escaped, so that

@@ -24,6 +24,7 @@ mod erasure;
 mod links;
 mod origin;
 mod permissions;
+mod policies;
 mod wait;
 
 use annals_core::access::Denied;
@@ -34,6 +35,7 @@ use annals_raft::{Route, Ticket, WaitLimits};
 use self::auditing::PendingAudit;
 pub use self::author::{Author, Component};
 pub use self::erasure::check_request as check_erasure_request;
+pub use self::permissions::is_closed_to_all;
 use self::wait::Wait;
 use crate::caller::Caller;
 use crate::failure::Failure;
@@ -146,15 +148,10 @@ impl Log {
                     as_of,
                     stream,
                     permission,
-                    ..
+                    reason,
                 }) => {
-                    let failure = permissions::denied(
-                        self,
-                        author,
-                        &stream,
-                        permission,
-                        "no permission on the stream",
-                    );
+                    let why = reason.as_deref().unwrap_or("no permission on the stream");
+                    let failure = permissions::denied(self, author, &stream, permission, why);
                     return Err(match author.caller() {
                         Some(_) => failure.decided(as_of),
                         None => failure,

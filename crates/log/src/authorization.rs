@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use annals_core::access::{ADMINS, OPS, asked};
 use annals_core::{Permission, Principal, StreamName};
-use annals_reading::{ReadScope, permits};
+use annals_reading::{ReadScope, permits, verdict};
 
 use crate::caller::{Caller, Identity};
 use crate::failure::Failure;
@@ -59,11 +59,15 @@ impl Log {
         let Some(principal) = self.principal(caller)? else {
             return Ok(());
         };
-        if permits(self.store(), &principal, permission, stream)? {
+        if principal.is_admin() {
+            return Ok(());
+        }
+        let verdict = verdict(self.store(), &principal, permission, stream)?;
+        if verdict.is_allowed {
             return Ok(());
         }
         let (stream, permission) = asked(stream, permission);
-        Err(self.denied(caller, &stream, permission, "no permission on the stream"))
+        Err(self.denied(caller, &stream, permission, &verdict.to_string()))
     }
 
     /// Returns true if [`Log::permit`] would succeed. A missing permission is not audited.
@@ -129,7 +133,8 @@ impl Log {
         }
     }
 
-    /// Audits the denial of a permission on a stream, and returns the failure for it.
+    /// Audits the denial of a permission on a stream, and returns the failure for it. The caller
+    /// receives `why` too.
     pub fn denied(
         &self,
         caller: &Caller,
@@ -143,6 +148,7 @@ impl Log {
             operation: permission.operation(),
             stream: stream.to_string(),
             who: Some(caller.name().to_owned()),
+            reason: Some(why.to_owned()),
         }
     }
 
@@ -153,6 +159,7 @@ impl Log {
             operation,
             stream: String::new(),
             who: Some(caller.name().to_owned()),
+            reason: None,
         }
     }
 }

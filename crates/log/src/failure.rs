@@ -101,6 +101,9 @@ pub enum Failure {
         /// The login name of the caller, which is empty without credentials. `None` if no caller
         /// may perform the operation, or if the author is not a caller.
         who: Option<String>,
+        /// The rule or ACL that has caused the denial, as a sentence for the caller. It names no member of an
+        /// ACL.
+        reason: Option<String>,
     },
     /// The credentials are wrong or no longer valid.
     Unauthenticated,

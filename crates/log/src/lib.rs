@@ -28,7 +28,7 @@ mod scrub;
 pub mod stream_state;
 mod tracer;
 
-pub use admission::{Author, Component, check_erasure_request};
+pub use admission::{Author, Component, check_erasure_request, is_closed_to_all};
 pub use authorization::Principals;
 pub use blocking::blocking;
 pub use caller::{Caller, ExternalIdentity, Identity, IdentityKind, SessionId};

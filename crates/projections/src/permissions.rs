@@ -9,6 +9,9 @@
 //!
 //! *Contents* are states, results, failure reasons and scripts.
 //!
+//! If the rule for `$projections-<name>` in `$policies` mentions `$manage`, that list takes the place of
+//! `$deployers` and `$ops` for creating and changing the projection ([`deployer_verdict`]).
+//!
 //! # Invariants
 //! - A caller who may not see a projection cannot tell whether it exists.
 //! - A read is checked again when it has its data, because the projection may get another owner meanwhile.
@@ -19,10 +22,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use annals_core::access::{DEPLOYERS, OPS};
+use annals_core::access::policies::Privilege;
+use annals_core::access::{DEPLOYERS, OPS, Source, Verdict};
 use annals_core::projection::{ALL, Change, Id, Name, Projection, owner_in};
 use annals_core::{Principal, Revision, StreamName};
-use annals_log::{Caller, Failure, blocking};
+use annals_log::{Caller, Failure, blocking, broken};
 use annals_reading::{is_projection_reader, may_read_projection, owns_projection};
 use annals_store::{Direction, PageLimit, Store};
 
@@ -123,23 +127,74 @@ fn may_deploy(principal: &Principal) -> bool {
     principal.is_in(DEPLOYERS) || principal.is_in(OPS)
 }
 
-/// Checks that a caller may run a script or change a projection.
+/// Checks that a caller may run a script, or create and change some projection.
 ///
 /// # Errors
-/// [`Failure::AccessDenied`] unless it is in `$admins`, `$ops` or `$deployers`.
+/// [`Failure::AccessDenied`] unless it is in `$admins`, `$ops` or `$deployers`, or a rule lets it manage
+/// projections.
 pub fn permit_deployer(
     projections: &Projections,
     caller: &Caller,
     action: &'static str,
 ) -> Result<(), Failure> {
-    match limited_principal(projections, caller)? {
-        Some(principal) if !may_deploy(&principal) => {
-            Err(projections
-                .log
-                .deny(caller, action, "not in a group with this permission"))
-        }
-        Some(_) | None => Ok(()),
+    let Some(principal) = limited_principal(projections, caller)? else {
+        return Ok(());
+    };
+    if may_deploy(&principal) {
+        return Ok(());
     }
+    let log = &projections.log;
+    let policies = log.store().policies().map_err(|error| broken(&error))?;
+    if policies.is_some_and(|policies| policies.has_projections_managed_by(&principal)) {
+        return Ok(());
+    }
+    Err(log.deny(caller, action, "not in a group with this permission"))
+}
+
+/// Decides whether a principal may create a projection with this name, and change it as its owner. The
+/// result does not depend on whether the projection exists.
+///
+/// # Errors
+/// The store cannot be read.
+pub fn deployer_verdict(
+    store: &Store,
+    principal: &Principal,
+    name: &Name,
+) -> Result<Verdict, Failure> {
+    let policies = store.policies().map_err(|error| broken(&error))?;
+    let rule = policies
+        .as_deref()
+        .and_then(|policies| policies.rule_for(name.definitions().as_str()))
+        .filter(|rule| rule.policy().names(Privilege::Manage).is_some());
+    let (is_allowed, source) = match rule {
+        _ if principal.is_admin() => (true, Source::Administrator),
+        Some(rule) => (
+            rule.grants(principal, Privilege::Manage),
+            Source::Rule(rule.clone()),
+        ),
+        None => (may_deploy(principal), Source::Group("$deployers or $ops")),
+    };
+    Ok(Verdict {
+        is_allowed,
+        key: Privilege::Manage.key(),
+        source,
+    })
+}
+
+/// Checks [`deployer_verdict`]. A denial is audited.
+fn permit_deployer_of(
+    projections: &Projections,
+    caller: &Caller,
+    principal: &Principal,
+    action: &'static str,
+    name: &Name,
+) -> Result<(), Failure> {
+    let verdict = deployer_verdict(projections.log.store(), principal, name)?;
+    if verdict.is_allowed {
+        return Ok(());
+    }
+    let why = verdict.to_string();
+    Err(denied(projections, caller, action, name.as_str(), &why))
 }
 
 /// Returns what a [`limited_principal`] may see of a projection. Blocking.
@@ -182,7 +237,9 @@ pub async fn visibility_of(
         if let Some(projection) = store.projections().named(name.as_str()) {
             return visibility(&store, Some(&principal), projection);
         }
-        let may_know = may_deploy(&principal) || is_projection_reader(&store, &principal, &name)?;
+        let may_know = may_deploy(&principal)
+            || deployer_verdict(&store, &principal, &name)?.is_allowed
+            || is_projection_reader(&store, &principal, &name)?;
         Ok(if may_know {
             Visibility::Contents
         } else {
@@ -270,6 +327,9 @@ pub async fn permit_change(
         .log
         .read_barrier(Instant::now() + projections.log.request_timeout())
         .await?;
+    if let Ok(name) = Name::new(name) {
+        permit_deployer_of(projections, caller, &principal, action, &name)?;
+    }
     let projection = named(projections, name)?;
     let owned = Some((projection.id, projection.newest_definition()));
     let store = projections.log.store().clone();
@@ -285,11 +345,11 @@ pub async fn permit_change(
     Ok(ChangePermit { owned })
 }
 
-/// Checks that a new projection could not read or write the streams of another account's projection.
-/// `$projections-a-b-result` can belong to `a` or to `a-b`, and it outlives both.
+/// Checks that a caller may use a name, and that the new projection could not read or write the streams of
+/// another account's projection. `$projections-a-b-result` can belong to `a` or to `a-b`, and it outlives both.
 ///
 /// # Errors
-/// [`Failure::ProjectionRejected`].
+/// [`Failure::AccessDenied`], or [`Failure::ProjectionRejected`].
 pub async fn permit_name(
     projections: &Arc<Projections>,
     caller: &Caller,
@@ -302,6 +362,7 @@ pub async fn permit_name(
         .log
         .read_barrier(Instant::now() + projections.log.request_timeout())
         .await?;
+    permit_deployer_of(projections, caller, &principal, "projections:create", name)?;
     let projections = projections.clone();
     let name = name.clone();
     blocking(move || {
@@ -387,5 +448,6 @@ fn denied(
         operation: action,
         stream: String::new(),
         who: Some(caller.name().to_owned()),
+        reason: Some(reason.to_owned()),
     }
 }

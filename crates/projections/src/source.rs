@@ -175,6 +175,7 @@ impl SourceFilter {
             operation: Permission::Read.operation(),
             stream: stream.to_string(),
             who: Some(owner.name.clone()),
+            reason: None,
         };
 
         // An inline projection needs the permission for the whole log, because `apply` does not check ACLs.

@@ -1,16 +1,18 @@
-//! Validation of the events that the server itself interprets: default permissions, ACLs and
-//! snapshots.
+//! Validation of the events that the server itself interprets: default permissions, policies, ACLs
+//! and snapshots.
 //!
 //! An event that the server could not use later is rejected now, so that it is not silently ignored.
 
+use annals_core::access::policies::STREAM as POLICIES;
 use annals_core::access::{Defaults, SETTINGS};
 use annals_core::{
     Acl, Append, Command, Event, Housekeeping, Permission, Revision, StreamName, snapshot,
 };
+use annals_reading::verdict;
 
 use super::author::Author;
-use super::erasure;
 use super::wait::Wait;
+use super::{erasure, policies};
 use crate::blocking::blocking;
 use crate::failure::Failure;
 use crate::handle::Log;
@@ -37,10 +39,14 @@ pub(super) async fn check(
             for (target, event) in &append.events {
                 let stream = &append.targets[*target as usize].stream;
                 check_settings(stream, event)?;
+                if stream.as_str() == POLICIES {
+                    Box::pin(policies::check_document(log, event, wait)).await?;
+                }
                 if stream.is_metastream() {
                     Acl::check_metadata(event.data())
                         .map_err(|why| Failure::invalid("data", why))?;
                     erasure::check_metadata(stream, event)?;
+                    Box::pin(policies::check_metadata(log, author, stream, event, wait)).await?;
                 }
             }
             // Rare, and boxed so that it does not enlarge the future of every append.
@@ -52,6 +58,12 @@ pub(super) async fn check(
             for imported in &import.events {
                 check_settings(&imported.stream, &imported.event)?;
                 erasure::check_metadata(&imported.stream, &imported.event)?;
+                if imported.revision == Some(Revision::TOMBSTONE) {
+                    policies::check_deletion(&imported.stream)?;
+                }
+                if imported.stream.as_str() == POLICIES {
+                    Box::pin(policies::check_document(log, &imported.event, wait)).await?;
+                }
             }
             Ok(())
         }
@@ -108,10 +120,16 @@ async fn check_snapshots(
 
         // `apply` checks the permission too, but the next error would reveal the length of the stream.
         if let Some(caller) = author.caller()
-            && !log.has_permission(caller, Permission::Write, &target.stream)?
+            && let Some(principal) = log.principal(caller)?
         {
-            let why = "a snapshot needs $r, $w, $d and $mw on its stream, or $r, $w and the group $snapshots";
-            return Err(log.denied(caller, &target.stream, Permission::Write, why));
+            let verdict = verdict(log.store(), &principal, Permission::Write, &target.stream)?;
+            if !verdict.is_allowed {
+                let why = format!(
+                    "a snapshot needs $r, $w, $d and $mw on its stream, or $r, $w and the group \
+                     $snapshots; {verdict}"
+                );
+                return Err(log.denied(caller, &target.stream, Permission::Write, &why));
+            }
         }
 
         erasure::check_snapshot(log, &stream).await?;

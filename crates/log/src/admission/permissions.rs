@@ -11,6 +11,7 @@ use annals_core::system_streams::{StreamKind, SystemStream, Writers};
 use annals_core::{Command, Permission, Principal, Proof, Role, StreamName};
 
 use super::author::{Author, Component};
+use super::policies;
 use crate::caller::Caller;
 use crate::failure::{Failure, broken};
 use crate::handle::Log;
@@ -93,10 +94,12 @@ fn check_caller(
         }
         Command::Delete { stream, .. } => {
             check(stream, Permission::Delete)?;
+            policies::check_deletion(stream)?;
             check_acl_survives(log, caller, stream)?;
         }
         Command::Tombstone { stream, .. } => {
             check(stream, Permission::Delete)?;
+            policies::check_deletion(stream)?;
             if SystemStream::of(stream.as_str()).is_some_and(|row| row.kind == StreamKind::Audit) {
                 // Nothing could be audited afterwards, and no account could be changed.
                 return Err(denied_to_all(log, caller, stream, Permission::Delete));
@@ -135,11 +138,8 @@ fn check_stream(
         return Ok(());
     }
 
-    // Some streams are closed even to administrators.
     let (subject, subject_permission) = asked(stream, permission);
-    let belongs_to_server =
-        SystemStream::of(subject.as_str()).is_some_and(|row| row.writers == Writers::Server);
-    if permission != Permission::Read && (belongs_to_server || stream.is_virtual()) {
+    if is_closed_to_all(stream, permission) {
         return Err(denied_to_all(log, caller, stream, permission));
     }
     let Some(principal) = principal.filter(|principal| !principal.is_admin()) else {
@@ -158,6 +158,14 @@ fn check_stream(
     } else {
         log.permit(caller, permission, stream)
     }
+}
+
+/// True if not even an administrator may append to a stream or delete it, because only the server does.
+pub fn is_closed_to_all(stream: &StreamName, permission: Permission) -> bool {
+    let (subject, _) = asked(stream, permission);
+    let belongs_to_server =
+        SystemStream::of(subject.as_str()).is_some_and(|row| row.writers == Writers::Server);
+    permission != Permission::Read && (belongs_to_server || stream.is_virtual())
 }
 
 /// Rejects the soft delete of a stream with an ACL if the cluster version is too low to preserve
@@ -282,6 +290,7 @@ pub(super) fn denied(
             operation: permission.operation(),
             stream: stream.to_string(),
             who: None,
+            reason: Some(why.to_owned()),
         },
     }
 }
@@ -303,6 +312,7 @@ fn denied_to_all(
         operation: permission.operation(),
         stream: stream.to_string(),
         who: None,
+        reason: None,
     }
 }
 

@@ -325,6 +325,7 @@ mod tests {
                 operation: permission.operation(),
                 stream: "orders".to_owned(),
                 who: None,
+                reason: None,
             };
             classify_rejection(denied).expect("an event failure").kind
         };

@@ -472,6 +472,17 @@ fn credentials() -> Vec<Limit> {
             "`core/access/acl`, when it is read",
             "only administrators can access the stream",
         ),
+        limit(
+            "permissions by prefix",
+            format!(
+                "{} rules in {}",
+                annals_core::access::policies::RULES_MAX,
+                bytes(annals_core::access::policies::DOCUMENT_BYTES_MAX as u64)
+            ),
+            None,
+            "`core/access/policies`, before the document is written",
+            "INVALID_ARGUMENT",
+        ),
     ]
 }
 

@@ -68,6 +68,7 @@ fn denied() -> Failure {
         operation: "streams:write",
         stream: "$All".to_owned(),
         who: None,
+        reason: None,
     }
 }
 

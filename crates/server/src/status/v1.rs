@@ -49,6 +49,7 @@ pub(super) fn status(failure: &Failure) -> Status {
             operation,
             stream,
             who,
+            reason,
         } => {
             put("exception", "access-denied");
             // The following trailers are our own. Official clients ignore them.
@@ -56,6 +57,9 @@ pub(super) fn status(failure: &Failure) -> Status {
             put("stream-name", stream);
             if let Some(who) = who {
                 put("login-name", who);
+            }
+            if let Some(reason) = reason {
+                put("denied-by", reason);
             }
             Code::PermissionDenied
         }

@@ -119,7 +119,11 @@ pub(super) fn status(failure: &Failure, recipient: Recipient) -> Status {
             operation,
             stream,
             who,
+            reason,
         } => {
+            if let Some(reason) = reason {
+                trailers.insert("denied-by", super::v1::trailer(reason));
+            }
             let detail = kurrent::AccessDeniedErrorDetails {
                 operation: format!("{operation}:{stream}").to_lowercase(),
                 username: who.clone().filter(|who| !who.is_empty()),

@@ -81,9 +81,28 @@ impl Service {
         reject_v1(&self.context, failure)
     }
 
-    /// Checks that a caller may see a group: as an operator, or as one of its consumers.
+    fn permit_manager(
+        &self,
+        caller: &Caller,
+        operation: &'static str,
+        name: &GroupName,
+    ) -> Result<(), Failure> {
+        annals_groups::permit_manager(&self.context.log, caller, operation, name)
+    }
+
+    /// True if a caller may manage a group, as an operator or by a rule. Nothing is audited.
+    fn is_manager(&self, caller: &Caller, name: &GroupName) -> Result<bool, Failure> {
+        let log = &self.context.log;
+        let Some(principal) = log.principal(caller)? else {
+            return Ok(true);
+        };
+        let source = StreamName::new(name.source.clone())?;
+        Ok(annals_groups::manager_verdict(log.store(), &principal, &source)?.is_allowed)
+    }
+
+    /// Checks that a caller may see a group: as one of its managers or of its consumers.
     fn permit_statistics(&self, caller: &Caller, name: &GroupName) -> Result<(), Failure> {
-        if self.context.log.is_operator(caller)? {
+        if self.is_manager(caller, name)? {
             return Ok(());
         }
         annals_groups::permit_consumer(&self.context.log, caller, name)
@@ -91,7 +110,7 @@ impl Service {
 
     /// As [`Service::permit_statistics`], for leaving groups out of a list. Nothing is audited.
     fn may_see_statistics(&self, caller: &Caller, name: &GroupName) -> Result<bool, Failure> {
-        Ok(self.context.log.is_operator(caller)?
+        Ok(self.is_manager(caller, name)?
             || annals_groups::may_consume(&self.context.log, caller, name)?)
     }
 
@@ -323,23 +342,14 @@ macro_rules! on_leader {
     }};
 }
 
-/// As `on_leader`, for a call that only operators may make.
-macro_rules! as_operator {
-    ($service:ident, $request:ident, $method:ident, $operation:literal, $leading:ident, $caller:ident => $here:expr) => {
-        on_leader!($service, $request, $method, $leading, $caller => {
-            $service.context.log.permit_operator(&$caller, $operation)?;
-            $here
-        })
-    };
-}
-
 #[tonic::async_trait]
 impl PersistentSubscriptions for Service {
     type ReadStream = BoxStream<'static, Result<ReadResp, Status>>;
 
     async fn create(&self, request: Request<CreateReq>) -> Result<Response<CreateResp>, Status> {
-        as_operator!(self, request, create, "subscriptions:create", leading, caller => {
+        on_leader!(self, request, create, leading, caller => {
             let requested = parse::create(request.into_inner())?;
+            self.permit_manager(&caller, "subscriptions:create", &requested.name)?;
             let definition = requested.resolve(&self.context).await?;
             let name = definition.name.clone();
             leading.create(&caller, definition).await?;
@@ -349,8 +359,9 @@ impl PersistentSubscriptions for Service {
     }
 
     async fn update(&self, request: Request<UpdateReq>) -> Result<Response<UpdateResp>, Status> {
-        as_operator!(self, request, update, "subscriptions:update", leading, caller => {
+        on_leader!(self, request, update, leading, caller => {
             let requested = parse::update(request.into_inner())?;
+            self.permit_manager(&caller, "subscriptions:update", &requested.name)?;
             // "No such group" is reported before errors in the new start.
             leading.group(&requested.name)?;
             let definition = requested.resolve(&self.context).await?;
@@ -362,8 +373,9 @@ impl PersistentSubscriptions for Service {
     }
 
     async fn delete(&self, request: Request<DeleteReq>) -> Result<Response<DeleteResp>, Status> {
-        as_operator!(self, request, delete, "subscriptions:delete", leading, caller => {
+        on_leader!(self, request, delete, leading, caller => {
             let name = parse::delete(request.into_inner())?;
+            self.permit_manager(&caller, "subscriptions:delete", &name)?;
             leading.delete(&caller, &name).await?;
             self.audit_operation(&caller, "subscriptions:delete", &name);
             Ok(DeleteResp {})
@@ -434,8 +446,9 @@ impl PersistentSubscriptions for Service {
         &self,
         request: Request<ReplayParkedReq>,
     ) -> Result<Response<ReplayParkedResp>, Status> {
-        as_operator!(self, request, replay_parked, "subscriptions:replayParked", leading, caller => {
+        on_leader!(self, request, replay_parked, leading, caller => {
             let (name, before) = parse::replay(request.into_inner())?;
+            self.permit_manager(&caller, "subscriptions:replayParked", &name)?;
             leading.group(&name)?.replay(before).await?;
             self.audit_operation(&caller, "subscriptions:replayParked", &name);
             Ok(ReplayParkedResp {})
@@ -446,8 +459,9 @@ impl PersistentSubscriptions for Service {
         &self,
         request: Request<TruncateParkedReq>,
     ) -> Result<Response<TruncateParkedResp>, Status> {
-        as_operator!(self, request, truncate_parked, "subscriptions:truncateParked", leading, caller => {
+        on_leader!(self, request, truncate_parked, leading, caller => {
             let (name, before) = parse::truncate(request.into_inner())?;
+            self.permit_manager(&caller, "subscriptions:truncateParked", &name)?;
             leading.group(&name)?.truncate(before).await?;
             self.audit_operation(&caller, "subscriptions:truncateParked", &name);
             Ok(TruncateParkedResp {})
@@ -476,7 +490,8 @@ impl PersistentSubscriptions for Service {
     }
 
     async fn restart_subsystem(&self, request: Request<Empty>) -> Result<Response<Empty>, Status> {
-        as_operator!(self, request, restart_subsystem, "subscriptions:restart", leading, caller => {
+        on_leader!(self, request, restart_subsystem, leading, caller => {
+            self.context.log.permit_operator(&caller, "subscriptions:restart")?;
             leading.restart().await;
             self.context.log.audit().administered(&caller, "subscriptions:restart", "", Decision::Allowed);
             Ok(Empty {})

@@ -184,6 +184,7 @@ pub(crate) fn writable(stream: StreamName) -> Result<StreamName, Failure> {
             operation: "streams:write",
             stream: stream.to_string(),
             who: None,
+            reason: None,
         });
     }
     Ok(stream)
@@ -199,6 +200,7 @@ pub(super) fn deletable(stream: StreamName) -> Result<StreamName, Failure> {
             operation: "streams:delete",
             stream: stream.to_string(),
             who: None,
+            reason: None,
         });
     }
     Ok(stream)

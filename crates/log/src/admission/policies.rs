@@ -1,0 +1,118 @@
+//! The checks that concern permissions by prefix ([`annals_core::access::policies`]).
+//!
+//! They reject each write that would seem to change permissions, but would not.
+
+use annals_core::access::policies::{
+    Applicable, EVENT_TYPE, MIN_CLUSTER_VERSION, Policies, STREAM,
+};
+use annals_core::system_streams::names;
+use annals_core::{Acl, Event, Metadata, Permission, StreamName};
+
+use super::author::Author;
+use super::wait::Wait;
+use crate::blocking::blocking;
+use crate::failure::{Failure, broken};
+use crate::handle::Log;
+
+/// Validates an event of `$policies`.
+pub(super) async fn check_document(
+    log: &Log,
+    event: &Event,
+    wait: Wait<'_>,
+) -> Result<(), Failure> {
+    // An event that is written at an earlier cluster version never takes effect.
+    let is_supported = || log.store().registers().cluster_version() >= MIN_CLUSTER_VERSION;
+    if !is_supported() {
+        // This node may not have applied the change of the cluster version yet.
+        log.node.read_barrier(wait.limits.outcome).await?;
+    }
+    if !is_supported() {
+        return Err(Failure::ClusterVersionTooLow {
+            what: "permissions by prefix",
+            needed: MIN_CLUSTER_VERSION,
+        });
+    }
+
+    if event.event_type().as_str() != EVENT_TYPE {
+        let why = format!("an event in {STREAM} must have the type {EVENT_TYPE}");
+        return Err(Failure::invalid("type", why));
+    }
+    let event = event.clone();
+    blocking(move || match Policies::parse(event.data()) {
+        Ok(_) => Ok(()),
+        Err(why) => Err(Failure::invalid("data", format!("{STREAM}: {why}"))),
+    })
+    .await
+}
+
+/// Rejects the deletion of `$policies`, because its document would stay in force.
+pub(super) fn check_deletion(stream: &StreamName) -> Result<(), Failure> {
+    if stream.as_str() != STREAM {
+        return Ok(());
+    }
+    let why = format!(
+        "{STREAM} cannot be deleted or expire. To remove all rules, run `annals policy clear`"
+    );
+    Err(Failure::invalid("stream", why))
+}
+
+/// Rejects metadata that hides the document in `$policies`, or that sets an ACL which a rule overrides.
+pub(super) async fn check_metadata(
+    log: &Log,
+    author: Author<'_>,
+    metastream: &StreamName,
+    event: &Event,
+    wait: Wait<'_>,
+) -> Result<(), Failure> {
+    let Some(stream) = metastream.described() else {
+        return Ok(());
+    };
+    let metadata = Metadata::parse(event.data());
+    if metadata.max_age_seconds.is_some() || metadata.truncate_before.is_some() {
+        check_deletion(&stream)?;
+    }
+
+    let Some(acl) = metadata.acl else {
+        return Ok(());
+    };
+    // The server's own components write only the ACLs of their own streams.
+    let Author::Caller(caller) = author else {
+        return Ok(());
+    };
+    if overriding_prefix(log, &stream, &acl)?.is_none() {
+        return Ok(());
+    }
+    // This node may lack a change of the rule that another node has acknowledged.
+    wait.for_earlier_appends(log).await?;
+    let Some(prefix) = overriding_prefix(log, &stream, &acl)? else {
+        return Ok(());
+    };
+
+    // `apply` checks the permission too, but the next error would reveal something about the stream's ACL.
+    log.permit(caller, Permission::Write, metastream)?;
+    let why = format!(
+        "the $acl would have no effect, because the rule for \"{prefix}\" in {STREAM} decides the \
+         permissions on {stream}. Change that rule, or set its allowStreamAcl"
+    );
+    Err(Failure::invalid("data", why))
+}
+
+/// Returns the prefix of the rule that would override a new ACL. An unchanged ACL does not count, because
+/// clients send it back when they change other metadata.
+fn overriding_prefix(log: &Log, stream: &StreamName, acl: &Acl) -> Result<Option<String>, Failure> {
+    // The ACL of such a stream is a group's list of consumers, which no rule overrides.
+    if stream.as_str().starts_with(names::GROUP) && stream.as_str().ends_with("-consumers") {
+        return Ok(None);
+    }
+    let store = log.store();
+    let policies = store.policies().map_err(|error| broken(&error))?;
+    let rule = Applicable::of(policies.as_deref(), stream).rule;
+    let Some(rule) = rule.filter(|rule| !rule.allows_stream_acl()) else {
+        return Ok(None);
+    };
+    let head = store.head(stream).map_err(|error| broken(&error))?;
+    if head.metadata.acl.as_deref() == Some(acl) {
+        return Ok(None);
+    }
+    Ok(Some(rule.prefix().to_owned()))
+}
