@@ -247,6 +247,69 @@ impl Access {
         }
     }
 
+    /// Returns the principal that an account or an external identity would have now, for explaining its
+    /// permissions. It must never authorize a request. `provider_groups` are as the provider names them.
+    ///
+    /// # Errors
+    /// [`Failure::UserNotFound`], [`Failure::ProviderNotFound`], or [`Failure::Invalid`] with the reason why
+    /// the user could not log in.
+    pub fn principal_to_explain(
+        &self,
+        user: &str,
+        provider_groups: &[String],
+    ) -> Result<Arc<Principal>, Failure> {
+        let cannot_log_in = |why: &dyn std::fmt::Display| {
+            Failure::invalid("user", format!("{user} has no permissions: {why}"))
+        };
+        let store = self.log.store();
+        if !user.contains(':') {
+            if !provider_groups.is_empty() {
+                let why = "only an external identity has groups at a provider";
+                return Err(Failure::invalid("provider_groups", why));
+            }
+            return match self.directory.accounts.find(store, user)? {
+                None => Err(Failure::UserNotFound(user.to_owned())),
+                Some(stored) if stored.account.disabled => {
+                    Err(cannot_log_in(&"the account is disabled"))
+                }
+                Some(stored) => Ok(stored.principal),
+            };
+        }
+
+        let given = ExternalName::parse(user).map_err(|error| cannot_log_in(&error))?;
+        let providers = self.providers()?;
+        let (Some(provider), Some(revision)) =
+            (providers.named(given.provider()), providers.revision)
+        else {
+            return Err(Failure::ProviderNotFound(given.provider().to_owned()));
+        };
+
+        // The subjects of a directory are in lower case.
+        let name = if provider.definition.ldap.is_some() {
+            ExternalName::new(given.provider(), &given.subject().to_lowercase())
+                .map_err(|error| cannot_log_in(&error))?
+        } else {
+            given
+        };
+        let stream = name.revocation_stream();
+        let revocation = store.head(&stream).map_err(|error| broken(&error))?.last;
+        if Revocation::read(store, &stream, revocation)?.disabled {
+            return Err(cannot_log_in(&Rejection::Disabled));
+        }
+        let groups = provider
+            .definition
+            .map_groups(name.subject(), provider_groups)
+            .map_err(|error| cannot_log_in(&error))?;
+        Ok(Arc::new(Principal {
+            name: name.as_str().to_owned(),
+            groups,
+            proof: Proof::External {
+                providers: revision,
+                revocation,
+            },
+        }))
+    }
+
     /// Changes the state of an external identity, which need not have logged in yet. Returns its name as
     /// it is stored, and its new state. Durable on return.
     ///

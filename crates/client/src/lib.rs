@@ -19,6 +19,7 @@ pub mod identities;
 mod logs;
 mod maintenance;
 mod password_file;
+pub mod permissions;
 pub mod printable;
 mod projections;
 mod read;

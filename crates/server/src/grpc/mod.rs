@@ -12,6 +12,7 @@ pub(crate) mod logs;
 pub(crate) mod maintenance;
 pub(crate) mod monitoring;
 pub(crate) mod operations;
+pub(crate) mod permissions;
 pub(crate) mod persistent_subscriptions;
 pub(crate) mod projections;
 pub(crate) mod routes;

@@ -7,7 +7,8 @@ use tonic::service::{Routes, RoutesBuilder};
 
 use super::{
     backup, cluster, erasures, events, gossip, identities, logs, maintenance, monitoring,
-    operations, persistent_subscriptions, projections, server_features, streams, streams_v2, users,
+    operations, permissions, persistent_subscriptions, projections, server_features, streams,
+    streams_v2, users,
 };
 use crate::context::Context;
 use crate::tls;
@@ -30,6 +31,7 @@ pub(crate) fn all(context: &Arc<Context>, streams: streams::Server) -> Router {
         .add_service(monitoring::service(context.clone()))
         .add_service(cluster::service(context.clone()))
         .add_service(events::service(context.clone()))
+        .add_service(permissions::service(context.clone()))
         .add_service(erasures::service(context.clone()))
         .add_service(logs::service(context.clone()))
         .add_service(backup::service(context.clone()))
