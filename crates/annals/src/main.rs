@@ -42,9 +42,9 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::engine::ArgValueCandidates;
 
 use crate::commands::{
-    all, backup, bench, certs, cluster, completion, config, connector, context, doctor, erasure,
-    event, explain, export, hold, import, log, metrics, new, node, projection, provider, psub,
-    reference, scavenge, sql, stream, user, verify, version, whoami,
+    all, auth, backup, bench, certs, cluster, completion, config, connector, context, doctor,
+    erasure, event, explain, export, hold, import, log, metrics, new, node, policy, projection,
+    provider, psub, reference, scavenge, sql, stream, user, verify, version, whoami,
 };
 use crate::failure::Failure;
 use crate::output::Output;
@@ -118,6 +118,10 @@ enum Command {
     Provider(provider::Arguments),
     /// Show the name and the groups with which the server knows you.
     Whoami(whoami::Arguments),
+    /// Manage permissions by stream prefix.
+    Policy(policy::Arguments),
+    /// Explain the permissions of a user.
+    Auth(auth::Arguments),
     /// Show and change the members of a cluster.
     Cluster(cluster::Arguments),
     /// Operate one node: drain, resume, check, logs.
@@ -241,6 +245,8 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::User(arguments) => user::run(arguments).await,
         Command::Provider(arguments) => provider::run(arguments).await,
         Command::Whoami(arguments) => whoami::run(arguments).await,
+        Command::Policy(arguments) => policy::run(arguments).await,
+        Command::Auth(arguments) => auth::run(arguments).await,
         Command::Cluster(arguments) => cluster::run(arguments).await,
         Command::Node(arguments) => node::run(arguments).await,
         Command::Scavenge(arguments) => scavenge::run(arguments).await,

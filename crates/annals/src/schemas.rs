@@ -10,9 +10,9 @@ use schemars::{JsonSchema, Schema};
 use serde_json::Value;
 
 use crate::commands::{
-    backup, bench, cluster, connector, context, doctor, erasure, explain, export, hold, import,
-    log, logs, metrics, node, projection, provider, psub, scavenge, sql, stream, user, verify,
-    version, whoami,
+    auth, backup, bench, cluster, connector, context, doctor, erasure, explain, export, hold,
+    import, log, logs, metrics, node, policy, projection, provider, psub, scavenge, sql, stream,
+    user, verify, version, whoami,
 };
 use crate::events;
 
@@ -150,6 +150,10 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<hold::ChangedHold>("hold place", Shape::Once, "hold-changed"),
     of::<hold::ChangedHold>("hold lift", Shape::Once, "hold-changed"),
     of::<hold::ListedHold>("hold ls", Shape::Lines, "hold"),
+    of::<policy::AppliedPolicies>("policy apply", Shape::Once, "policies-applied"),
+    of::<policy::AppliedPolicies>("policy clear", Shape::Once, "policies-applied"),
+    of::<policy::ShownPolicies>("policy show", Shape::Once, "policies"),
+    of::<auth::CheckedPermission>("auth check", Shape::Once, "permission"),
     of::<backup::BackupSummary>("backup create", Shape::Once, "backup"),
     of::<backup::Listed>("backup ls", Shape::Lines, "backup-listed"),
     of::<backup::Forgotten>("backup forget", Shape::Once, "backup-forgotten"),

@@ -1,6 +1,7 @@
 //! The commands, one file for each group.
 
 pub(crate) mod all;
+pub(crate) mod auth;
 pub(crate) mod backup;
 pub(crate) mod bench;
 pub(crate) mod certs;
@@ -22,6 +23,7 @@ pub(crate) mod member;
 pub(crate) mod metrics;
 pub(crate) mod new;
 pub(crate) mod node;
+pub(crate) mod policy;
 pub(crate) mod projection;
 pub(crate) mod provider;
 pub(crate) mod psub;

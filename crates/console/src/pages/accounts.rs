@@ -6,6 +6,8 @@ use annals_client::system_streams::names;
 use annals_client::{Direction, Recorded, User};
 use chrono::DateTime;
 use maud::{Markup, html};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::event_list::{self, EventRange};
 use super::stream;
@@ -25,12 +27,15 @@ pub(super) async fn users(context: &RequestContext) -> Result<WebPage> {
     let user_stream_acl = raw_json_field(&settings, "$userStreamAcl");
     let system_stream_acl = raw_json_field(&settings, "$systemStreamAcl");
 
+    let policies = selection::last_event(&context.client, names::POLICIES).await?;
+
     let (shown, pager) = paged(context, &users);
     let rows = html! { @for user in shown { (user_row(context, user)) } };
     let body = html! {
         (no_authentication_warning(context))
         (table("Accounts", &["Login", "Name", "Groups", "Status", "Actions"], &rows))
         (pager)
+        @if let Some(event) = &policies { (describe_policies(&event.data)) }
         h2 { "Default permissions" }
         .card {
             p {
@@ -54,6 +59,31 @@ pub(super) async fn users(context: &RequestContext) -> Result<WebPage> {
     };
     let actions = action_button(context, "New account", "create-user", &[]);
     Ok(WebPage::new("Users", actions, body))
+}
+
+/// Summarizes the permissions by prefix, which take precedence over what the page shows after them.
+fn describe_policies(document: &[u8]) -> Markup {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Outline {
+        stream_rules: Vec<IgnoredAny>,
+        default_stream_rules: Option<IgnoredAny>,
+    }
+    let Ok(outline) = serde_json::from_slice::<Outline>(document) else {
+        return html! {};
+    };
+    html! {
+        h2 { "Permissions by prefix" }
+        .card {
+            p {
+                "Rules in " (links::stream(names::POLICIES)) ": " (outline.stream_rules.len())
+                ". They take precedence over the ACLs of streams and over the default permissions."
+            }
+            @if outline.default_stream_rules.is_some() {
+                p { b { "Its defaultStreamRules replace the defaults for streams and system streams below." } }
+            }
+        }
+    }
 }
 
 fn user_row(context: &RequestContext, user: &User) -> Markup {

@@ -296,7 +296,11 @@ pub(crate) fn describe_metadata(metadata: &[u8]) -> Markup {
             @if hides_events { "The next scavenge permanently removes hidden events." }
             @else { "Events are kept forever." }
         }
-        p { (describe_acl(raw_json_field(metadata, "$acl"), "The default permissions apply.")) }
+        p { (describe_acl(raw_json_field(metadata, "$acl"), "The stream has no ACL of its own.")) }
+        p.quiet {
+            "A rule in " (links::stream(annals_client::system_streams::names::POLICIES))
+            " takes precedence. " code { "annals auth check" } " names what decides a permission."
+        }
     }
 }
 
