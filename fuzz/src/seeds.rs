@@ -20,6 +20,14 @@ use annals_proto::kurrentdb::protocol::v2::streams as v2;
 use bytes::Bytes;
 use prost::Message as _;
 
+/// A policy document with every optional key, and nested prefixes.
+const POLICIES: &[u8] = br#"{"streamPolicies":{
+"a":{"$r":["$all"],"$w":["shop"],"$d":[],"$mr":[],"$mw":[],"$consume":["b"],"$manage":["shop"]},
+"b":{"$r":[],"$w":[],"$d":[],"$mr":[],"$mw":[]}},
+"streamRules":[{"startsWith":"order-eu-","policy":"b","allowStreamAcl":true},
+{"startsWith":"order-","policy":"a"},{"startsWith":"$ce-","policy":"a"}],
+"defaultStreamRules":{"userStreams":"b","systemStreams":"b"}}"#;
+
 /// Returns inputs with the name of their target.
 pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let mut seeds = annals_store::fuzzing::samples();
@@ -171,6 +179,7 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
         ),
         ("outcome", rejected.encode().to_vec()),
         ("outcome", Outcome::Denied(denied).encode().to_vec()),
+        ("policies", POLICIES.to_vec()),
         ("outcome", Outcome::Appended(appended).encode().to_vec()),
         (
             "metadata",

@@ -1,6 +1,7 @@
 //! The fuzz targets.
 
 use annals_client::Settings;
+use annals_core::access::policies::Policies;
 use annals_core::filter::{Filter, Subject};
 use annals_core::projection::Schema;
 use annals_core::{Batch, Command, Metadata, Outcome, StreamName, metadata};
@@ -38,6 +39,10 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "metadata",
         run: metadata_json,
+    },
+    Target {
+        name: "policies",
+        run: policies,
     },
     Target {
         name: "stream-name",
@@ -231,6 +236,28 @@ fn schema(bytes: &[u8]) -> String {
         schema.columns().len(),
         keys.as_bytes().len().min(50)
     )
+}
+
+fn policies(bytes: &[u8]) -> String {
+    let Ok(policies) = Policies::parse(bytes) else {
+        // A stored document that cannot be parsed must close every stream.
+        let closed = Policies::parse_stored(bytes);
+        let rule = closed.rule_for("order-1").expect("a rule for all streams");
+        assert_eq!(rule.prefix(), "");
+        return "invalid".to_owned();
+    };
+
+    // Each rule applies to its own prefix, so none is shadowed or lost.
+    let document: serde_json::Value = serde_json::from_slice(bytes).expect("it was parsed");
+    let rules = document["streamRules"].as_array().expect("it is required");
+    assert_eq!(policies.rule_count(), rules.len());
+    for rule in rules {
+        let prefix = rule["startsWith"].as_str().expect("it is required");
+        let found = policies.rule_for(prefix).expect("the rule itself matches");
+        assert_eq!(found.prefix(), prefix);
+        assert_eq!(found.policy().name(), rule["policy"]);
+    }
+    format!("{} rules", rules.len().min(3))
 }
 
 fn stream_name(bytes: &[u8]) -> String {
