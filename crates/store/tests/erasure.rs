@@ -294,6 +294,72 @@ fn a_node_that_was_down_redacts_its_records_without_being_sent_stubs() {
     assert_equal(&follower, &leader);
 }
 
+/// Returns an entry that appends one event with this data. `id` must be unique.
+fn entry_with(stream: &str, id: u128, data: &'static str) -> Batch {
+    let mut batch = filler(stream, id, 1);
+    let Command::Append(append) = &mut batch.commands[0] else {
+        panic!("a filler appends");
+    };
+    let (_, event) = &mut append.events[0];
+    *event = annals_core::Event::new(
+        event.id(),
+        event.event_type().clone(),
+        annals_core::Content::Json,
+        annals_core::Properties::Opaque,
+        Bytes::new(),
+        Bytes::from_static(data.as_bytes()),
+    );
+    batch
+}
+
+#[test]
+fn the_policy_document_counts_from_cluster_version_3_on_and_outlives_its_event() {
+    const DOCUMENT: &str = r#"{"streamRules":[{"startsWith":"order-","policy":"p"}],
+        "streamPolicies":{"p":{"$r":[],"$w":[],"$d":[],"$mr":[],"$mw":[]}}}"#;
+    let (leader_data, leader) = open(small());
+    let mut reference = Reference::default();
+    let apply = |reference: &mut Reference, batch: Batch| {
+        let expected = reference.apply(&batch);
+        let outcomes = leader.apply(mark(reference.applied), Some(batch));
+        assert_eq!(outcomes.expect("applied"), expected);
+    };
+    let entry_of = |command| Batch {
+        stamped: Timestamp::from_ticks(1_000),
+        commands: vec![command],
+    };
+    let rule_count = |store: &Store| {
+        let policies = store.policies().expect("readable");
+        policies.map(|policies| policies.rule_count())
+    };
+
+    // Raising the cluster version does not activate an earlier document.
+    apply(&mut reference, entry_with("$policies", 1, DOCUMENT));
+    for to in [ClusterVersion::SECOND, ClusterVersion::THIRD] {
+        let raise = Housekeeping::RaiseClusterVersion { to };
+        apply(&mut reference, entry_of(raise.into()));
+    }
+    assert_eq!(leader.cluster_versions().log, ClusterVersion::THIRD);
+    assert_eq!(rule_count(&leader), None);
+
+    // The document is truncated and reclaimed before anybody has parsed it.
+    apply(&mut reference, entry_with("$policies", 2, DOCUMENT));
+    let position = leader.tail();
+    apply(&mut reference, entry_with("$$$policies", 3, r#"{"$tb":9}"#));
+    for _ in 0..2 {
+        let command = scavenge_command(&reference);
+        apply(&mut reference, entry_of(command));
+    }
+    assert_eq!(leader.record(position).expect("readable"), None);
+    assert_eq!(rule_count(&leader), Some(1));
+
+    let (_data, follower) = open(small());
+    catch_up(&follower, &leader, &durable(&leader));
+    assert_eq!(rule_count(&follower), Some(1));
+    drop(leader);
+    let reopened = Store::open(leader_data.path(), small()).expect("opens");
+    assert_eq!(rule_count(&reopened), Some(1));
+}
+
 /// Returns the same entries in every process. Each redacts an event that may be on disk already.
 fn redacting_workload() -> Vec<Batch> {
     let mut entries = vec![first_entry()];

@@ -98,6 +98,19 @@ impl TestNode {
         node
     }
 
+    /// Adds `defaultStreamRules` that give every permission on all streams to every account.
+    pub(crate) fn open_by_default_policy(&mut self) {
+        let mut document = self.run(&["policy", "show", "-o", "json"]).json()["document"].take();
+        let all = ["$all"];
+        document["streamPolicies"]["open"] =
+            serde_json::json!({ "$r": all, "$w": all, "$d": all, "$mr": all, "$mw": all });
+        document["defaultStreamRules"] =
+            serde_json::json!({ "userStreams": "open", "systemStreams": "open" });
+        let file = self.directory.path().join("policies.json");
+        fs::write(&file, document.to_string()).expect("written");
+        self.run(&["policy", "apply", file.to_str().expect("UTF-8")]);
+    }
+
     /// Makes the call of a row as an account, or without credentials.
     pub(crate) fn call(&mut self, row: &Row, login: Option<&str>) -> Response {
         let request =
@@ -231,12 +244,12 @@ impl TestNode {
         }
     }
 
-    fn run(&self, arguments: &[&str]) {
+    fn run(&self, arguments: &[&str]) -> support::CommandOutput {
         let url = self
             .certs
             .url(self.running.port)
             .replace("://", &format!("://admin:{PASSWORD}@"));
-        support::run(&[arguments, &["--server", &url]].concat()).exits(0);
+        support::run(&[arguments, &["--server", &url]].concat()).exits(0)
     }
 
     fn rpc(&self, login: Option<&str>, method: &str, messages: &str, reads_all: bool) -> Response {

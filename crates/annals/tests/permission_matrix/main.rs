@@ -106,6 +106,13 @@ fn the_matrix_holds_under_closed_defaults() {
 }
 
 #[test]
+fn the_matrix_holds_under_an_open_default_policy() {
+    let mut node = TestNode::start(Some("$admins"));
+    node.open_by_default_policy();
+    check_node(1, node);
+}
+
+#[test]
 fn a_node_certificate_is_an_administrator_only_on_request() {
     let mut node = TestNode::start(None);
     let mut differences = Vec::new();
@@ -134,7 +141,10 @@ fn a_node_certificate_is_an_administrator_only_on_request() {
 
 /// Runs all rows on a node whose `$settings` give every permission to `grantee`, and compares one column.
 fn check(column: usize, grantee: Option<&str>) {
-    let mut node = TestNode::start(grantee);
+    check_node(column, TestNode::start(grantee));
+}
+
+fn check_node(column: usize, mut node: TestNode) {
     let mut differences = Vec::new();
     for row in table::rows() {
         // Shown if the test fails or hangs.

@@ -50,6 +50,7 @@ enum Write {
     /// An event with a correlation id that `$bc-…` leaves out.
     ProjectionResult,
     Defaults(&'static str),
+    Policies(&'static str),
     Delete(String),
     Tombstone(String),
     Scavenge,
@@ -70,12 +71,22 @@ fn any_write() -> impl Strategy<Value = Write> {
         r#"{"$acl":{"$r":"bob","$mr":"ann"}}"#,
     ]);
     let defaults = select(vec!["{}", r#"{"$userStreamAcl":{"$r":"bob"}}"#]);
+    let policies = select(vec![
+        r#"{"streamPolicies":{"p":{"$r":[],"$w":[],"$d":[],"$mr":[],"$mw":[]}},
+            "streamRules":[{"startsWith":"a-1","policy":"p"},{"startsWith":"any","policy":"p"}]}"#,
+        r#"{"streamPolicies":{"p":{"$r":["ann"],"$w":[],"$d":[],"$mr":[],"$mw":[]},
+                              "q":{"$r":[],"$w":[],"$d":[],"$mr":[],"$mw":[]}},
+            "streamRules":[{"startsWith":"a-2","policy":"p","allowStreamAcl":true},
+                           {"startsWith":"a","policy":"p"}],
+            "defaultStreamRules":{"userStreams":"q","systemStreams":"q"}}"#,
+    ]);
     prop_oneof![
         60 => (stream(), events).prop_map(|(stream, events)| Write::Append(stream, events)),
         10 => (stream(), metadata).prop_map(|(stream, json)| Write::Metadata(stream, json)),
         6 => (0..6u64).prop_map(Write::Snapshot),
         2 => Just(Write::ProjectionResult),
         2 => defaults.prop_map(Write::Defaults),
+        2 => policies.prop_map(Write::Policies),
         3 => stream().prop_map(Write::Delete),
         2 => stream().prop_map(Write::Tombstone),
         2 => Just(Write::Scavenge),
@@ -124,6 +135,9 @@ fn perform(store: &Store, write: Write, stamped: Timestamp) {
         }
         Write::Defaults(json) => {
             append("$settings", vec![event(first_id, "T", String::new(), json)])
+        }
+        Write::Policies(json) => {
+            append("$policies", vec![event(first_id, "T", String::new(), json)])
         }
         Write::Delete(stream) => Command::Delete {
             stream: name(&stream),
@@ -368,7 +382,7 @@ proptest! {
         let directory = tempfile::tempdir().expect("a directory");
         let options = Options { ring_bytes, ..Options::default() };
         let store = Store::open(directory.path(), options).expect("a new store");
-        let raise = Housekeeping::RaiseClusterVersion { to: ClusterVersion::SECOND };
+        let raise = Housekeeping::RaiseClusterVersion { to: ClusterVersion::THIRD };
         next(&store, Command::Housekeeping(raise));
 
         // The first half was written in 1970, so that `$maxAge` hides it.
