@@ -87,6 +87,9 @@ const BUGS: &[Bug] = &[
     bug("S47", "erasure", 1, &[], "returns the erased content"),
     bug("S48", "erasure", 1, &[], "have erased content"),
     bug("S49", "erasure", 1, &[], "returns the erased content"),
+    bug("S50", "revocation", 4, &[], "with the revoked Token"),
+    bug("S51", "revocation", 4, &[], "with the revoked Rule"),
+    bug("S52", "revocation", 4, &[], "with the revoked Key"),
 ];
 
 const fn bug(
