@@ -176,8 +176,8 @@ impl Provider {
                 .map_err(|error| DefinitionError::new("run_as", error.to_string()))?;
         }
         match self.protocol() {
-            Some(Protocol::Oidc(oidc)) => oidc.validate()?,
             Some(Protocol::Ldap(ldap)) => ldap.validate(self)?,
+            Some(Protocol::Oidc(oidc)) => oidc.validate(&self.name)?,
             None => {
                 let problem = "a provider needs either the table [oidc] or the table [ldap]";
                 return Err(DefinitionError::new("definition", problem));
@@ -264,6 +264,16 @@ mod tests {
             (
                 format!("{OIDC}{mapped}").replace("https", "http"),
                 "oidc.issuer",
+            ),
+            (
+                format!(
+                    "{OIDC}[oidc.console]\nclient_id = 'c'\nredirect_url = 'https://a/'\n{mapped}"
+                ),
+                "oidc.console.redirect_url",
+            ),
+            (
+                format!("{OIDC}[oidc.cli]\nclient_id = 'c'\nparameters.scope = 'a'\n{mapped}"),
+                "oidc.cli.parameters",
             ),
             (
                 format!("{OIDC}[oidc.cli]\nclient_id = 'annals'\n{mapped}"),

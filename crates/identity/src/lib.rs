@@ -12,6 +12,7 @@
 pub mod definition;
 pub mod ldap;
 pub mod oidc;
+pub mod login;
 mod secrets;
 
 pub use self::definition::{DefinitionError, Protocol, Provider};

@@ -7,6 +7,8 @@ use url::{Host, Url};
 
 use super::DefinitionError;
 use crate::SecretName;
+use crate::login::RESERVED_PARAMETERS;
+use crate::login::code::callback_path;
 
 const CLOCK_SKEW_SECONDS_MAX: u64 = 300;
 const EXPIRY_GRACE_SECONDS_MAX: u64 = 24 * 60 * 60;
@@ -60,7 +62,8 @@ pub struct ConsoleLogin {
     /// A file with the client's secret. Without one, the console is a public client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_file: Option<SecretName>,
-    /// The URL to which the provider sends the browser back.
+    /// The URL to which the provider sends the browser back. Its path is
+    /// `/sign-in/<provider>/callback`.
     pub redirect_url: String,
     /// The scopes to request.
     #[serde(default = "default_console_scopes")]
@@ -126,8 +129,39 @@ pub fn check_endpoint(text: &str) -> Result<Url, &'static str> {
     Ok(url)
 }
 
+fn check_parameters(
+    key: &'static str,
+    parameters: &BTreeMap<String, String>,
+) -> Result<(), DefinitionError> {
+    for name in parameters.keys() {
+        if RESERVED_PARAMETERS.contains(&name.as_str()) {
+            let problem = format!("`{name}` is a part of the protocol, and cannot be set here");
+            return Err(DefinitionError::new(key, problem));
+        }
+    }
+    Ok(())
+}
+
+impl ConsoleLogin {
+    fn validate(&self, provider: &str) -> Result<(), DefinitionError> {
+        const KEY: &str = "oidc.console.redirect_url";
+        let url = check_endpoint(&self.redirect_url)
+            .map_err(|problem| DefinitionError::new(KEY, problem))?;
+        let path = callback_path(provider);
+        if url.path() != path || url.query().is_some() {
+            let problem = format!("expected the address of the console, followed by {path}");
+            return Err(DefinitionError::new(KEY, problem));
+        }
+        if !self.scopes.iter().any(|scope| scope == "openid") {
+            let problem = "must include openid, or the provider issues no ID token";
+            return Err(DefinitionError::new("oidc.console.scopes", problem));
+        }
+        check_parameters("oidc.console.parameters", &self.parameters)
+    }
+}
+
 impl Oidc {
-    pub(super) fn validate(&self) -> Result<(), DefinitionError> {
+    pub(super) fn validate(&self, provider: &str) -> Result<(), DefinitionError> {
         let check_url = |key, url: &str| match check_endpoint(url) {
             Ok(_) => Ok(()),
             Err(problem) => Err(DefinitionError::new(key, problem)),
@@ -184,10 +218,11 @@ impl Oidc {
         // The clients.
         if let Some(console) = &self.console {
             self.check_client_id("oidc.console.client_id", &console.client_id)?;
-            check_url("oidc.console.redirect_url", &console.redirect_url)?;
+            console.validate(provider)?;
         }
         if let Some(cli) = &self.cli {
             self.check_client_id("oidc.cli.client_id", &cli.client_id)?;
+            check_parameters("oidc.cli.parameters", &cli.parameters)?;
         }
         Ok(())
     }
