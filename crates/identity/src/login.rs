@@ -9,6 +9,7 @@
 //! - Text from a provider is shortened, and limited to printable ASCII, before it becomes an error.
 
 pub mod code;
+pub mod device;
 
 use std::collections::BTreeMap;
 

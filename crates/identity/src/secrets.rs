@@ -133,30 +133,38 @@ impl Secrets {
     /// # Errors
     /// [`SecretError`].
     pub fn tls_config(&self, ca_file: Option<&SecretName>) -> Result<ClientConfig, SecretError> {
-        let mut roots = RootCertStore::empty();
-        match ca_file {
-            Some(name) => {
-                let not_certificates = || invalid(name, "does not contain certificates in PEM");
-                let pem = self.read(name)?;
-                for certificate in CertificateDer::pem_slice_iter(&pem) {
-                    let certificate = certificate.map_err(|_| not_certificates())?;
-                    roots.add(certificate).map_err(|_| not_certificates())?;
-                }
-                if roots.is_empty() {
-                    return Err(not_certificates());
-                }
-            }
-            None => {
-                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            }
-        }
-
-        let crypto = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(crypto)
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions of TLS");
-        Ok(builder.with_root_certificates(roots).with_no_client_auth())
+        let roots = match ca_file {
+            Some(name) => roots_in(&self.read(name)?)
+                .ok_or_else(|| invalid(name, "does not contain certificates in PEM"))?,
+            None => system_roots(),
+        };
+        Ok(trusting(roots))
     }
+}
+
+/// Returns the certificates in a PEM file. `None` if it has none, or a malformed one.
+pub(crate) fn roots_in(pem: &[u8]) -> Option<RootCertStore> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(pem) {
+        roots.add(certificate.ok()?).ok()?;
+    }
+    if roots.is_empty() { None } else { Some(roots) }
+}
+
+/// Returns the certificates that the operating system trusts.
+pub(crate) fn system_roots() -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots
+}
+
+/// Returns TLS settings that trust only these certificates.
+pub(crate) fn trusting(roots: RootCertStore) -> ClientConfig {
+    let crypto = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(crypto)
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions of TLS");
+    builder.with_root_certificates(roots).with_no_client_auth()
 }
 
 fn invalid(name: &SecretName, problem: &'static str) -> SecretError {
