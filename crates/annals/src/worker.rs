@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_client::connectors::DEFINITIONS;
-use annals_program::connect::{AccessFlags, PROGRAM, URL_VARIABLE, WorkerFlags};
+use annals_program::connect::{
+    AccessFlags, PROGRAM, TOKEN_COMMAND_VARIABLE, URL_VARIABLE, WorkerFlags,
+};
 use annals_server::config::LogFormat;
 use annals_server::{Config, Context};
 use tokio::process::Command;
@@ -66,6 +68,7 @@ async fn run(program: &Path, config: &Config, url: &str) -> std::io::Result<Exit
     let inherits_url = config.asks_who() && std::env::var_os(URL_VARIABLE).is_some();
     if !inherits_url {
         command.env(URL_VARIABLE, url);
+        command.env_remove(TOKEN_COMMAND_VARIABLE);
     }
 
     let mut child = command.spawn()?;

@@ -22,3 +22,7 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The environment variable with the connection string.
 pub const URL_VARIABLE: &str = "ANNALS_URL";
+
+/// The environment variable with a shell command that prints tokens for the server in
+/// [`URL_VARIABLE`]. They are sent to no other server.
+pub const TOKEN_COMMAND_VARIABLE: &str = "ANNALS_TOKEN_COMMAND";

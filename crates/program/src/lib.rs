@@ -10,6 +10,7 @@ mod connection;
 pub mod exit;
 pub mod logging;
 mod stop;
+pub mod token_command;
 
 pub use connection::{DEFAULT_URL, patient, warn_of_ignored_options};
 pub use stop::Stop;

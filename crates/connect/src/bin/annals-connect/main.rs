@@ -14,7 +14,9 @@ use annals_client::Settings;
 use annals_connect::ConnectorAccess;
 use annals_program::DEFAULT_URL;
 use annals_program::connect::protocol::CommandError;
-use annals_program::connect::{AccessFlags, PROGRAM, URL_VARIABLE, VERSION, WorkerFlags};
+use annals_program::connect::{
+    AccessFlags, PROGRAM, TOKEN_COMMAND_VARIABLE, URL_VARIABLE, VERSION, WorkerFlags,
+};
 use annals_program::exit::{self, Code};
 use clap::{Parser, Subcommand};
 
@@ -82,10 +84,18 @@ fn run(cli: Cli) -> Result<(), CommandError> {
 
 /// Parses the first connection string that is set: the flag, the variable or the default.
 fn settings(flag: Option<String>) -> Result<Settings, CommandError> {
-    let variable = std::env::var(URL_VARIABLE).ok();
-    let url = flag.or(variable.filter(|value| !value.is_empty()));
-    let url = url.as_deref().unwrap_or(DEFAULT_URL);
-    url.parse().map_err(usage)
+    if let Some(url) = flag {
+        return url.parse().map_err(usage);
+    }
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let Some(url) = variable(URL_VARIABLE) else {
+        return DEFAULT_URL.parse().map_err(usage);
+    };
+    let mut settings: Settings = url.parse().map_err(usage)?;
+    if let Some(command) = variable(TOKEN_COMMAND_VARIABLE) {
+        settings.token = Some(annals_program::token_command::source(&command));
+    }
+    Ok(settings)
 }
 
 /// Returns the error for an invalid argument or definition.
