@@ -140,6 +140,7 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "annals-bench",
                 "annals-client",
                 "annals-console",
+                "annals-identity",
                 "annals-program",
                 "annals-projector",
                 "annals-proto",
