@@ -4,9 +4,12 @@
 //! code. The pages are compiled in from `docs/errors`.
 
 use annals_client::{Error as ClientError, ErrorCode};
+use annals_identity::login::LoginError;
 use annals_program::connect::protocol::CommandError;
 use annals_server::RunError;
 use annals_server::config::ConfigError;
+
+use crate::commands::login::TokenRejected;
 
 macro_rules! pages {
     ($($code:literal),+ $(,)?) => {
@@ -20,10 +23,11 @@ pages!(
     "ANN-1001", "ANN-1002", "ANN-1003", "ANN-1004", "ANN-1005", "ANN-1006", "ANN-1007", "ANN-1008",
     "ANN-1009", "ANN-1010", "ANN-1011", "ANN-1012", "ANN-2001", "ANN-2002", "ANN-2003", "ANN-2004",
     "ANN-2005", "ANN-2006", "ANN-2007", "ANN-2008", "ANN-2009", "ANN-2010", "ANN-2011", "ANN-2012",
-    "ANN-2013", "ANN-2014", "ANN-2015", "ANN-2016", "ANN-2017", "ANN-2018", "ANN-2020", "ANN-2021",
-    "ANN-3001", "ANN-3002", "ANN-3003", "ANN-3004", "ANN-3005", "ANN-3006", "ANN-3007", "ANN-3008",
-    "ANN-3009", "ANN-3010", "ANN-3011", "ANN-3012", "ANN-3013", "ANN-3014", "ANN-3015", "ANN-3016",
-    "ANN-3017", "ANN-3018", "ANN-3019", "ANN-3020", "ANN-3021", "ANN-3022", "ANN-3023", "ANN-3024",
+    "ANN-2013", "ANN-2014", "ANN-2015", "ANN-2016", "ANN-2017", "ANN-2018", "ANN-2019", "ANN-2020",
+    "ANN-2021", "ANN-2024", "ANN-3001", "ANN-3002", "ANN-3003", "ANN-3004", "ANN-3005", "ANN-3006",
+    "ANN-3007", "ANN-3008", "ANN-3009", "ANN-3010", "ANN-3011", "ANN-3012", "ANN-3013", "ANN-3014",
+    "ANN-3015", "ANN-3016", "ANN-3017", "ANN-3018", "ANN-3019", "ANN-3020", "ANN-3021", "ANN-3022",
+    "ANN-3023", "ANN-3024",
 );
 
 /// Returns the code of an error, if it has one.
@@ -37,6 +41,9 @@ pub(crate) fn of(error: &anyhow::Error) -> Option<ErrorCode> {
         }
         if let Some(error) = cause.downcast_ref::<annals_client::sql::Error>() {
             return Some(error.code());
+        }
+        if cause.is::<LoginError>() || cause.is::<TokenRejected>() {
+            return Some(ErrorCode::LoginFailed);
         }
         if let Some(error) = cause.downcast_ref::<CommandError>() {
             return error.error_code();

@@ -163,7 +163,7 @@ async fn groups_of(client: &Client) -> Vec<(String, String)> {
 
 /// Fetches candidates from the server that the command line, environment or context selects.
 fn fetch_candidates(fetch: impl AsyncFnOnce(Client) -> Vec<String>) -> Vec<CompletionCandidate> {
-    let Ok(settings) = connection(&words()).named() else {
+    let Some(settings) = connection(&words()).settings_for_completion() else {
         return Vec::new();
     };
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread()

@@ -2,7 +2,8 @@
 //!
 //! Contexts are stored in `contexts.json` in the user's configuration directory, readable only by
 //! that user. The file contains no passwords: a context refers to an environment variable
-//! (`env://NAME`) or a file (`file://PATH`) instead.
+//! (`env://NAME`) or a file (`file://PATH`) instead. In place of a user, it can name a file or a
+//! command that supplies tokens. A context with none of these uses its login (`logins`).
 //!
 //! A command uses the first of these that is set: `--server` or `--context`, `ANNALS_URL`,
 //! `ANNALS_CONTEXT`, the selected context, this machine.
@@ -46,6 +47,12 @@ pub(crate) struct Context {
     /// The location of the user's password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) password: Option<String>,
+    /// The absolute path of a file with a token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) token_file: Option<String>,
+    /// A shell command that prints a token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) token_command: Option<String>,
 }
 
 impl Contexts {
@@ -150,9 +157,27 @@ impl Contexts {
 }
 
 impl Context {
-    /// Returns the connection string with the user, and with the password read from its location.
+    /// Returns true if the context has credentials other than a login. `settings` are those of
+    /// [`Context::server`].
+    pub(crate) fn has_credentials(&self, settings: &Settings) -> bool {
+        self.user.is_some()
+            || self.token_file.is_some()
+            || self.token_command.is_some()
+            || settings.credentials.is_some()
+            || settings.user_certificate.is_some()
+            || settings.token.is_some()
+    }
+
+    /// Returns the connection string with the token file, or with the user and the password that is
+    /// read from its location.
     pub(crate) fn connection_string(&self) -> Result<String, Failure> {
-        self.server.parse::<Settings>().map_err(Failure::usage)?;
+        let settings = self.server.parse().map_err(Failure::usage)?;
+        self.check_single_source(&settings)?;
+        if let Some(file) = &self.token_file {
+            let separator = if self.server.contains('?') { '&' } else { '?' };
+            let file = utf8_percent_encode(file, NON_ALPHANUMERIC);
+            return Ok(format!("{}{separator}tokenFile={file}", self.server.trim()));
+        }
         let Some(user) = &self.user else {
             return Ok(self.server.clone());
         };
@@ -172,6 +197,22 @@ impl Context {
         Ok(format!("{scheme}://{user}:{password}@{hosts}{query}"))
     }
 
+    /// Rejects several kinds of credentials, of which all but one would be ignored.
+    fn check_single_source(&self, settings: &Settings) -> Result<(), Failure> {
+        let sources = [
+            self.user.is_some(),
+            self.token_file.is_some(),
+            self.token_command.is_some(),
+            settings.token.is_some(),
+        ];
+        if sources.into_iter().filter(|is_set| *is_set).count() > 1 {
+            return Err(Failure::usage(
+                "a context can have only one of a user, a token file and a token command",
+            ));
+        }
+        Ok(())
+    }
+
     fn check(&self) -> Result<(), Failure> {
         let settings: Settings = self.server.parse().map_err(Failure::usage)?;
         if settings.credentials.is_some() {
@@ -179,6 +220,7 @@ impl Context {
                 "do not put credentials in the connection string: use --user NAME --password env://VARIABLE or file://PATH",
             ));
         }
+        self.check_single_source(&settings)?;
         match (&self.user, &self.password) {
             (None, Some(_)) => Err(Failure::usage("--password requires --user")),
             (_, Some(place)) if !place.starts_with("env://") && !place.starts_with("file:///") => {
@@ -215,6 +257,8 @@ mod tests {
             server: server.to_owned(),
             user: None,
             password: None,
+            token_file: None,
+            token_command: None,
         }
     }
 

@@ -13,6 +13,7 @@ mod codes;
 mod commands;
 mod complete;
 mod connect_program;
+mod connection;
 mod consent;
 mod console;
 mod contexts;
@@ -25,6 +26,7 @@ mod events;
 mod failure;
 mod layers;
 mod logging;
+mod logins;
 mod output;
 mod processor;
 mod programs;
@@ -37,14 +39,14 @@ mod worker;
 
 use std::process::ExitCode;
 
-use annals_program::{DEFAULT_URL, colour, exit};
+use annals_program::{colour, exit};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::engine::ArgValueCandidates;
 
 use crate::commands::{
     all, auth, backup, bench, certs, cluster, completion, config, connector, context, doctor,
-    erasure, event, explain, export, hold, import, log, metrics, new, node, policy, projection,
-    provider, psub, reference, scavenge, sql, stream, user, verify, version, whoami,
+    erasure, event, explain, export, hold, import, log, login, metrics, new, node, policy,
+    projection, provider, psub, reference, scavenge, sql, stream, user, verify, version, whoami,
 };
 use crate::failure::Failure;
 use crate::output::Output;
@@ -116,6 +118,12 @@ enum Command {
     User(user::Arguments),
     /// Manage identity providers: single sign-on (OIDC) and LDAP.
     Provider(provider::Arguments),
+    /// Log in through an identity provider (single sign-on).
+    Login(login::Arguments),
+    /// Delete and revoke the tokens of a login.
+    Logout(login::LogoutArguments),
+    /// Print the access token of a login, for other programs.
+    Token(login::TokenArguments),
     /// Show the name and the groups with which the server knows you.
     Whoami(whoami::Arguments),
     /// Manage permissions by stream prefix.
@@ -244,6 +252,9 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Connector(arguments) => connector::run(arguments).await,
         Command::User(arguments) => user::run(arguments).await,
         Command::Provider(arguments) => provider::run(arguments).await,
+        Command::Login(arguments) => login::run(arguments).await,
+        Command::Logout(arguments) => login::logout(arguments).await,
+        Command::Token(arguments) => login::token(arguments).await,
         Command::Whoami(arguments) => whoami::run(arguments).await,
         Command::Policy(arguments) => policy::run(arguments).await,
         Command::Auth(arguments) => auth::run(arguments).await,
@@ -260,7 +271,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Verify(arguments) => verify::run(&arguments),
         Command::Doctor(arguments) => doctor::run(arguments).await,
         Command::Explain(arguments) => explain::run(&arguments),
-        Command::Context(arguments) => context::run(arguments),
+        Command::Context(arguments) => context::run(arguments).await,
         Command::Config(arguments) => config::run(&arguments),
         Command::Metrics(arguments) => metrics::run(&arguments),
         Command::Completion(arguments) => completion::run(&arguments),

@@ -124,6 +124,7 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<provider::DescribedProvider>("provider ls", Shape::Lines, "provider"),
     of::<provider::DescribedProvider>("provider show", Shape::Once, "provider"),
     of::<provider::ChangedProvider>("provider delete", Shape::Once, "provider-changed"),
+    of::<whoami::DescribedCaller>("login", Shape::Once, "caller"),
     of::<whoami::DescribedCaller>("whoami", Shape::Once, "caller"),
     of::<cluster::status::Status>("cluster status", Shape::Once, "cluster-status"),
     of::<cluster::Changed>("cluster add", Shape::Once, "member-changed"),

@@ -298,7 +298,7 @@ fn local_url(config: &Config) -> String {
 
 /// Returns ` --server …` if the default would not find this node.
 pub(crate) fn server_flag(url: &str) -> String {
-    if url == crate::DEFAULT_URL {
+    if url == annals_program::DEFAULT_URL {
         String::new()
     } else {
         format!(" --server '{url}'")

@@ -127,6 +127,8 @@ fn what_commands_print_is_as_their_schemas_say() {
     measurements(&mut commands);
     // It needs annals-sql, and prints any object. `tests/sql/test_cli_and_api.py` checks its output.
     commands.seen.insert("sql".to_owned());
+    // It needs a provider, and prints what `whoami` does. `tests/identity/test_login.py` compares the two.
+    commands.seen.insert("login".to_owned());
     let missing: Vec<&String> = commands
         .printed
         .keys()

@@ -11,8 +11,8 @@
 
 pub mod definition;
 pub mod ldap;
-pub mod oidc;
 pub mod login;
+pub mod oidc;
 mod secrets;
 
 pub use self::definition::{DefinitionError, Protocol, Provider};

@@ -103,6 +103,8 @@ error_codes! {
     SqlUnavailable = "ANN-2020",
     /// A SQL statement was rejected or has failed.
     SqlStatement = "ANN-2021",
+    /// A login through an identity provider did not complete.
+    LoginFailed = "ANN-2024",
     /// `annals doctor` cannot get the server's status.
     DoctorServer = "ANN-3001",
     /// The cluster has no known leader.

@@ -1,9 +1,12 @@
 //! `annals context`: named servers.
 
+use std::path::PathBuf;
+
 use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::commands::login::end_login;
 use crate::complete;
 use crate::contexts::{Context, Contexts};
 use crate::failure::Failure;
@@ -23,7 +26,8 @@ enum Command {
 Examples:
   annals context add local 'kurrentdb://127.0.0.1:2113?tls=false' --select
   annals context add prod 'kurrentdb+discover://annals.example:2113?tlsCaFile=/etc/annals/ca.crt' \\
-    --user ada --password env://ANNALS_PASSWORD")]
+    --user ada --password env://ANNALS_PASSWORD
+  annals context add ci kurrentdb://annals.example:2113 --token-file /var/run/secrets/annals/token")]
     Add {
         /// Name of the context: letters, digits, `.`, `_` and `-`.
         name: String,
@@ -35,6 +39,12 @@ Examples:
         /// Location of that user's password, never the password itself.
         #[arg(long, value_name = "env://VARIABLE|file:///PATH")]
         password: Option<String>,
+        /// File with a token of an identity provider. It is read again when it changes.
+        #[arg(long, value_name = "FILE")]
+        token_file: Option<PathBuf>,
+        /// Shell command that prints a token of an identity provider.
+        #[arg(long, value_name = "COMMAND")]
+        token_command: Option<String>,
         /// Also select the context.
         #[arg(long)]
         select: bool,
@@ -62,7 +72,7 @@ Examples:
         #[arg(allow_hyphen_values = true, add = ArgValueCandidates::new(complete::contexts))]
         name: String,
     },
-    /// Remove a context. The server is not affected.
+    /// Remove a context, and end its login. The server is not affected.
     #[command(after_help = "\
 Examples:
   annals context rm staging
@@ -86,41 +96,67 @@ pub(crate) struct ListedContext {
     user: Option<String>,
     /// Location of the password (env:// or file://), never the password itself.
     password: Option<String>,
+    /// File with a token; null if there is none.
+    token_file: Option<String>,
+    /// Shell command that prints a token; null if there is none.
+    token_command: Option<String>,
     /// True if commands use this context by default.
     selected: bool,
 }
 
-pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let path = Contexts::path()?;
     let mut contexts = Contexts::load(&path)?;
-    match arguments.command {
+    let outdated_login = match arguments.command {
         Command::Ls { output } => return list(&contexts, output),
         Command::Add {
             name,
             url,
             user,
             password,
+            token_file,
+            token_command,
             select,
         } => {
-            contexts.add(
-                &name,
-                Context {
-                    server: url,
-                    user,
-                    password,
-                },
-            )?;
+            let context = Context {
+                server: url,
+                user,
+                password,
+                token_file: token_file.map(absolute).transpose()?,
+                token_command,
+            };
+            let is_unchanged = contexts.contexts.get(&name) == Some(&context);
+            contexts.add(&name, context)?;
             if select {
                 contexts.select(&name)?;
             }
+            if is_unchanged { None } else { Some(name) }
         }
         Command::Select { name } => {
             let name = contexts.select(&name)?;
             eprintln!("selected the context {name}");
+            None
         }
-        Command::Rm { name } => contexts.remove(&name)?,
+        Command::Rm { name } => {
+            contexts.remove(&name)?;
+            Some(name)
+        }
+    };
+    contexts.save(&path)?;
+
+    if let Some(name) = outdated_login
+        && end_login(&name).await?
+    {
+        eprintln!("logged out of the context {name}");
     }
-    contexts.save(&path)
+    Ok(())
+}
+
+/// Returns a path that does not depend on the working directory.
+fn absolute(path: PathBuf) -> Result<String, Failure> {
+    let path = std::path::absolute(path)?.into_os_string();
+    path.into_string()
+        .map_err(|_| Failure::usage("the path of the token file must be UTF-8"))
 }
 
 fn list(contexts: &Contexts, format: Format) -> Result<(), Failure> {
@@ -133,6 +169,8 @@ fn list(contexts: &Contexts, format: Format) -> Result<(), Failure> {
                     server: context.server.clone(),
                     user: context.user.clone(),
                     password: context.password.clone(),
+                    token_file: context.token_file.clone(),
+                    token_command: context.token_command.clone(),
                     selected: is_selected(name),
                 })?;
             }

@@ -2,6 +2,7 @@
 
 use annals_client::Client;
 use annals_client::erasures::{Hold, Scope};
+use annals_client::identities::CredentialKind;
 use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -143,17 +144,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
 }
 
 /// Returns the names of the holds that cover a stream, or `None` if the caller cannot list them.
-/// `login` is the caller's account, if it is known.
-pub(super) async fn covering(
-    client: &Client,
-    login: Option<&str>,
-    stream: &str,
-) -> Option<Vec<String>> {
+pub(super) async fn covering(client: &Client, stream: &str) -> Option<Vec<String>> {
     // Do not send a request that would be denied, because the audit trail records each denial.
-    if let Some(login) = login
-        && let Ok(accounts) = client.users().list(Some(login)).await
-        && let [account] = &accounts[..]
-        && !account.groups.iter().any(|group| group == "$admins")
+    if let Ok(caller) = client.identities().who_am_i().await
+        && caller.credential != CredentialKind::Insecure
+        && !caller.groups.iter().any(|group| group == "$admins")
     {
         return None;
     }

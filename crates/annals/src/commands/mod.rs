@@ -18,6 +18,7 @@ pub(crate) mod export;
 pub(crate) mod hold;
 pub(crate) mod import;
 pub(crate) mod log;
+pub(crate) mod login;
 pub(crate) mod logs;
 pub(crate) mod member;
 pub(crate) mod metrics;
@@ -39,16 +40,14 @@ pub(crate) mod whoami;
 use std::io::IsTerminal as _;
 
 use annals_client::{
-    Client, Cursor, Direction, Host, Item, ReadOptions, Reading, Settings, Source, Subscription,
+    Client, Cursor, Direction, Host, Item, ReadOptions, Reading, Source, Subscription,
 };
 pub(crate) use annals_program::patient;
-use annals_program::warn_of_ignored_options;
 
-use crate::contexts::Contexts;
+use crate::Connection;
 use crate::events::Events;
 use crate::failure::Failure;
 use crate::output::{Format, Output};
-use crate::{Connection, DEFAULT_URL};
 
 /// Arguments of a command group that connects to a server.
 #[derive(clap::Args)]
@@ -61,49 +60,6 @@ pub(crate) struct At<C: clap::Subcommand> {
 }
 
 impl Connection {
-    /// Returns a client for the selected server.
-    pub(crate) fn client(&self) -> Result<Client, Failure> {
-        Ok(patient(self.settings()?))
-    }
-
-    /// Parses the connection string, and warns of options that have no effect.
-    pub(crate) fn settings(&self) -> Result<Settings, Failure> {
-        let settings = self.named()?;
-        warn_of_ignored_options(&settings);
-        Ok(settings)
-    }
-
-    /// Parses the connection string.
-    pub(crate) fn named(&self) -> Result<Settings, Failure> {
-        self.connection_string()?.parse().map_err(Failure::usage)
-    }
-
-    /// Returns the first connection string that is set: flag, variable, selected context, this
-    /// machine. It may contain a password.
-    pub(crate) fn connection_string(&self) -> Result<String, Failure> {
-        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let server = match (&self.server, &self.context) {
-            (Some(server), _) => Some(server.clone()),
-            (None, None) => variable("ANNALS_URL"),
-            // `--context` takes precedence over the environment.
-            (None, Some(_)) => None,
-        };
-        if let Some(server) = server {
-            return Ok(server);
-        }
-        let named = self.context.clone().or_else(|| variable("ANNALS_CONTEXT"));
-        let contexts = match Contexts::path() {
-            Ok(path) => Contexts::load(&path)?,
-            // Without a home directory there are no contexts.
-            Err(_) if named.is_none() => Contexts::default(),
-            Err(failure) => return Err(failure),
-        };
-        match named.or_else(|| contexts.selected.clone()) {
-            Some(name) => contexts.get(&name)?.connection_string(),
-            None => Ok(DEFAULT_URL.to_owned()),
-        }
-    }
-
     /// Returns the format for everything but rows. Commands that print rows use `output`.
     pub(crate) fn format(&self) -> Format {
         match self.output {

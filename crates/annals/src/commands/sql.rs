@@ -1,7 +1,7 @@
 //! `annals sql`: runs statements through `annals-sql`.
 //!
-//! The command asks the node where `annals-sql` is, and logs in there with the user and password of
-//! the connection string. It exits with code 0 only if it has printed every row.
+//! The command asks the node where `annals-sql` is, and logs in there with the same password or
+//! token. It exits with code 0 only if it has printed every row.
 
 use std::io::{self, IsTerminal as _, Read};
 use std::net::IpAddr;
@@ -30,7 +30,7 @@ const ROW_BYTES_MAX: usize = 256 * 1024 * 1024;
 #[derive(clap::Args)]
 #[command(after_help = "\
 Requires annals-sql, whose address is the node's option sql_address. Statements run with the
-permissions of the user in the connection string. Ctrl-C cancels the statement.
+permissions of your account or login. Ctrl-C cancels the statement.
 
 A table is printed when it is complete. JSON and CSV are printed as the rows arrive, so check
 the exit code: after an error the output is incomplete.

@@ -352,11 +352,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             limit,
             system,
         } => ls(&client, &prefix, after, limit, system, output).await,
-        Command::Info { stream } => {
-            let credentials = arguments.connection.named()?.credentials;
-            let login = credentials.as_ref().map(|known| known.user.as_str());
-            info(&client, login, &stream, format).await
-        }
+        Command::Info { stream } => info(&client, &stream, format).await,
         Command::Erase(command) => erase_stream(&client, command, format).await,
         Command::Delete {
             stream,
@@ -637,12 +633,7 @@ fn state(stream: &Stream) -> &'static str {
     }
 }
 
-async fn info(
-    client: &Client,
-    login: Option<&str>,
-    stream: &str,
-    format: Format,
-) -> Result<(), Failure> {
+async fn info(client: &Client, stream: &str, format: Format) -> Result<(), Failure> {
     let listed = client
         .cluster()
         .list_streams(stream, "", 1, stream.starts_with('$'))
@@ -658,7 +649,7 @@ async fn info(
         client.metadata(stream).await?
     };
     let metadata = metadata.map(|(_, json)| String::from_utf8_lossy(&json).into_owned());
-    let holds = hold::covering(client, login, stream).await;
+    let holds = hold::covering(client, stream).await;
     let first = first.as_ref().and_then(Resolved::original);
     let last = last.as_ref().and_then(Resolved::original);
     if format == Format::Json {

@@ -7,7 +7,7 @@ use annals_client::connectors::ConnectorEntry;
 use annals_program::connect::protocol::{
     DefinitionSummary, PlaceKind, Request, Response, TrialResult,
 };
-use annals_program::connect::{AccessFlags, PROGRAM, URL_VARIABLE, WorkerFlags};
+use annals_program::connect::{AccessFlags, PROGRAM, WorkerFlags};
 use anyhow::anyhow;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -22,13 +22,10 @@ pub(super) async fn exec_worker(
     connection: &Connection,
     flags: &WorkerFlags,
 ) -> Result<(), Failure> {
-    let url = connection.connection_string()?;
     let program = connect_program::find().await?;
-    let error = std::process::Command::new(&program)
-        .arg("run")
-        .args(flags.to_arguments())
-        .env(URL_VARIABLE, url)
-        .exec();
+    let mut command = std::process::Command::new(&program);
+    connection.pass_to(&mut command)?;
+    let error = command.arg("run").args(flags.to_arguments()).exec();
     Err(anyhow!("cannot start {}: {error}", program.display()).into())
 }
 
@@ -44,11 +41,11 @@ pub(super) struct Delegate {
 impl Delegate {
     /// Starts the program. It uses the same server and credentials as this command.
     pub(super) async fn start(connection: &Connection) -> Result<Self, Failure> {
-        let url = connection.connection_string()?;
         let program = connect_program::find().await?;
-        let mut child = Command::new(&program)
+        let mut command = Command::new(&program);
+        connection.pass_to(command.as_std_mut())?;
+        let mut child = command
             .arg("requests")
-            .env(URL_VARIABLE, url)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
