@@ -155,15 +155,7 @@ impl Access {
         address: Option<SocketAddr>,
     ) -> Result<Caller, Failure> {
         let id = session_token::id_of(token).ok_or(Failure::Unauthenticated)?;
-        let name = self.session_login(id)?;
-        Ok(Caller::Known(Arc::new(Identity {
-            name,
-            address,
-            proved: None,
-            session: Some(id),
-            kind: IdentityKind::Account,
-            expires: None,
-        })))
+        self.session_caller(id, address)
     }
 
     /// Returns the login name for an `authorization` header, if it is known without a password
@@ -183,7 +175,7 @@ impl Access {
                 return Some(name);
             }
             let given = credentials::parse(header).ok()?;
-            return self.session_of_ticket(&given).map(|_| given.login);
+            return self.session_login(self.session_of_ticket(&given)?).ok();
         };
         let stored = self
             .directory

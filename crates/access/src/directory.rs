@@ -8,6 +8,7 @@ use annals_core::{Principal, Proof};
 use annals_log::{Failure, Identity, IdentityKind, Log, Principals};
 
 use crate::account::Accounts;
+use crate::external_sessions::SessionIdentities;
 use crate::providers::Providers;
 use crate::session_token::LocalSessions;
 use crate::users_file::UsersFile;
@@ -18,6 +19,7 @@ pub struct Directory {
     pub(crate) accounts: Accounts,
     pub(crate) local_sessions: LocalSessions,
     pub(crate) providers: Providers,
+    pub(crate) session_identities: SessionIdentities,
     pub(crate) users_file: Option<UsersFile>,
 }
 

@@ -12,10 +12,9 @@
 //! - A ticket does not reveal the token, and becomes invalid when its session ends.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use annals_log::{Caller, Failure, Identity, IdentityKind, SessionId};
+use annals_log::{Caller, Failure, SessionId};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
@@ -104,15 +103,18 @@ impl Ticket {
 }
 
 impl Access {
-    /// Returns a ticket for the session with this token. It must never be sent to the browser.
+    /// Returns a user name and a ticket for the session with this token. The ticket must never be sent
+    /// to the browser.
     ///
     /// # Errors
     /// [`Failure::Unauthenticated`]: the session has ended, or was started by a release without tickets.
-    pub fn issue_ticket(&self, token: &str) -> Result<String, Failure> {
+    pub fn issue_ticket(&self, token: &str) -> Result<(String, String), Failure> {
         let session = id_of(token.as_bytes()).ok_or(Failure::Unauthenticated)?;
         let record = self.directory.valid_session(&self.log, session)?;
+        let login = record.ticket_login();
         let key = record.ticket_key.ok_or(Failure::Unauthenticated)?;
-        Ok(key.sign(token, session, unix_seconds() + LIFETIME.as_secs()))
+        let ticket = key.sign(token, session, unix_seconds() + LIFETIME.as_secs());
+        Ok((login, ticket))
     }
 
     /// Authenticates a caller whose password is a valid ticket. Returns `None` for any other password.
@@ -128,14 +130,7 @@ impl Access {
             self.catch_up_with_sessions().await;
         }
         let session = self.session_of_ticket(given)?;
-        Some(Caller::Known(Arc::new(Identity {
-            name: given.login.clone(),
-            address,
-            proved: None,
-            session: Some(session),
-            kind: IdentityKind::Account,
-            expires: None,
-        })))
+        self.session_caller(session, address).ok()
     }
 
     /// Returns the session of these credentials, if their password is a valid ticket of their login.
@@ -143,8 +138,8 @@ impl Access {
         let ticket = Ticket::parse(&given.password)?;
         let record = self.directory.valid_session(&self.log, ticket.session);
         let record = record.ok()?;
-        let is_valid =
-            record.login == given.login && record.ticket_key?.accepts(&ticket, unix_seconds());
+        let is_valid = record.ticket_login() == given.login
+            && record.ticket_key?.accepts(&ticket, unix_seconds());
         if is_valid { Some(ticket.session) } else { None }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use annals_core::StreamName;
+use annals_core::access::external::Assertion;
 use annals_core::system_streams::names::SESSION;
 use annals_log::SessionId;
 use base64::Engine as _;
@@ -46,9 +47,14 @@ pub(crate) fn stream_of(id: SessionId) -> StreamName {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct SessionRecord {
+    /// A login name, or `<provider>:<subject>`.
     pub(crate) login: String,
-    /// The revision of the account at the sign-in.
-    pub(crate) account_revision: u64,
+    /// The revision of the account at the sign-in. `None` for an external identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) account_revision: Option<u64>,
+    /// What the provider has asserted about an external identity. It is valid until `expires`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) assertion: Option<Assertion>,
     /// The id of the cluster.
     pub(crate) cluster: Option<String>,
     /// The end of the session, in seconds since 1970.

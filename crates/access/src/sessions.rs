@@ -10,13 +10,19 @@
 //!
 //! Operators need the console most when the log cannot be written. A session that starts then is
 //! kept in the memory of one node, and has a shorter lifetime.
+//!
+//! `external_sessions` has the rules for callers without an account.
 
-use std::time::{Duration, Instant};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision, State,
 };
-use annals_log::{Author, Caller, Component, Failure, Log, SessionId, broken};
+use annals_log::{
+    Author, Caller, Component, Failure, Identity, IdentityKind, Log, SessionId, broken,
+};
 use annals_raft::Route;
 use bytes::Bytes;
 use uuid::Uuid;
@@ -25,6 +31,9 @@ use crate::Access;
 use crate::directory::Directory;
 use crate::session_ticket::TicketKey;
 use crate::session_token::{SessionRecord, new_token, stream_of, unix_seconds};
+
+/// The type of the first event of a session.
+pub(crate) const STARTED: &str = "$SessionStarted";
 
 const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
 const LOCAL_LIFETIME: Duration = Duration::from_secs(60 * 60);
@@ -40,11 +49,14 @@ impl Access {
     ///
     /// # Errors
     /// [`Failure::Unauthenticated`]: the caller has no enabled account, or did not authenticate
-    /// with its current password.
+    /// with its current password. For a caller from a directory, also a failure to write.
     pub async fn start_session(&self, caller: &Caller) -> Result<String, Failure> {
         let Caller::Known(identity) = caller else {
             return Err(Failure::Unauthenticated);
         };
+        if let Some(external) = caller.external() {
+            return self.start_directory_session(caller, external).await;
+        }
         let stored = self
             .directory
             .accounts
@@ -56,7 +68,8 @@ impl Access {
         let (token, id) = new_token();
         let mut record = SessionRecord {
             login: identity.name.clone(),
-            account_revision: stored.revision.get(),
+            account_revision: Some(stored.revision.get()),
+            assertion: None,
             cluster: cluster_id(&self.log),
             expires: unix_seconds() + LIFETIME.as_secs(),
             ticket_key: Some(TicketKey::new(&token)),
@@ -65,7 +78,7 @@ impl Access {
         let data = serde_json::to_vec(&record)
             .map_err(|error| Failure::broken("writing a session", &error))?;
         let Err(failure) = self
-            .append_to_session(id, Expected::NoStream, "$SessionStarted", data.into())
+            .append_to_session(id, Expected::NoStream, STARTED, data.into())
             .await
         else {
             return Ok(token);
@@ -126,9 +139,32 @@ impl Access {
         self.directory.session_login(&self.log, id)
     }
 
+    /// Returns the caller of a session that is valid now.
+    pub(crate) fn session_caller(
+        &self,
+        id: SessionId,
+        address: Option<SocketAddr>,
+    ) -> Result<Caller, Failure> {
+        let record = self.directory.valid_session(&self.log, id)?;
+        let kind = match &record.assertion {
+            Some(assertion) => {
+                IdentityKind::External(self.directory.session_identities.of(id, assertion))
+            }
+            None => IdentityKind::Account,
+        };
+        Ok(Caller::Known(Arc::new(Identity {
+            name: record.login,
+            address,
+            proved: None,
+            session: Some(id),
+            kind,
+            expires: UNIX_EPOCH.checked_add(Duration::from_secs(record.expires)),
+        })))
+    }
+
     /// Appends an event to the stream of a session. A conflict is not an error: the stream of a new
     /// token is empty, and one with a second event has been ended by another request.
-    async fn append_to_session(
+    pub(crate) async fn append_to_session(
         &self,
         id: SessionId,
         expected: Expected,
@@ -173,13 +209,19 @@ impl Directory {
             Some(record) => record,
             None => stored_session(log, id)?.ok_or(Failure::Unauthenticated)?,
         };
+        if unix_seconds() >= record.expires || record.cluster != cluster_id(log) {
+            return Err(Failure::Unauthenticated);
+        }
+
+        // The identity must not have been revoked, and the account must not have changed.
+        if let Some(assertion) = &record.assertion {
+            self.external_principal(log, &self.session_identities.of(id, assertion))?;
+            return Ok(record);
+        }
         let account = self.accounts.find(log.store(), &record.login)?;
-        let is_unchanged =
-            account.is_some_and(|account| account.revision.get() == record.account_revision);
-        if is_unchanged && unix_seconds() < record.expires && record.cluster == cluster_id(log) {
-            Ok(record)
-        } else {
-            Err(Failure::Unauthenticated)
+        match (account, record.account_revision) {
+            (Some(account), Some(revision)) if account.revision.get() == revision => Ok(record),
+            _ => Err(Failure::Unauthenticated),
         }
     }
 }
@@ -199,6 +241,6 @@ fn stored_session(log: &Log, id: SessionId) -> Result<Option<SessionRecord>, Fai
     Ok(record.and_then(|record| serde_json::from_slice(record.data_slice()).ok()))
 }
 
-fn cluster_id(log: &Log) -> Option<String> {
+pub(crate) fn cluster_id(log: &Log) -> Option<String> {
     log.watch_status().borrow().cluster.map(|id| id.to_string())
 }
