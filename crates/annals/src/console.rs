@@ -7,7 +7,7 @@ use annals_client::Client;
 use annals_client::sql::Endpoint;
 use annals_console::{
     BrowserSession, Channel, Console, ConsoleOptions, HeaderMap, HealthIssue, OptionValue,
-    ServingNode,
+    ServingNode, SignInCallback, SignInError, SignInProvider, SignInRedirect,
 };
 use annals_server::web::{self, MakeSite};
 use annals_server::{Config, Context};
@@ -60,6 +60,16 @@ fn options(config: &Config, figment: &Figment) -> ConsoleOptions {
     }
 }
 
+fn sign_in_error(error: web::SignInError) -> SignInError {
+    match error {
+        web::SignInError::UnknownProvider => SignInError::UnknownProvider,
+        web::SignInError::UnknownAttempt => SignInError::UnknownAttempt,
+        web::SignInError::Rejected => SignInError::Rejected,
+        web::SignInError::ProviderUnavailable => SignInError::ProviderUnavailable,
+        web::SignInError::Cluster(failure) => SignInError::Cluster(failure.message()),
+    }
+}
+
 impl ServingNode for LocalNode {
     fn metrics(&self) -> String {
         String::from_utf8(self.0.metrics.render()).unwrap_or_default()
@@ -69,8 +79,55 @@ impl ServingNode for LocalNode {
         web::member(&self.0, address)
     }
 
-    fn start_session(&self, headers: HeaderMap, peer: SocketAddr) -> BoxFuture<'_, Option<String>> {
-        Box::pin(web::start_session(&self.0, headers, peer))
+    fn start_session(
+        &self,
+        headers: HeaderMap,
+        peer: SocketAddr,
+    ) -> BoxFuture<'_, Result<String, SignInError>> {
+        Box::pin(async move {
+            let started = web::start_session(&self.0, headers, peer).await;
+            started.map_err(sign_in_error)
+        })
+    }
+
+    fn sign_in_providers(&self) -> Vec<SignInProvider> {
+        let providers = web::sign_in_providers(&self.0).into_iter();
+        providers
+            .map(|(name, redirect_url)| SignInProvider { name, redirect_url })
+            .collect()
+    }
+
+    fn start_sign_in<'a>(
+        &'a self,
+        provider: &'a str,
+    ) -> BoxFuture<'a, Result<SignInRedirect, SignInError>> {
+        Box::pin(async move {
+            let started = web::start_sign_in(&self.0, provider).await;
+            let redirect = started.map_err(sign_in_error)?;
+            Ok(SignInRedirect {
+                url: redirect.url,
+                secret: redirect.secret,
+            })
+        })
+    }
+
+    fn finish_sign_in<'a>(
+        &'a self,
+        callback: SignInCallback<'a>,
+        peer: SocketAddr,
+    ) -> BoxFuture<'a, Result<String, SignInError>> {
+        let callback = web::Callback {
+            provider: callback.provider,
+            secret: callback.secret,
+            state: callback.state,
+            code: callback.code,
+            issuer: callback.issuer,
+            error: callback.error,
+        };
+        Box::pin(async move {
+            let finished = web::finish_sign_in(&self.0, &callback, peer).await;
+            finished.map_err(sign_in_error)
+        })
     }
 
     fn resume_session<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Option<BrowserSession>> {
@@ -87,7 +144,7 @@ impl ServingNode for LocalNode {
         Box::pin(web::end_session(&self.0, token))
     }
 
-    fn session_ticket(&self, authorization: &str) -> Option<String> {
+    fn session_ticket(&self, authorization: &str) -> Option<(String, String)> {
         web::session_ticket(&self.0, authorization)
     }
 

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use annals_client::{Client, Group, User};
+use annals_client::identities::WhoAmI;
+use annals_client::{Client, Group};
 use annals_proto::annals::v1::StatusReply;
 use http::HeaderMap;
 use parking_lot::Mutex;
@@ -84,8 +85,8 @@ pub(crate) struct RequestContext {
     pub(crate) csrf_token: String,
     /// The login name of the session.
     pub(crate) login: Option<String>,
-    /// The caller's account. Set by [`RequestContext::authenticate`].
-    pub(crate) user: Option<User>,
+    /// The caller, which need not have an account. Set by [`RequestContext::authenticate`].
+    pub(crate) user: Option<WhoAmI>,
     /// The cluster status at the start of the request. The page reflects the log at least up to its tail.
     pub(crate) status: StatusReply,
     /// Set once the node has denied access to parked messages. Live updates do not retry, because
@@ -94,16 +95,13 @@ pub(crate) struct RequestContext {
 }
 
 impl RequestContext {
-    /// Verifies the session with the node, and loads the account and the cluster status.
+    /// Verifies the session with the node, and loads the caller and the cluster status.
     pub(crate) async fn authenticate(&mut self) -> Result<()> {
         if self.console.options.has_accounts {
-            let Some(login) = self.login.as_deref() else {
+            if self.login.is_none() {
                 return Err(HttpProblem::unauthenticated());
-            };
-            let Some(user) = self.client.users().list(Some(login)).await?.pop() else {
-                return Err(HttpProblem::unauthenticated());
-            };
-            self.user = Some(user);
+            }
+            self.user = Some(self.client.identities().who_am_i().await?);
         }
         self.status = self.client.cluster().status().await?;
         Ok(())
@@ -121,7 +119,7 @@ impl RequestContext {
         self.is_admin() || self.has_role("$ops")
     }
 
-    /// Returns true if the account may create projections and change its own.
+    /// Returns true if the caller may create projections and change its own.
     pub(crate) fn is_deployer(&self) -> bool {
         self.is_operator() || self.has_role("$deployers")
     }

@@ -1,15 +1,21 @@
-//! The session cookie and the CSRF cookie.
+//! The session cookie, the CSRF cookie, and the cookie of a sign-in through a provider.
 //!
-//! Both contain only a random token, are hidden from scripts, and last until the browser is closed.
+//! All are hidden from scripts. The first two contain only a random token, and last until the browser is closed.
 //! The node stores the sessions ([`crate::ServingNode`]).
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cookie::time::Duration;
 use cookie::{Cookie, SameSite};
 use http::{HeaderMap, HeaderValue, header};
 
 /// Browsers accept a `__Host-` cookie only from this exact host, and only over TLS or loopback.
 const SESSION: &str = "__Host-annals-session";
+const ATTEMPT: &str = "__Host-annals-sign-in";
 const CSRF: &str = "annals-token";
+
+/// The time that a user has to sign in at a provider.
+const ATTEMPT_LIFETIME: Duration = Duration::minutes(10);
 
 /// Returns the session token that a request carries.
 pub(crate) fn session_token(headers: &HeaderMap) -> Option<String> {
@@ -41,6 +47,37 @@ pub(crate) fn set_csrf(token: &str) -> HeaderValue {
         .path("/")
         .http_only(true)
         .same_site(SameSite::Lax)
+        .build();
+    header_value(&cookie)
+}
+
+/// Returns the secret of the sign-in that a request continues, and the path to open afterwards.
+pub(crate) fn attempt(headers: &HeaderMap) -> Option<(String, String)> {
+    let value = find(headers, ATTEMPT)?;
+    let (secret, encoded_back) = value.split_once('.')?;
+    let back = String::from_utf8(URL_SAFE_NO_PAD.decode(encoded_back).ok()?).ok()?;
+    Some((secret.to_owned(), back))
+}
+
+/// Returns the `Set-Cookie` value that stores what [`attempt`] returns.
+pub(crate) fn set_attempt(secret: &str, back: &str) -> HeaderValue {
+    let value = format!("{secret}.{}", URL_SAFE_NO_PAD.encode(back));
+    attempt_cookie(&value, ATTEMPT_LIFETIME)
+}
+
+/// Returns the `Set-Cookie` value that ends an attempt.
+pub(crate) fn remove_attempt() -> HeaderValue {
+    attempt_cookie("", Duration::ZERO)
+}
+
+fn attempt_cookie(value: &str, lifetime: Duration) -> HeaderValue {
+    // With `Strict`, the browser would return from the provider without it.
+    let cookie = Cookie::build((ATTEMPT, value))
+        .path("/")
+        .http_only(true)
+        .secure(true)
+        .same_site(SameSite::Lax)
+        .max_age(lifetime)
         .build();
     header_value(&cookie)
 }

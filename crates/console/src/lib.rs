@@ -8,7 +8,8 @@
 //!
 //! - Pages are rendered on the server and can be read without JavaScript.
 //! - Data from the log is always escaped. Only `maud` templates and the Markdown renderer produce markup.
-//! - `GET` changes nothing. The API ignores cookies, and pages accept no other credentials.
+//! - `GET` changes nothing, except that a provider's callback starts a session.
+//! - The API ignores cookies, and pages accept no other credentials.
 //! - Whatever the log contains, a page has a bounded number of rows, and each string a bounded length.
 #![forbid(unsafe_code)]
 
@@ -27,6 +28,7 @@ mod router;
 mod routes;
 mod scan;
 mod selection;
+mod single_sign_on;
 mod sql;
 mod sse;
 mod states;
@@ -36,6 +38,9 @@ mod view;
 
 pub use api::openapi::openapi;
 pub use context::Console;
-pub use node::{BrowserSession, ConsoleOptions, HealthIssue, OptionValue, ServingNode};
+pub use node::{
+    BrowserSession, ConsoleOptions, HealthIssue, OptionValue, ServingNode, SignInCallback,
+    SignInError, SignInProvider, SignInRedirect,
+};
 pub use routes::routes;
 pub use {http::HeaderMap, tonic::transport::Channel};

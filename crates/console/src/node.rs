@@ -16,9 +16,28 @@ pub trait ServingNode: Send + Sync {
     /// Returns a connection to the member at `address` (`host:port`), for requests that need no permissions.
     fn member_channel(&self, address: &str) -> Option<Channel>;
 
-    /// Starts a session for the account whose password is in the headers, and returns its token.
-    /// Returns `None` if the headers do not authenticate an account.
-    fn start_session(&self, headers: HeaderMap, peer: SocketAddr) -> BoxFuture<'_, Option<String>>;
+    /// Starts a session for the user whose password is in the headers, and returns its token.
+    fn start_session(
+        &self,
+        headers: HeaderMap,
+        peer: SocketAddr,
+    ) -> BoxFuture<'_, Result<String, SignInError>>;
+
+    /// Returns the identity providers through which users can sign in.
+    fn sign_in_providers(&self) -> Vec<SignInProvider>;
+
+    /// Starts a sign-in through the provider with this name.
+    fn start_sign_in<'a>(
+        &'a self,
+        provider: &'a str,
+    ) -> BoxFuture<'a, Result<SignInRedirect, SignInError>>;
+
+    /// Completes a sign-in that any node has started, and returns the token of its session.
+    fn finish_sign_in<'a>(
+        &'a self,
+        callback: SignInCallback<'a>,
+        peer: SocketAddr,
+    ) -> BoxFuture<'a, Result<String, SignInError>>;
 
     /// Returns the session that a token identifies, unless it has ended.
     fn resume_session<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Option<BrowserSession>>;
@@ -26,9 +45,9 @@ pub trait ServingNode: Send + Sync {
     /// Ends a session on all nodes. After an error, which describes the cause, the session may still be valid.
     fn end_session<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(), String>>;
 
-    /// Returns a short-lived password with which `annals-sql` can act for a session. `authorization` is
-    /// [`BrowserSession::authorization`]. Returns `None` if the user must sign in again.
-    fn session_ticket(&self, authorization: &str) -> Option<String>;
+    /// Returns a user name and a short-lived password with which `annals-sql` can act for a session.
+    /// `authorization` is [`BrowserSession::authorization`]. Returns `None` if the user must sign in again.
+    fn session_ticket(&self, authorization: &str) -> Option<(String, String)>;
 
     /// Returns the login name for an `authorization` header that the node has accepted before.
     fn authenticated_login(&self, authorization: &[u8]) -> Option<String>;
@@ -54,10 +73,57 @@ pub trait ServingNode: Send + Sync {
 
 /// The session of a user who has signed in.
 pub struct BrowserSession {
-    /// The login name of the user's account.
+    /// A login name, or `<provider>:<subject>`.
     pub login: String,
     /// The `authorization` header for the user's requests. The node verifies the session on each request.
     pub authorization: HeaderValue,
+}
+
+/// An identity provider through which users can sign in.
+pub struct SignInProvider {
+    /// The name, which needs no escaping in a path.
+    pub name: String,
+    /// The URL to which the provider sends the browser back.
+    pub redirect_url: String,
+}
+
+/// The start of a sign-in through a provider.
+pub struct SignInRedirect {
+    /// The URL at the provider.
+    pub url: String,
+    /// The secret that the browser must present when it returns, in URL-safe base64.
+    pub secret: String,
+}
+
+/// The request with which a browser returns from a provider. All of it is untrusted.
+pub struct SignInCallback<'a> {
+    /// The name of the provider, from the path.
+    pub provider: &'a str,
+    /// [`SignInRedirect::secret`], from the cookie. Empty without one.
+    pub secret: &'a str,
+    /// The parameter `state`.
+    pub state: &'a str,
+    /// The parameter `code`.
+    pub code: &'a str,
+    /// The parameter `iss`.
+    pub issuer: Option<&'a str>,
+    /// The parameters `error` and `error_description`.
+    pub error: Option<(&'a str, &'a str)>,
+}
+
+/// The reason why a user has no session.
+#[derive(Debug)]
+pub enum SignInError {
+    /// No provider of that name has a client for the console.
+    UnknownProvider,
+    /// The callback does not belong to an attempt of this browser.
+    UnknownAttempt,
+    /// The provider or the node has rejected the user.
+    Rejected,
+    /// The provider cannot be used now.
+    ProviderUnavailable,
+    /// The cluster cannot serve the request. The string describes the cause.
+    Cluster(String),
 }
 
 /// A warning or a failure that `annals doctor` has found.

@@ -14,6 +14,7 @@ mod log;
 mod operations;
 mod overview;
 pub(crate) mod projections;
+mod providers;
 pub(crate) mod query;
 mod search;
 pub(crate) mod sign_in;
@@ -56,6 +57,7 @@ pub(crate) const SECTIONS: &[&str] = &[
     "holds",
     "operations",
     "projections",
+    "providers",
     "search",
     "sign-in",
     "sign-out",
@@ -213,6 +215,7 @@ async fn page(context: &RequestContext, path: &[&str]) -> Result<WebPage> {
         ["erasures", id] => erasures::page(context, id).await,
         ["holds"] => erasures::holds(context).await,
         ["users"] => accounts::users(context).await,
+        ["providers"] => providers::page(context).await,
         ["audit"] => accounts::audit(context).await,
         ["explain", code] => explanation(context, code),
         _ => Err(not_found()),

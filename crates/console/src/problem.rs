@@ -7,6 +7,8 @@ use http::{HeaderValue, StatusCode, header};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
+use crate::node::SignInError;
+
 pub(crate) type Result<T> = std::result::Result<T, HttpProblem>;
 
 /// An error. After status 500 or 503, an append may have been committed. After any other status, it was not.
@@ -140,6 +142,34 @@ impl From<Error> for HttpProblem {
             code: error.code(),
             actual_revision,
             sql: None,
+        }
+    }
+}
+
+impl From<SignInError> for HttpProblem {
+    fn from(error: SignInError) -> Self {
+        let failed =
+            |status, detail: &str| HttpProblem::new(status, ErrorCode::LoginFailed, detail);
+        match error {
+            SignInError::UnknownProvider => HttpProblem::not_found("identity provider not found"),
+            SignInError::UnknownAttempt => failed(
+                StatusCode::FORBIDDEN,
+                "this sign-in has expired, or was not started in this browser: try again",
+            ),
+            SignInError::Rejected => failed(
+                StatusCode::FORBIDDEN,
+                "the sign-in was rejected; an administrator finds the reason in the audit trail",
+            ),
+            SignInError::ProviderUnavailable => HttpProblem::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                ErrorCode::ProviderUnavailable,
+                "the identity provider cannot be used now; the node's log has the cause",
+            ),
+            SignInError::Cluster(cause) => HttpProblem::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                ErrorCode::Unavailable,
+                format!("cannot start a session: {cause}"),
+            ),
         }
     }
 }

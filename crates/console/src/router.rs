@@ -20,10 +20,11 @@ use tonic::transport::Channel;
 use uuid::Uuid;
 
 use crate::context::{Console, RequestContext};
+use crate::node::SignInError;
 use crate::parameters::{Parameters, segments};
 use crate::problem::{HttpProblem, Result};
 use crate::view::layout;
-use crate::{actions, api, cookies, pages, routes};
+use crate::{actions, api, cookies, pages, routes, single_sign_on};
 
 /// The size limit of an action's form.
 const FORM_BYTES_MAX: usize = 1024 * 1024;
@@ -147,7 +148,7 @@ impl Console {
                     .path_and_query()
                     .map_or("/", |target| target.as_str());
                 let is_secure = is_secure(context.console.options.has_tls, request);
-                pages::sign_in::form(&context, back, is_secure, None)
+                pages::sign_in::form(&context, local_path_or_root(back), is_secure, None)
             }
             Err(problem) => layout::failure(&context, &problem),
         };
@@ -176,6 +177,12 @@ async fn dispatch(
         (&Method::POST, ["sign-in"]) => {
             receive_form(context, request, body, SIGN_IN_BYTES_MAX).await?;
             sign_in(context, request).await
+        }
+        (&Method::GET, ["sign-in", provider]) => {
+            Ok(single_sign_on::start(context, provider, request).await)
+        }
+        (&Method::GET, ["sign-in", provider, "callback"]) => {
+            Ok(single_sign_on::finish(context, provider, request).await)
         }
         (&Method::POST, ["sign-out"]) => {
             receive_form(context, request, body, SIGN_IN_BYTES_MAX).await?;
@@ -253,11 +260,11 @@ async fn sign_in(context: &RequestContext, request: &Parts) -> Result<Response> 
     }
     let back = local_path_or_root(context.params.text("back"));
 
-    // Verify the password with a request that every account may make.
+    // Verify the password with a request that every user may make.
     let login = context.params.text("login");
     let authorization = basic_authorization(login, context.params.text("password"));
     let client = client(context.client.channel().await?, Some(authorization));
-    if let Err(error) = client.users().list(Some(login)).await {
+    if let Err(error) = client.identities().who_am_i().await {
         return Ok(pages::sign_in::form(
             context,
             back,
@@ -267,13 +274,17 @@ async fn sign_in(context: &RequestContext, request: &Parts) -> Result<Response> 
     }
 
     let credentials = client.headers().into_headers();
-    let Some(token) = context
-        .console
-        .node
-        .start_session(credentials, context.peer)
-        .await
-    else {
-        return Err(HttpProblem::unauthenticated());
+    let node = &context.console.node;
+    let token = match node.start_session(credentials, context.peer).await {
+        Ok(token) => token,
+        Err(error) => {
+            let problem = if matches!(error, SignInError::Rejected) {
+                HttpProblem::unauthenticated()
+            } else {
+                error.into()
+            };
+            return Ok(pages::sign_in::form(context, back, true, Some(problem)));
+        }
     };
     let headers = [(header::SET_COOKIE, cookies::set_session(&token))];
     Ok((headers, Redirect::to(back)).into_response())
@@ -305,7 +316,7 @@ async fn sign_out(context: &RequestContext, request: &Parts) -> Response {
 }
 
 /// Returns `target` if a redirect to it stays on this host, and `/` otherwise.
-fn local_path_or_root(target: &str) -> &str {
+pub(crate) fn local_path_or_root(target: &str) -> &str {
     let is_path = target.starts_with('/') && !target.starts_with("//");
     // Browsers read a backslash as a slash, and drop tabs and line breaks.
     let is_plain = target
@@ -315,7 +326,7 @@ fn local_path_or_root(target: &str) -> &str {
 }
 
 /// Returns true if a password from the browser does not cross a network in clear text.
-fn is_secure(has_tls: bool, request: &Parts) -> bool {
+pub(crate) fn is_secure(has_tls: bool, request: &Parts) -> bool {
     let forwarded_scheme = request.headers.get("x-forwarded-proto");
     let proxy_has_tls = forwarded_scheme.is_some_and(|scheme| scheme == "https");
     has_tls || proxy_has_tls || is_for_loopback(request)

@@ -44,20 +44,16 @@ impl SqlLogin {
         Ok(SqlLogin(Login::of(client)))
     }
 
-    /// Returns the credentials of a browser session: its login name, and a ticket as the password.
-    pub(crate) async fn of_session(
-        console: &Console,
-        client: &Client,
-        login: Option<&str>,
-    ) -> Result<Self> {
+    /// Returns the credentials of a browser session: a user name, and a ticket as the password.
+    pub(crate) async fn of_session(console: &Console, client: &Client) -> Result<Self> {
         if !console.options.has_accounts {
             return Ok(SqlLogin(Login::anonymous()));
         }
         let credentials = || {
             let headers = client.headers();
             let authorization = headers.get("authorization")?.to_str().ok()?;
-            let ticket = console.node.session_ticket(authorization)?;
-            Some(SqlLogin(Login::new(login?, ticket)))
+            let (login, ticket) = console.node.session_ticket(authorization)?;
+            Some(SqlLogin(Login::new(login, ticket)))
         };
         credentials().ok_or_else(HttpProblem::unauthenticated)
     }

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use annals_access::session_token;
+pub use annals_access::single_sign_on::{Callback, Redirect, SignInError};
 use annals_log::Caller;
 use annals_log::audit::Decision;
 use axum::extract::Request;
@@ -58,15 +59,53 @@ pub fn member(context: &Context, address: &str) -> Option<Channel> {
     Some(context.node.connector().channel(&endpoint))
 }
 
-/// Starts a console session for the account whose password is in the headers. Returns its token, or
-/// `None` if the headers contain no valid password.
+/// Starts a console session for the user whose password is in the headers. Returns its token.
+///
+/// # Errors
+/// [`SignInError::Rejected`]: the headers contain no valid password of a user. Or the session of an
+/// external identity cannot be written.
 pub async fn start_session(
     context: &Context,
     headers: HeaderMap,
     peer: SocketAddr,
-) -> Option<String> {
-    let caller = caller_of(context, headers, peer).await?;
-    context.access.start_session(&caller).await.ok()
+) -> Result<String, SignInError> {
+    let caller = caller_of(context, headers, peer).await;
+    let caller = caller.ok_or(SignInError::Rejected)?;
+    Ok(context.access.start_session(&caller).await?)
+}
+
+/// Returns the name and the redirect URL of each provider through which users can sign in.
+pub fn sign_in_providers(context: &Context) -> Vec<(String, String)> {
+    // A failure of the store was logged, and must not hide the password form.
+    context.access.console_providers().unwrap_or_default()
+}
+
+/// Starts a sign-in through a provider.
+///
+/// # Errors
+/// [`SignInError`].
+pub async fn start_sign_in(context: &Context, provider: &str) -> Result<Redirect, SignInError> {
+    if !context.log.requires_authentication() {
+        return Err(SignInError::UnknownProvider);
+    }
+    context.access.start_sign_in(provider).await
+}
+
+/// Completes a sign-in through a provider, and returns the token of its session.
+///
+/// # Errors
+/// [`SignInError`].
+pub async fn finish_sign_in(
+    context: &Context,
+    callback: &Callback<'_>,
+    peer: SocketAddr,
+) -> Result<String, SignInError> {
+    if !context.log.requires_authentication() {
+        return Err(SignInError::UnknownProvider);
+    }
+    // This node may not have applied the provider, or a revocation, yet.
+    context.access.catch_up_with_sessions().await;
+    context.access.finish_sign_in(callback, Some(peer)).await
 }
 
 /// Returns the login name of a session and the `authorization` header of its calls, or none if the
@@ -81,9 +120,9 @@ pub async fn resume_session(context: &Context, token: &str) -> Option<(String, H
     Some((login, authorization))
 }
 
-/// Returns a short-lived password for the session whose calls have this `authorization` header, or
+/// Returns a user name and a short-lived password for the session whose calls have this `authorization` header, or
 /// none if the session is not valid.
-pub fn session_ticket(context: &Context, authorization: &str) -> Option<String> {
+pub fn session_ticket(context: &Context, authorization: &str) -> Option<(String, String)> {
     let token = authorization.strip_prefix(session_token::SCHEME)?;
     context.access.issue_ticket(token).ok()
 }

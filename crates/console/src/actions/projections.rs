@@ -289,10 +289,7 @@ fn editor(context: &RequestContext, script: &str) -> Markup {
 
 /// Warns if the caller is editing another account's projection.
 fn owner_warning(context: &RequestContext, owner: &str) -> Markup {
-    let is_owner = context
-        .user
-        .as_ref()
-        .is_some_and(|user| user.login == owner);
+    let is_owner = context.user.as_ref().is_some_and(|user| user.name == owner);
     html! {
         @if !owner.is_empty() && !is_owner {
             p.notice.warning {

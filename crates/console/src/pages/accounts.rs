@@ -57,7 +57,10 @@ pub(super) async fn users(context: &RequestContext) -> Result<WebPage> {
             }
         }
     };
-    let actions = action_button(context, "New account", "create-user", &[]);
+    let actions = html! {
+        a.button href="/providers" { "Identity providers" }
+        (action_button(context, "New account", "create-user", &[]))
+    };
     Ok(WebPage::new("Users", actions, body))
 }
 

@@ -83,6 +83,10 @@ fn subscribe_command(context: &RequestContext) -> String {
         ["type", "prefix", "text", "system"].map(|name| (name, context.params.text(name)));
     let address = shell_quote(&url(&endpoint, &filters));
     match &context.login {
+        // The name of an external identity is not a login name.
+        Some(login) if login.contains(':') => {
+            format!("curl -N -H \"Authorization: Bearer $(annals token)\" {address}")
+        }
         Some(login) => format!("curl -N -u {} {address}", shell_quote(login)),
         None => format!("curl -N {address}"),
     }

@@ -79,7 +79,7 @@ async fn execute(context: &RequestContext) -> Result<SqlAnswer> {
 /// Sends a statement to `annals-sql`, as the account of the session.
 async fn ask(context: &RequestContext, statement: &str, as_of: Option<Place>) -> Result<SqlAnswer> {
     let console = &context.console;
-    let login = SqlLogin::of_session(console, &context.client, context.login.as_deref()).await?;
+    let login = SqlLogin::of_session(console, &context.client).await?;
     let request = SqlRequest {
         statement,
         as_of,

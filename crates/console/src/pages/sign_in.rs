@@ -6,24 +6,33 @@ use maud::html;
 
 use crate::context::RequestContext;
 use crate::problem::HttpProblem;
+use crate::single_sign_on::start_url;
 use crate::view::layout::WebPage;
 use crate::view::parts;
 
-/// Returns the form. `back` is the page to open afterwards, and `rejection` is the error of the last attempt.
+/// Returns the form. `back` is the local path to open afterwards, and `rejection` is the error of the last attempt.
 pub(crate) fn form(
     context: &RequestContext,
     back: &str,
     is_secure: bool,
     rejection: Option<HttpProblem>,
 ) -> Response {
+    let providers = context.console.node.sign_in_providers();
     let body = html! {
+        @match &rejection {
+            Some(problem) if problem.status() != StatusCode::UNAUTHORIZED => (parts::problem(problem)),
+            Some(_) => p.notice.bad role="alert" { "Incorrect user name or password." },
+            None => {}
+        }
+        @if !providers.is_empty() {
+            .card.fields.sign-in {
+                @for provider in &providers {
+                    a.button href=(start_url(provider, back)) { "Sign in with " (provider.name) }
+                }
+            }
+        }
         @if is_secure {
             form.card.fields.sign-in method="post" action="/sign-in" {
-                @match &rejection {
-                    Some(problem) if problem.status() != StatusCode::UNAUTHORIZED => (parts::problem(problem)),
-                    Some(_) => p.notice.bad role="alert" { "Incorrect user name or password." },
-                    None => {}
-                }
                 input type="hidden" name="token" value=(context.csrf_token);
                 input type="hidden" name="back" value=(back);
                 label {
@@ -34,11 +43,11 @@ pub(crate) fn form(
                 label { "Password" input name="password" type="password" autocomplete="current-password" required; }
                 button.primary { "Sign in" }
                 // Browsers omit the session cookie for a link from another site, but send it for this one.
-                p.quiet { "Already signed in? " a href="" { "Continue to the page" } "." }
+                p.quiet { "Already signed in? " a href=(back) { "Continue to the page" } "." }
             }
         } @else {
             p.notice.warning {
-                "Signing in requires TLS. Configure a certificate on this node, or make its proxy send "
+                "Signing in with a password requires TLS. Configure a certificate on this node, or make its proxy send "
                 code { "X-Forwarded-Proto: https" } "."
             }
         }

@@ -121,7 +121,8 @@ fn header(context: &RequestContext) -> Markup {
                 @if let Some(user) = &context.user {
                     form.account method="post" action="/sign-out" {
                         input type="hidden" name="token" value=(context.csrf_token);
-                        (clip(&user.login, 24))
+                        @let details = format!("{} ({})", user.name, user.groups.join(", "));
+                        span title=(clip(&details, 1_400)) { (clip(&user.name, 24)) }
                         button { "Sign out" }
                     }
                 }
@@ -151,6 +152,8 @@ fn navigation(context: &RequestContext) -> Markup {
         None
     } else if context.path == "/holds" {
         Some("erasures")
+    } else if context.path == "/providers" {
+        Some("users")
     } else {
         context.path.split('/').nth(1)
     };
