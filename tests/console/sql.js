@@ -2,29 +2,14 @@
 // The SQL page, with a real annals-sql, as an ordinary account. The tests build on each other.
 
 const assert = require("node:assert/strict");
-const { spawn } = require("node:child_process");
 const { once } = require("node:events");
 const { after, before, test } = require("node:test");
 const { cells, closeBrowser, exportCsv, inspect, openPage, surprises } = require("./browser");
 const { FLIGHTS, appendFlights, createProjection } = require("./flights");
 const { HOSTILE } = require("./shop");
-const { NODES, annals, append, caFile, call, session } = require("./support");
-
-const { ANNALS_CLUSTER_DIR, SQL_ADDRESS, SQL_BINARY } = process.env;
+const { NODES, annals, append, call, session, startSql } = require("./support");
 
 let page, server;
-
-async function startSql() {
-  const certificate = `${ANNALS_CLUSTER_DIR}/certs/node-127.0.0.1`;
-  const flags = [
-    ...["--server", `kurrentdb://${new URL(NODES[0]).host}?tlsCaFile=${caFile}`, "--listen", SQL_ADDRESS],
-    ...["--tls-cert", `${certificate}.crt`, "--tls-key", `${certificate}.key`],
-    ...["--log", "warn", "--print-address", "--until-stdin-ends"],
-  ];
-  server = spawn(SQL_BINARY, flags, { stdio: ["pipe", "pipe", "inherit"] });
-  const [address] = await Promise.race([once(server.stdout, "data"), once(server, "exit")]);
-  assert.equal(String(address).trim(), SQL_ADDRESS, "annals-sql did not start");
-}
 
 /** Runs a statement with the keyboard. Returns the rows of the result. */
 async function run(statement) {
@@ -39,7 +24,7 @@ before(async () => {
   await annals(["projection", "create", "private", "--file", "-"], "fromAll().when({ $any: () => ({}) })");
   await append("$$salary-1", { type: "$metadata", data: { $acl: { $r: "payroll" } } });
   await append("salary-1", { type: "Raised", data: {} });
-  await Promise.all([createProjection(), appendFlights(), startSql()]);
+  [server] = await Promise.all([startSql(), createProjection(), appendFlights()]);
   page = await openPage(NODES[0], "ann", "a-long-password");
 });
 

@@ -1,7 +1,9 @@
 "use strict";
 // The cluster that tests/support/launcher.py has started, over HTTP and from the command line.
 
+const assert = require("node:assert/strict");
 const { execFile, spawn } = require("node:child_process");
+const { once } = require("node:events");
 const fs = require("node:fs");
 const https = require("node:https");
 const { setTimeout: sleep } = require("node:timers/promises");
@@ -64,6 +66,21 @@ async function session() {
   return { cookie: `annals-token=t; ${answer.headers["set-cookie"][0].split(";")[0]}`, accept: "text/html" };
 }
 
+/** Starts the annals-sql that tests/console/run was given, and returns its process. */
+async function startSql() {
+  const { ANNALS_CLUSTER_DIR, SQL_ADDRESS, SQL_BINARY } = process.env;
+  const certificate = `${ANNALS_CLUSTER_DIR}/certs/node-127.0.0.1`;
+  const flags = [
+    ...["--server", `kurrentdb://${new URL(NODES[0]).host}?tlsCaFile=${caFile}`, "--listen", SQL_ADDRESS],
+    ...["--tls-cert", `${certificate}.crt`, "--tls-key", `${certificate}.key`],
+    ...["--log", "warn", "--print-address", "--until-stdin-ends"],
+  ];
+  const server = spawn(SQL_BINARY, flags, { stdio: ["pipe", "pipe", "inherit"] });
+  const [address] = await Promise.race([once(server.stdout, "data"), once(server, "exit")]);
+  assert.equal(String(address).trim(), SQL_ADDRESS, "annals-sql did not start");
+  return server;
+}
+
 module.exports = {
   ADMIN,
   NODES,
@@ -77,5 +94,6 @@ module.exports = {
   session,
   shell,
   sleep,
+  startSql,
   until,
 };
