@@ -94,6 +94,9 @@ pub(crate) const COMPACTION_BYTES_DEFAULT: u64 = 25 * 64 * 1024 * 1024;
 /// limit RocksDB may move it down whole, and must later rewrite everything that it spans.
 const RECORD_COMPACTION_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
+/// The age in seconds from which RocksDB rewrites a file of the last level after a snapshot is released.
+const REWRITE_DELAY_OPTION: &str = "bottommost_file_compaction_delay";
+
 impl Database {
     /// Opens the database in this directory, or makes it.
     pub(crate) fn open(directory: &Path, cache: &Cache) -> Result<Database, OpenError> {
@@ -554,6 +557,14 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
         | Column::ViewIndexes => {}
     }
     let mut out = rocksdb::Options::default();
+    if column == Column::Records {
+        // Whenever a snapshot is released, RocksDB rewrites each file of the last level that it has only
+        // moved there, without pacing. That is the whole log, so it is postponed forever. The Rust
+        // binding has no setter for this option.
+        out = out
+            .get_options_from_string(format!("{REWRITE_DELAY_OPTION}={}", u32::MAX))
+            .expect("RocksDB has this option");
+    }
     out.set_block_based_table_factory(&blocks);
     out.set_write_buffer_size(MEMTABLE_BYTES_NEVER);
     out.set_max_write_buffer_number(4);
@@ -588,6 +599,41 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_released_snapshot_rewrites_records_only_on_request() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let cache = Cache::new_lru_cache(128 * 1024);
+        let database = Database::open(directory.path(), &cache).expect("opens");
+        let write = |position| {
+            let mut batch = WriteBatch::default();
+            batch.put_cf(
+                &database.column(Column::Records),
+                keys::number(position),
+                b"record",
+            );
+            database.write(batch).expect("written");
+        };
+        let files_after_snapshot = || {
+            drop(database.rocks.snapshot());
+            let options = rocksdb::WaitForCompactOptions::default();
+            database
+                .rocks
+                .wait_for_compact(&options)
+                .expect("compacted");
+            let files = database.live_files().expect("listed");
+            files.into_iter().map(|file| file.name).collect::<Vec<_>>()
+        };
+        write(1);
+        database.flush_all(true).expect("flushed");
+        let flushed = database.live_files().expect("listed").remove(0).name;
+        write(2);
+        assert!(files_after_snapshot().contains(&flushed));
+
+        database.rewrite_records_after_snapshots().expect("set");
+        write(3);
+        assert!(!files_after_snapshot().contains(&flushed));
+    }
 
     #[test]
     fn a_lookup_does_not_load_the_whole_filter_of_a_large_file() {

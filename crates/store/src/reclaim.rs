@@ -299,6 +299,11 @@ impl State {
         from: Position,
         through: Position,
     ) -> Result<(), Error> {
+        // The compaction keeps the records that a snapshot sees, and this range is not compacted again.
+        let sequence = self.database.latest_sequence();
+        if self.database.has_snapshot_before(sequence)? {
+            self.database.rewrite_records_after_snapshots()?;
+        }
         self.database.compact(
             Column::Records,
             &keys::number(from.get()),

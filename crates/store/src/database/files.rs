@@ -4,7 +4,7 @@ use std::path::Path;
 
 use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile, properties};
 
-use super::{Database, Rocks, reading};
+use super::{Database, REWRITE_DELAY_OPTION, Rocks, reading};
 use crate::error::Error;
 use crate::keys::{Column, Key};
 use crate::record::Corruption;
@@ -74,6 +74,16 @@ impl Database {
         let bytes = bytes.to_string();
         let option = [("max_compaction_bytes", bytes.as_str())];
         let set = self.rocks.set_options_cf(&self.column(column), &option);
+        set.map_err(|source| Error::database("change an option of the state", source))
+    }
+
+    /// Lets RocksDB rewrite files of records when a snapshot is released, until the database is closed.
+    /// That removes the old records which a compaction had to keep for the snapshot.
+    pub(crate) fn rewrite_records_after_snapshots(&self) -> Result<(), Error> {
+        let option = [(REWRITE_DELAY_OPTION, "0")];
+        let set = self
+            .rocks
+            .set_options_cf(&self.column(Column::Records), &option);
         set.map_err(|source| Error::database("change an option of the state", source))
     }
 
