@@ -5,10 +5,11 @@
 //! parked.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use annals_core::group::{ConsumerId, Delivery, Origin};
-use annals_core::{Permission, StreamName};
+use annals_core::{Permission, Principal, StreamName};
 use annals_log::Caller;
 
 use super::Runner;
@@ -29,8 +30,11 @@ impl Runner {
             source,
             ..
         } = self;
-        // Each pair of user and stream is checked only once per round of deliveries.
-        let mut decided: HashMap<(&str, StreamName), bool> = HashMap::new();
+        // Each pair of principal and stream is checked only once per round of deliveries. A name is
+        // not enough: two tokens of one identity can have different groups, and one can have expired.
+        // `principals` keeps each principal alive, so that its address identifies it.
+        let mut principals: HashMap<ConsumerId, Option<Arc<Principal>>> = HashMap::new();
+        let mut decided: HashMap<(*const Principal, StreamName), bool> = HashMap::new();
         let may_receive = |consumer: ConsumerId, place: Origin| {
             let Some(caller) = consumers.caller(consumer) else {
                 return false;
@@ -45,12 +49,18 @@ impl Runner {
                 return true;
             };
             // An error counts as a denial: the event is withheld and offered again later.
-            let may_read = |(_, stream): &(&str, StreamName)| {
+            let principal = principals
+                .entry(consumer)
+                .or_insert_with(|| log.principal(caller).ok().flatten());
+            let Some(principal) = principal else {
+                return false;
+            };
+            let may_read = |(_, stream): &(*const Principal, StreamName)| {
                 log.has_permission(caller, Permission::Read, stream)
                     .unwrap_or(false)
             };
             *decided
-                .entry((caller.name(), stream))
+                .entry((Arc::as_ptr(principal), stream))
                 .or_insert_with_key(may_read)
         };
         group.deliver_permitted(now, may_receive)
