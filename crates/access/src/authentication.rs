@@ -1,6 +1,5 @@
 //! Authentication: identifies the caller from the credentials of a request.
 
-use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -184,22 +183,6 @@ impl Access {
             .ok()??;
         let is_current = !stored.account.disabled && stored.account.hash == hash;
         if is_current { Some(login) } else { None }
-    }
-
-    /// Returns a function that is true for callers whose account is disabled or deleted. It looks
-    /// each account up only once, so use it for a single pass over many requests.
-    pub fn revocation_check(&self) -> impl FnMut(&Caller) -> bool {
-        let mut revoked = HashMap::<String, bool>::new();
-        move |caller| {
-            let Some(name) = caller.login() else {
-                return false;
-            };
-            if !revoked.contains_key(name) {
-                let is_revoked = matches!(self.principal_named(name), Ok(None));
-                revoked.insert(name.to_owned(), is_revoked);
-            }
-            revoked[name]
-        }
     }
 
     /// Returns the current principal of an account, or `None` if it is deleted or disabled.

@@ -31,7 +31,8 @@ impl AuthenticatedCaller {
         self.0.get()
     }
 
-    fn set(&self, caller: &Caller) {
+    /// Stores the caller, unless the request already has one.
+    pub(crate) fn set(&self, caller: &Caller) {
         self.0.get_or_init(|| caller.clone());
     }
 }

@@ -28,6 +28,7 @@ use crate::limits::shares::{AccountShares, BytePool};
 use crate::logs::Logs;
 use crate::maintenance::state::Maintenance;
 use crate::metrics::Metrics;
+use crate::open_calls::OpenCalls;
 use crate::overload::Overload;
 use crate::telemetry::spans::Tracing;
 
@@ -73,6 +74,8 @@ pub struct Context {
     pub(crate) shares: AccountShares,
     /// Responses in flight, except those of readers, tracked so that stalled ones can be dropped.
     pub(crate) held_responses: HeldResponses,
+    /// Responses that are open, tracked so that they end with the credentials of their callers.
+    pub(crate) open_calls: OpenCalls,
     /// Active readers, tracked so that the pages of stalled ones can be released.
     pub(crate) slow_readers: SlowReaders,
     /// Signals long calls to move to another node.

@@ -48,6 +48,7 @@ use crate::grpc::{routes, streams};
 use crate::inbound_budget::{DecodedMessage, MessageSender, Receiving};
 use crate::limits::RemotePeer;
 use crate::members::{self, GossipMember};
+use crate::open_calls::{CredentialsEnded, Lifetime};
 use crate::overload::{self, calls::AppendMethod};
 use crate::statistics::statistics;
 use crate::tasks::Tasks;
@@ -190,6 +191,16 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
             parts.extensions.insert(self.app.clone());
         }
 
+        // A response that stays open ends with the credentials of its caller.
+        let lifetime = if append_method.is_none() && context.log.requires_authentication() {
+            let path = parts.uri.path();
+            context
+                .open_calls
+                .lifetime(path, is_grpc, &mut parts.extensions)
+        } else {
+            None
+        };
+
         // An overloaded node rejects an append before it spends anything on its body.
         if let Some(method) = append_method
             && is_grpc
@@ -202,7 +213,11 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
         // Calls to the streams service bypass the router, whose layer would observe them.
         let path = parts.uri.path();
         let call = if is_grpc && path.starts_with(STREAMS) {
-            Some(Call::begin(context, path, &parts.headers).over(peer))
+            let call = Call::begin(context, path, &parts.headers);
+            Some(
+                call.over(peer)
+                    .until(parts.extensions.get::<CredentialsEnded>()),
+            )
         } else {
             None
         };
@@ -231,6 +246,7 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
             until,
             timeout: None,
             limits,
+            lifetime,
             _decoded: decoded,
         }
     }
@@ -276,6 +292,7 @@ pub(crate) struct ResponseFuture {
     /// rare.
     timeout: Option<Pin<Box<tokio::time::Sleep>>>,
     limits: Option<ResponseLimits>,
+    lifetime: Option<Lifetime>,
     /// Keeps the request's message charged while the handler has it.
     _decoded: Option<DecodedMessage>,
 }
@@ -303,6 +320,7 @@ impl ResponseFuture {
             until: None,
             timeout: None,
             limits: None,
+            lifetime: None,
             _decoded: None,
         }
     }
@@ -317,6 +335,7 @@ impl ResponseFuture {
             until,
             timeout: None,
             limits: None,
+            lifetime: None,
             _decoded: None,
         }
     }
@@ -331,17 +350,22 @@ impl Future for ResponseFuture {
             until,
             timeout,
             limits,
+            lifetime,
             ..
         } = self.get_mut();
         if let Poll::Ready(Ok(response)) = pending.poll(cx) {
-            return Poll::Ready(Ok(match limits.take() {
+            let response = match limits.take() {
                 Some(ResponseLimits {
                     context,
                     kind,
                     caller,
                 }) => context
                     .held_responses
-                    .limit(&context.shares, response, kind, caller),
+                    .limit(&context.shares, response, kind, &caller),
+                None => response,
+            };
+            return Poll::Ready(Ok(match lifetime.take() {
+                Some(lifetime) => lifetime.limit(response),
                 None => response,
             }));
         }

@@ -29,6 +29,7 @@ mod maintenance;
 mod members;
 pub mod memory;
 pub mod metrics;
+mod open_calls;
 mod overload;
 pub mod recover;
 mod request_body;

@@ -13,7 +13,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use annals_access::first_admin::FirstAdmin;
 use annals_access::identity::Secrets;
@@ -23,7 +23,7 @@ use annals_access::{Access, Directory};
 use annals_background::Budget;
 use annals_erasure::Erasures;
 use annals_groups::Groups;
-use annals_log::{Log, ProposalTracer};
+use annals_log::{Caller, Failure, Log, ProposalTracer};
 use annals_projections::Projections;
 use annals_raft::{Connect, Contact, Node, OpenError};
 use futures::future::BoxFuture;
@@ -33,6 +33,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Config, ConfigError};
+use crate::consistency::reject_v1;
 use crate::context::Context;
 use crate::grpc::projections::states::RESPONSES_BYTES_MAX;
 use crate::grpc::streams::page_budget::PageBudget;
@@ -46,6 +47,7 @@ use crate::limits::shares::{AccountShares, BytePool};
 use crate::logs::Logs;
 use crate::maintenance::state::Maintenance;
 use crate::metrics::Metrics;
+use crate::open_calls::{OpenCalls, have_credentials_ended};
 use crate::overload::Overload;
 use crate::telemetry::spans::Tracing;
 use crate::telemetry::{Prepared, Telemetry};
@@ -294,6 +296,7 @@ impl Server {
             ),
             large_events: Arc::new(BytePool::new(bytes(config.pages_bytes_max / 2))),
             shares: AccountShares::new(&config),
+            open_calls: OpenCalls::new(&config),
             held_responses: HeldResponses::new(Duration::from_millis(config.stall_timeout_ms)),
             inbound: InboundBudget::new(config.receive_bytes_max),
             config: config.clone(),
@@ -537,22 +540,32 @@ fn projection_settings(config: &Config) -> annals_projections::Settings {
     }
 }
 
-/// Reports progress to the liveness check, and releases the buffers of stalled clients.
+/// Reports progress to the liveness check, ends the calls whose credentials have ended, and releases
+/// the buffers of stalled clients.
 async fn tick(context: Arc<Context>) {
     let mut interval = tokio::time::interval(health::TICK);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         interval.tick().await;
         context.health.tick();
-        let mut is_revoked = context.access.revocation_check();
-        let dropped = context.held_responses.sweep(&mut is_revoked);
+        let has_ended = |caller: &Caller| have_credentials_ended(&context.log, caller);
+        let rejection = || reject_v1(&context, &Failure::Unauthenticated);
+        let now = Instant::now();
+        let ended = context.open_calls.sweep(now, has_ended, rejection).await;
+        if ended > 0 {
+            tracing::debug!(
+                ended,
+                "credentials expired or were revoked; ending their calls"
+            );
+        }
+        let dropped = context.held_responses.sweep();
         if dropped > 0 {
             tracing::info!(
                 dropped,
                 "clients stopped reading their responses; aborting their requests"
             );
         }
-        let parked = context.slow_readers.sweep(is_revoked);
+        let parked = context.slow_readers.sweep();
         if parked > 0 {
             context.metrics.readers_parked(parked);
             tracing::info!(parked, "slow readers stalled; releasing their buffers");

@@ -1,7 +1,7 @@
 //! Time limits and memory limits for responses that a client does not read.
 //!
 //! A connection polls a body only after the client has read the previous piece, so a body cannot
-//! detect a stall, or that its account was disabled. It would keep whatever it holds: a large
+//! detect a stall. It would keep whatever it holds: a large
 //! message, a subscription of the HTTP API, the appends of a batch. Bodies therefore share their
 //! state with [`HeldResponses`], which checks them periodically and drops those that are overdue.
 //! The client then gets an error. Its connection and its other calls continue.
@@ -18,7 +18,7 @@ use std::sync::{Arc, Weak};
 use std::task::{Context as TaskContext, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 
-use annals_log::{Caller, Failure};
+use annals_log::Failure;
 use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use bytes::{Buf as _, Bytes};
@@ -43,9 +43,6 @@ const UNCHARGED_BYTES: usize = 16 * 1024;
 
 /// A client that keeps reading has this many times the stall timeout to take one large frame.
 pub(crate) const STALLS_PER_FRAME: u32 = 10;
-
-/// The stall timeout of an account that is disabled or removed.
-const REVOKED_STALL: Duration = Duration::from_secs(1);
 
 /// The kind of a response, which determines its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +98,6 @@ struct Inner {
 
 struct BodyState {
     kind: ResponseKind,
-    caller: AuthenticatedCaller,
     share: Option<Arc<AccountShare>>,
     source: BodySource,
     /// A frame that was made before the connection asked for it, and is not large.
@@ -142,7 +138,7 @@ impl HeldResponses {
         shares: &AccountShares,
         response: Response,
         kind: ResponseKind,
-        caller: AuthenticatedCaller,
+        caller: &AuthenticatedCaller,
     ) -> Response {
         let is_small = response
             .body()
@@ -159,7 +155,6 @@ impl HeldResponses {
             let taken_at = Some(Instant::now());
             let mut state = BodyState {
                 kind,
-                caller,
                 share,
                 source,
                 ready: None,
@@ -180,7 +175,7 @@ impl HeldResponses {
     }
 
     /// Drops the bodies that are overdue, and returns their number.
-    pub(crate) fn sweep(&self, mut is_revoked: impl FnMut(&Caller) -> bool) -> usize {
+    pub(crate) fn sweep(&self) -> usize {
         let bodies: Vec<_> = self
             .0
             .bodies
@@ -194,7 +189,7 @@ impl HeldResponses {
             let Some(mut state) = body.try_lock() else {
                 continue;
             };
-            if state.is_overdue(self.0.stall_timeout, &mut is_revoked) {
+            if state.is_overdue(self.0.stall_timeout) {
                 state.fail(Status::aborted(
                     "the client did not read the response in time",
                 ));
@@ -206,11 +201,7 @@ impl HeldResponses {
 }
 
 impl BodyState {
-    fn is_overdue(
-        &self,
-        stall_timeout: Duration,
-        is_revoked: &mut impl FnMut(&Caller) -> bool,
-    ) -> bool {
+    fn is_overdue(&self, stall_timeout: Duration) -> bool {
         let holds_something = self.large.is_some() || matches!(self.source, BodySource::Open(_));
         let taken_at = match self.taken_at {
             Some(taken_at) if holds_something => taken_at,
@@ -221,10 +212,6 @@ impl BodyState {
             .large
             .as_ref()
             .map_or(Duration::ZERO, |frame| frame.made_at.elapsed());
-        if stalled_for.max(frame_age) >= REVOKED_STALL && self.caller.get().is_some_and(is_revoked)
-        {
-            return true;
-        }
         let has_time_limit = match self.kind {
             ResponseKind::Http | ResponseKind::Batch => true,
             ResponseKind::Consumer | ResponseKind::Grpc => self.large.is_some(),

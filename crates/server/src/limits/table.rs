@@ -749,7 +749,7 @@ fn unread(config: &Config) -> Vec<Limit> {
                 milliseconds(slowest)
             ),
             "stall_timeout_ms",
-            "`server/http/held_responses`; 1 s for an account that is disabled or removed",
+            "`server/http/held_responses`; 1 s once the credentials have expired or were revoked",
             "ABORTED, or the HTTP response is truncated",
         ),
     ]

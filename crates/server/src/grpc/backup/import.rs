@@ -25,22 +25,29 @@ use uuid::Uuid;
 
 use crate::consistency::reject_v1;
 use crate::context::Context;
+use crate::open_calls::CredentialsEnded;
 
 /// The number of batches that are received while one is being decided.
 const AHEAD: usize = 2;
 
 pub(super) type ImportAnswers = Pin<Box<dyn Stream<Item = Result<ImportAnswer, Status>> + Send>>;
 
-/// Imports batches until the client stops sending.
+/// Imports batches until the client stops sending, or its credentials end.
 pub(super) fn start_import(
     context: Arc<Context>,
     caller: Caller,
+    credentials_ended: CredentialsEnded,
     batches: Streaming<ImportBatch>,
     permit: OwnedSemaphorePermit,
 ) -> ImportAnswers {
     let (checked, waiting) = mpsc::channel(AHEAD);
     let (answers, receiver) = mpsc::channel(AHEAD);
-    tokio::spawn(receive(context.clone(), batches, checked));
+    tokio::spawn(receive(
+        context.clone(),
+        credentials_ended,
+        batches,
+        checked,
+    ));
     tokio::spawn(async move {
         let _permit = permit;
         decide_all(&context, &caller, waiting, &answers).await;
@@ -52,6 +59,7 @@ type Checked = Result<(u64, Import), Status>;
 
 async fn receive(
     context: Arc<Context>,
+    credentials_ended: CredentialsEnded,
     mut batches: Streaming<ImportBatch>,
     checked: mpsc::Sender<Checked>,
 ) {
@@ -59,6 +67,7 @@ async fn receive(
         let batch = tokio::select! {
             batch = batches.message() => batch,
             () = checked.closed() => return,
+            () = credentials_ended.raised() => Err(reject_v1(&context, &Failure::Unauthenticated)),
             () = context.stopping.cancelled() => Err(reject_v1(&context, &Failure::ShuttingDown)),
         };
         let read = match batch {

@@ -22,6 +22,7 @@ use self::records::Records;
 use crate::backup::{self, KINDS};
 use crate::consistency::reject_v1;
 use crate::context::Context;
+use crate::open_calls::CredentialsEnded;
 
 /// The maximum number of concurrent backups, and of concurrent imports, on one node. Each uses a
 /// large share of the disk bandwidth.
@@ -142,6 +143,7 @@ impl Backup for Service {
         Ok(Response::new(import::start_import(
             self.context.clone(),
             caller,
+            CredentialsEnded::of(&extensions),
             batches,
             permit,
         )))

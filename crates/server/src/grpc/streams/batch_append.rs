@@ -5,6 +5,9 @@
 //! they are applied in the order in which they became final. Each id gets exactly one response. A
 //! failure that makes clients fail over to another node ends the call.
 //!
+//! When the credentials expire or are revoked, the call stops reading, responds to the appends in
+//! flight, and ends with UNAUTHENTICATED. An append without a response was then not applied.
+//!
 //! The response stream drives everything, which provides backpressure: no requests are read from a
 //! client that does not read its responses. An overloaded node also reads more slowly
 //! ([`crate::overload`]).
@@ -40,6 +43,7 @@ use crate::consistency;
 use crate::context::Context;
 use crate::grpc::projections::awaited::Awaited;
 use crate::limits::Quota;
+use crate::open_calls::CredentialsEnded;
 use crate::overload::{self, Flow};
 use crate::status::{self, ToStatus as _};
 
@@ -68,6 +72,7 @@ pub(super) async fn open(
         caller,
         route: consistency::route(context, request.metadata()),
         awaited: Awaited::of(request.metadata())?,
+        credentials_ended: CredentialsEnded::of(request.extensions()),
         requests: Some(request.into_inner()),
         leaving: context.leaving.token(),
         gathering: HashMap::new(),
@@ -111,6 +116,7 @@ struct Call {
     ready: Vec<BatchAppendResp>,
     /// Cancelled when the client should move to another node.
     leaving: CancellationToken,
+    credentials_ended: CredentialsEnded,
 }
 
 /// An append whose pieces are coming in.
@@ -139,6 +145,11 @@ impl Call {
             if let Some(answer) = self.ready.pop() {
                 return Ok(Some(answer));
             }
+            let credentials_ended = self.credentials_ended.clone();
+            let is_ending = credentials_ended.is_raised();
+            if is_ending && self.in_flight.is_empty() {
+                return Err(Failure::Unauthenticated);
+            }
             if self.requests.is_none() && self.in_flight.is_empty() {
                 return Ok(None);
             }
@@ -150,11 +161,14 @@ impl Call {
             }
             let expiry = self.gathering.values().map(|batch| batch.expires).min();
             // During a drain, appends in flight still complete, but no new ones are received.
-            let may_receive = !is_leaving && self.has_capacity();
+            let may_receive = !is_leaving && !is_ending && self.has_capacity();
             tokio::select! {
                 biased; // responses first: they release the memory that receiving needs
                 () = stopping.cancelled() => return Err(Failure::ShuttingDown),
-                Some(answer) = self.in_flight.next() => return answer.map(Some),
+                Some(answer) = self.in_flight.next() => {
+                    self.ready.extend(completed(answer, &self.credentials_ended)?);
+                }
+                () = credentials_ended.raised(), if !is_ending => {}
                 () = leaving.cancelled(), if !is_leaving => {}
                 () = until(expiry) => self.expire(),
                 piece = receive(&mut self.requests), if may_receive => match piece? {
@@ -231,7 +245,9 @@ impl Call {
                 biased; // memory is usually available immediately
                 pushed = &mut pushing => return Ok(pushed),
                 // Appends of this very call may hold the memory that it waits for.
-                Some(answer) = self.in_flight.next() => self.ready.push(answer?),
+                Some(answer) = self.in_flight.next() => {
+                    self.ready.extend(completed(answer, &self.credentials_ended)?);
+                }
             }
         }
     }
@@ -388,6 +404,21 @@ impl Correlation {
         failure
             .entry()
             .map(|error| self.answer(Answered::Error(error)))
+    }
+}
+
+/// Returns the response to an append that was in flight, if it gets one. An error ends the call.
+fn completed(
+    answer: Result<BatchAppendResp, Failure>,
+    credentials_ended: &CredentialsEnded,
+) -> Result<Option<BatchAppendResp>, Failure> {
+    match answer {
+        // Other appends may have been admitted before, and must get their responses first.
+        Err(Failure::Unauthenticated) => {
+            credentials_ended.raise();
+            Ok(None)
+        }
+        answer => answer.map(Some),
     }
 }
 

@@ -119,13 +119,6 @@ impl HttpBody for Framed {
                 Poll::Pending => {
                     // The client has received everything that is available.
                     sending.since = None;
-                    if !sending
-                        .waker
-                        .as_ref()
-                        .is_some_and(|waker| waker.will_wake(cx.waker()))
-                    {
-                        sending.waker = Some(cx.waker().clone());
-                    }
                     return Poll::Pending;
                 }
             }

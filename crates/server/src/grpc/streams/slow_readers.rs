@@ -13,8 +13,7 @@
 //! that is alive ([`crate::listener`]).
 //!
 //! A reader with a large event is parked much sooner while others wait for that memory, also if it
-//! is only slow. A reader whose account is disabled or removed is ended, and holds nothing any
-//! more.
+//! is only slow.
 //!
 //! The connection polls a body only after the client has read the previous piece, so a body cannot
 //! detect a stall. Instead, bodies share their state with [`SlowReaders`], which checks it
@@ -23,10 +22,9 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use annals_log::{Caller, Failure};
+use annals_log::Failure;
 use annals_proto::event_store::client::streams::ReadResp;
 use annals_proto::event_store::client::streams::read_resp::Content as Answer;
 use bytes::Bytes;
@@ -53,8 +51,7 @@ const SLOW: Duration = Duration::from_millis(250);
 /// again.
 const KEPT_BYTES_MAX: usize = 16 * 1024;
 
-/// The time without progress after which a reader gives up a large event that others wait for, or
-/// is ended if its account is disabled.
+/// The time without progress after which a reader gives up a large event that others wait for.
 const SHORT_STALL: Duration = Duration::from_secs(1);
 
 /// The same for a reader that does make progress, counted from the beginning of its page.
@@ -100,21 +97,8 @@ pub(super) struct Sending {
     counted: bool,
     /// The time at which `page` was begun.
     begun_at: Instant,
-    /// None once the reader has been ended.
+    /// The memory that is charged to its caller.
     memory: Option<ReadMemory>,
-    /// Wakes the connection while it waits for a page.
-    pub(super) waker: Option<Waker>,
-}
-
-/// The pages of a reader whose account is disabled or removed.
-struct RevokedPages;
-
-impl Pages for RevokedPages {
-    fn poll_next(&mut self, _: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
-        Poll::Ready(Some(Err(Failure::Unauthenticated.v1())))
-    }
-
-    fn park(&mut self, _: Option<Dropped>) {}
 }
 
 /// A response of which a part was sent before it was freed.
@@ -156,9 +140,8 @@ impl SlowReaders {
         reader
     }
 
-    /// Ends the readers of revoked accounts, and parks those that have stalled. Returns the number
-    /// of readers that are parked for the first time.
-    pub(crate) fn sweep(&self, mut is_revoked: impl FnMut(&Caller) -> bool) -> usize {
+    /// Parks the readers that have stalled. Returns the number that are parked for the first time.
+    pub(crate) fn sweep(&self) -> usize {
         let readers: Vec<Arc<Reader>> = self
             .0
             .readers
@@ -166,9 +149,6 @@ impl SlowReaders {
             .values()
             .filter_map(Weak::upgrade)
             .collect();
-        for reader in &readers {
-            reader.end_if_revoked(&mut is_revoked);
-        }
         readers
             .iter()
             .filter(|reader| reader.park_if_stalled(self.0.timeout))
@@ -177,30 +157,6 @@ impl SlowReaders {
 }
 
 impl Reader {
-    /// Ends the reader if its account is revoked, unless its client is in the middle of taking a
-    /// page: the error would then cut a message in two.
-    fn end_if_revoked(&self, is_revoked: &mut impl FnMut(&Caller) -> bool) {
-        let Some(mut sending) = self.sending.try_lock() else {
-            return;
-        };
-        let is_taking = sending.since.is_some() && !sending.is_sluggish();
-        if is_taking
-            || !sending
-                .memory
-                .as_ref()
-                .is_some_and(|memory| is_revoked(memory.caller()))
-        {
-            return;
-        }
-        sending.pages = Box::new(RevokedPages);
-        sending.page = Bytes::new();
-        sending.memory = None;
-        sending.parked = true;
-        if let Some(waker) = sending.waker.take() {
-            waker.wake();
-        }
-    }
-
     /// Parks the reader if it has stalled. Returns true if that is its first time.
     fn park_if_stalled(&self, timeout: Duration) -> bool {
         // If the lock is held, the reader is being sent something.
@@ -243,7 +199,6 @@ impl Sending {
             counted: false,
             begun_at: Instant::now(),
             memory: None,
-            waker: None,
         }
     }
 
@@ -410,6 +365,8 @@ fn answers(page: &[u8]) -> impl Iterator<Item = Span> {
 
 #[cfg(test)]
 mod tests {
+    use std::task::{Context, Poll, Waker};
+
     use annals_proto::event_store::client::streams::read_resp::read_event::RecordedEvent;
     use annals_proto::event_store::client::streams::read_resp::{CaughtUp, Checkpoint, ReadEvent};
     use proptest::prelude::*;
@@ -600,16 +557,16 @@ mod tests {
         let stalled = slow_readers.reader(opened(), None);
         let waits = slow_readers.reader(opened(), None);
         waits.sending.lock().since = None;
-        assert_eq!(slow_readers.sweep(|_| false), 1);
+        assert_eq!(slow_readers.sweep(), 1);
         assert!(stalled.sending.lock().parked && !waits.sending.lock().parked);
-        assert_eq!(slow_readers.sweep(|_| false), 0, "nothing is left to free");
+        assert_eq!(slow_readers.sweep(), 0, "nothing is left to free");
         stalled
             .sending
             .lock()
             .next_piece()
             .expect("it takes something");
         assert!(!stalled.sending.lock().parked);
-        assert_eq!(slow_readers.sweep(|_| false), 0, "it was counted");
+        assert_eq!(slow_readers.sweep(), 0, "it was counted");
         assert!(stalled.sending.lock().parked);
         drop((stalled, waits));
         assert!(slow_readers.0.readers.lock().is_empty());
