@@ -99,7 +99,7 @@ pub async fn create(
             .await
         {
             Ok(end) => break end,
-            Err(Error::Cluster(error)) if error.is_retryable() => error,
+            Err(Error::Cluster(error)) if client.can_resume_after(&error) => error,
             Err(error) => return Err(error),
         };
         if writer.builder.reached().position > before {

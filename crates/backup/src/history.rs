@@ -151,7 +151,7 @@ impl Reader {
             };
             self.reading = None;
             self.failures += 1;
-            if !error.is_retryable() || self.failures >= ATTEMPTS {
+            if !self.client.can_resume_after(&error) || self.failures >= ATTEMPTS {
                 return Err(error.into());
             }
             tokio::time::sleep(PAUSE * self.failures).await;

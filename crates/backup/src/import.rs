@@ -243,7 +243,9 @@ impl<'a> Import<'a> {
                 failures + 1
             };
             match error {
-                Error::Cluster(error) if error.is_retryable() && failures < ATTEMPTS => {
+                Error::Cluster(error)
+                    if self.client.can_resume_after(&error) && failures < ATTEMPTS =>
+                {
                     self.client.backups().disconnect().await;
                     tokio::time::sleep(PAUSE * failures).await;
                 }

@@ -413,6 +413,12 @@ impl Client {
         }
     }
 
+    /// Returns true if a long transfer that has failed with this error should be resumed: the cluster is
+    /// unavailable, or its credentials have ended and can be renewed.
+    pub fn can_resume_after(&self, error: &Error) -> bool {
+        error.is_retryable() || (error.is_about_credentials() && self.can_renew_credentials())
+    }
+
     /// The diagnostic log of the connected node. Annals only.
     pub fn logs(&self) -> Logs {
         Logs::new(self.clone())

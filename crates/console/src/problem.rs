@@ -87,7 +87,7 @@ impl HttpProblem {
         HttpProblem::new(
             StatusCode::UNAUTHORIZED,
             ErrorCode::Unauthenticated,
-            "authentication required: send a valid user name and password",
+            "authentication required: send a valid user name and password, or a valid token",
         )
     }
 

@@ -560,7 +560,9 @@ pub fn openapi() -> Value {
     let basic = Http::new(HttpAuthScheme::Basic);
     let bearer = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)
-        .description(Some("NAME:PASSWORD, encoded as base64."))
+        .description(Some(
+            "An access token (JWT) of an identity provider, or NAME:PASSWORD encoded as base64.",
+        ))
         .build();
     let components = ComponentsBuilder::new()
         .security_scheme("basic", SecurityScheme::Http(basic))

@@ -138,8 +138,18 @@ impl Store for Kurrent {
         } else {
             Cursor::At(from)
         };
-        let reading = self.start_read(stream, from, Direction::Forwards, max);
-        match async { reading.await?.collect().await }.await {
+        let read = || async {
+            let reading = self.start_read(stream, from, Direction::Forwards, max);
+            reading.await?.collect().await
+        };
+        let events = match read().await {
+            // The token has expired during the read. A new call gets the next one.
+            Err(client::Error::Unauthenticated) if self.client.can_renew_credentials() => {
+                read().await
+            }
+            events => events,
+        };
+        match events {
             Err(client::Error::StreamNotFound(_)) => Ok(Vec::new()),
             events => Ok(events?.into_iter().map(Recorded::from).collect()),
         }
