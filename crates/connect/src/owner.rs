@@ -84,7 +84,9 @@ async fn run_as_owner(
     let mut membership = client
         .groups()
         .consume(&connectors::ownership(name), 1)
-        .await?;
+        .await?
+        // When a token expires, another worker may be elected. This one must stop, and claim again.
+        .without_rejoining();
     let progress = ConnectorProgress::claim(client, name, worker, hints.clone()).await?;
 
     let is_source = entries.borrow().is_source;

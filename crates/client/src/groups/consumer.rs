@@ -28,6 +28,8 @@ const ACKS_MAX: usize = 64;
 pub struct GroupConsumer {
     client: Client,
     options: read_req::Options,
+    /// True if it joins again when its credentials end.
+    rejoins: bool,
     state: State,
 }
 
@@ -83,6 +85,7 @@ impl Groups {
         Ok(GroupConsumer {
             client: self.client.clone(),
             options,
+            rejoins: self.client.can_renew_credentials(),
             state: State::Joined(Box::new(call)),
         })
     }
@@ -125,6 +128,14 @@ async fn rejoin(client: Client, options: read_req::Options) -> Result<Call, Erro
 }
 
 impl GroupConsumer {
+    /// Makes the consumer fail when its credentials expire, instead of joining again. Use it if the
+    /// membership itself matters, as in an election: another consumer may join in between.
+    #[must_use]
+    pub fn without_rejoining(mut self) -> Self {
+        self.rejoins = false;
+        self
+    }
+
     /// Waits for the next message. This method is cancel-safe.
     ///
     /// # Errors
@@ -218,7 +229,7 @@ impl GroupConsumer {
         if call.acks.send(content).await.is_ok() {
             return Ok(());
         }
-        if !self.client.can_renew_credentials() {
+        if !self.rejoins {
             return Err(ended());
         }
 
@@ -236,7 +247,7 @@ impl GroupConsumer {
 
     /// Starts to join again if new credentials may help. Otherwise returns the error.
     async fn handle_end(&mut self, status: Status) -> Result<(), Error> {
-        if status.code() == Code::Unauthenticated && self.client.can_renew_credentials() {
+        if status.code() == Code::Unauthenticated && self.rejoins {
             let rejoining = rejoin(self.client.clone(), self.options.clone());
             self.state = State::Rejoining(rejoining.boxed());
             return Ok(());
