@@ -6,7 +6,7 @@
 //! When the control socket closes, the listener is gone and the session exits.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
@@ -39,12 +39,25 @@ pub(crate) struct Handoff {
 /// A client that has logged in.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Login {
+    /// The name by which the cluster knows the client, such as `ann` or `corp:ann`. It is the result
+    /// of `current_user`.
     pub(crate) user: String,
     /// `None` if the cluster has no accounts.
-    pub(crate) password: Option<String>,
+    pub(crate) credentials: Option<LoginCredentials>,
     /// The other parameters of the startup message, in their order.
     pub(crate) parameters: Vec<(String, String)>,
     pub(crate) cluster_id: String,
+}
+
+/// The credentials that a client has sent, with which its session calls the nodes.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct LoginCredentials {
+    /// The user name in the startup message. It is `$token` for all clients with a token.
+    pub(crate) login: String,
+    /// A password, an API key or a token.
+    pub(crate) password: String,
+    /// The time from which the cluster ends calls with these credentials.
+    pub(crate) expires: Option<SystemTime>,
 }
 
 /// A change in the state of a session.

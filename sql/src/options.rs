@@ -212,9 +212,12 @@ pub(crate) fn node_settings(url: &str) -> Result<Settings, StartError> {
     let mut settings = url
         .parse::<Settings>()
         .map_err(|error| StartError::Usage(error.to_string()))?;
-    if settings.credentials.is_some() || settings.user_certificate.is_some() {
+    if settings.credentials.is_some()
+        || settings.token.is_some()
+        || settings.user_certificate.is_some()
+    {
         return Err(StartError::Usage(
-            "the connection string must not contain a user, a password or a user certificate: \
+            "the connection string must not contain a user, a password, a token or a user certificate: \
              annals-sql has no account of its own, and uses the login of each SQL client"
                 .to_owned(),
         ));

@@ -131,7 +131,12 @@ pub(crate) fn excerpt(text: &str) -> String {
 impl From<annals_client::Error> for Error {
     fn from(error: annals_client::Error) -> Self {
         let sqlstate = match (error.code(), error.kind()) {
-            (Some(ErrorCode::Unauthenticated), _) => code::INVALID_PASSWORD,
+            // They were valid at the login.
+            (Some(ErrorCode::Unauthenticated), _) => {
+                let message =
+                    "the credentials of this session have expired, or were changed or revoked";
+                return Error::new(code::INVALID_PASSWORD, message).with_hint("Connect again.");
+            }
             (Some(ErrorCode::AccessDenied), _) => code::INSUFFICIENT_PRIVILEGE,
             (Some(ErrorCode::InvalidRequest), _) => code::INVALID_PARAMETER,
             (Some(ErrorCode::LimitExceeded), _) => code::INSUFFICIENT_RESOURCES,

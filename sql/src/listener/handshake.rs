@@ -5,16 +5,18 @@
 
 use std::net::SocketAddr;
 
+use annals_client::identities::WhoAmI;
+use annals_client::{ErrorCode, TOKEN_LOGIN};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::metrics::{LoginOutcome, Rejection};
 use super::nodes::Verdict;
 use super::{ClientStream, Listener, relay};
-use crate::control::Login;
+use crate::control::{Login, LoginCredentials};
 use crate::engine::Error;
 use crate::protocol::backend::Output;
-use crate::protocol::frontend::{STARTUP_BYTES_MAX, Startup};
+use crate::protocol::frontend::{PASSWORD_BYTES_MAX, STARTUP_BYTES_MAX, Startup};
 use crate::protocol::{Reader, violation};
 
 /// The result of a handshake.
@@ -71,7 +73,7 @@ impl Handshake<'_> {
     async fn run(&mut self) -> Result<Login, Ending> {
         // A client may ask for each of the two kinds of encryption before it logs in.
         for _ in 0..3 {
-            let body = self.read_body().await?;
+            let body = self.read_body(STARTUP_BYTES_MAX).await?;
             match Startup::decode(&body).map_err(|error| self.invalid(error))? {
                 Startup::Tls if !self.is_encrypted => self.start_tls().await?,
                 Startup::Gss if !self.is_encrypted => self.client.write_all(b"N").await?,
@@ -92,11 +94,10 @@ impl Handshake<'_> {
     }
 
     /// Reads a length, and the bytes that it covers.
-    async fn read_body(&mut self) -> Result<Vec<u8>, Ending> {
+    async fn read_body(&mut self, bytes_max: usize) -> Result<Vec<u8>, Ending> {
         let length = self.client.read_u32().await? as usize;
-        if length > STARTUP_BYTES_MAX {
-            let message =
-                format!("a message before the login may have at most {STARTUP_BYTES_MAX} bytes");
+        if length > bytes_max {
+            let message = format!("a message before the login may have at most {bytes_max} bytes");
             return Err(self.invalid(Error::new("54000", message)));
         }
         let Some(body_bytes) = length.checked_sub(4) else {
@@ -177,17 +178,22 @@ impl Handshake<'_> {
             Ok(node) => node,
             Err(error) => return Err(self.unavailable(&error)),
         };
-        let password = if node.authentication_disabled {
-            None
+        let (user, credentials) = if node.authentication_disabled {
+            (user, None)
         } else {
             let password = self.ask_for_password().await?;
-            self.check_password(&user, &password).await?;
-            Some(password)
+            let caller = self.check_password(&user, &password).await?;
+            let credentials = LoginCredentials {
+                login: user,
+                password,
+                expires: caller.expires,
+            };
+            (caller.name, Some(credentials))
         };
         self.listener.metrics.login(LoginOutcome::Accepted);
         Ok(Login {
             user,
-            password,
+            credentials,
             parameters,
             cluster_id: node.cluster,
         })
@@ -210,11 +216,11 @@ impl Handshake<'_> {
         if self.client.read_u8().await? != b'p' {
             return Err(self.invalid(violation("expected a password")));
         }
-        let body = self.read_body().await?;
+        let body = self.read_body(PASSWORD_BYTES_MAX).await?;
         Reader(&body).string().map_err(|error| self.invalid(error))
     }
 
-    async fn check_password(&mut self, user: &str, password: &str) -> Result<(), Ending> {
+    async fn check_password(&mut self, user: &str, password: &str) -> Result<WhoAmI, Ending> {
         let listener = self.listener;
         let peer = self.peer;
         let attempt = match listener.throttle.begin(peer.ip(), user).await {
@@ -229,9 +235,17 @@ impl Handshake<'_> {
         };
 
         match listener.nodes.check(user, password).await {
-            Ok(Verdict::Accepted) => {
+            Ok(Verdict::Accepted(caller)) => {
                 attempt.succeeded();
-                Ok(())
+                Ok(caller)
+            }
+            Ok(Verdict::Rejected) if user == TOKEN_LOGIN => {
+                tracing::warn!(%peer, "rejected a token");
+                listener.metrics.login(LoginOutcome::WrongPassword);
+                attempt.failed_with_token().await;
+                let error = Error::new("28P01", "token authentication failed");
+                let hint = "The token may have expired. The stream $audit has the reason.";
+                Err(error.with_hint(hint).into())
             }
             Ok(Verdict::Rejected) => {
                 tracing::warn!(%peer, user, "rejected a wrong password");
@@ -248,8 +262,12 @@ impl Handshake<'_> {
     fn unavailable(&self, cause: &annals_client::Error) -> Ending {
         tracing::warn!(peer = %self.peer, %cause, "cannot check a login");
         self.listener.metrics.login(LoginOutcome::Unavailable);
-        let error = Error::new("57P03", "no Annals node is available");
-        error
+        let message = if cause.code() == Some(ErrorCode::ProviderUnavailable) {
+            "the identity provider is unavailable"
+        } else {
+            "no Annals node is available"
+        };
+        Error::new("57P03", message)
             .with_hint("The log of annals-sql has the cause.")
             .into()
     }

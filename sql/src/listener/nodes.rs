@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use annals_client::{Client, Credentials, Error, Place, Settings};
+use annals_client::identities::WhoAmI;
+use annals_client::{Client, Credentials, Error, Settings};
 use annals_proto::annals::v1::InfoReply;
 use parking_lot::Mutex;
 
@@ -11,7 +12,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What a node says about a password.
 pub(super) enum Verdict {
-    Accepted,
+    Accepted(WhoAmI),
     Rejected,
 }
 
@@ -50,7 +51,7 @@ impl Nodes {
         result
     }
 
-    /// Checks a password with a cheap call that every account may make.
+    /// Checks a password, an API key or a token, and returns whose it is.
     pub(super) async fn check(&self, user: &str, password: &str) -> Result<Verdict, Error> {
         // The header separates user and password with a colon, so `a:b` and `c` would pass for the
         // user `a` with the password `b:c`. That would get around the throttle of `a`.
@@ -69,8 +70,10 @@ impl Nodes {
         let anonymous = self.anonymous.lock().clone();
         let client = Client::on_channel(anonymous.channel().await?, headers);
 
-        match client.events().locate(Place::Position(1), None).await {
-            Ok(_) => Ok(Verdict::Accepted),
+        match client.identities().who_am_i().await {
+            // A node that does not authenticate has checked nothing.
+            Ok(caller) if caller.name.is_empty() => Ok(Verdict::Rejected),
+            Ok(caller) => Ok(Verdict::Accepted(caller)),
             Err(Error::Unauthenticated) => Ok(Verdict::Rejected),
             Err(error) => Err(error),
         }

@@ -9,6 +9,9 @@
 //!
 //! Repeating the previous wrong password counts as one guess, as it does on a node. So a dashboard
 //! with an outdated password does not lock out its owner.
+//!
+//! Rejected tokens are delayed but not counted. They cannot be guessed, and all clients with a token
+//! share one login, so one of them could lock out the others.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -66,7 +69,8 @@ impl Throttle {
     pub(super) async fn begin(&self, address: IpAddr, user: &str) -> Result<Attempt<'_>, Duration> {
         let address = origin(address);
         let turn = self.turn_of(address).lock_owned().await;
-        let source = (address, self.hasher.hash_one(user));
+        // A directory takes `ANN` and ` ann` for `ann`.
+        let source = (address, self.hasher.hash_one(user.trim().to_lowercase()));
         match self.remaining_wait(source, Instant::now()) {
             Duration::ZERO => Ok(Attempt {
                 throttle: self,
@@ -143,6 +147,11 @@ impl Attempt<'_> {
     pub(super) async fn failed(self, password: &str) {
         self.throttle
             .count_failure(self.source, password, Instant::now());
+        tokio::time::sleep(FAILURE_DELAY).await;
+    }
+
+    /// Keeps the address's turn for the delay, without counting the failure.
+    pub(super) async fn failed_with_token(self) {
         tokio::time::sleep(FAILURE_DELAY).await;
     }
 }

@@ -8,6 +8,9 @@ use crate::engine::Error;
 /// The maximum size of a message before the login, as in PostgreSQL.
 pub(crate) const STARTUP_BYTES_MAX: usize = 10_000;
 
+/// The maximum size of the message with the password: its length, a token of 12 KiB, and a zero byte.
+pub(crate) const PASSWORD_BYTES_MAX: usize = 4 + 12 * 1024 + 1;
+
 /// The maximum size of any later message.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 

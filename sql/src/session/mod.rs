@@ -17,7 +17,7 @@ use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use annals_client::{Client, Credentials};
 use futures::FutureExt as _;
@@ -54,6 +54,8 @@ struct Session {
     portals: HashMap<String, Portal>,
     /// The number of portals that were ever created.
     portals_created: u64,
+    /// The time at which the token or the API key of the login expires.
+    expires: Option<SystemTime>,
 }
 
 /// Serves a client that has logged in.
@@ -71,6 +73,7 @@ async fn serve(mut socket: UnixStream, handoff: Handoff, control: Arc<Control>) 
     output.parameter_status("annals.cluster_id", &handoff.login.cluster_id);
     output.cancel_key(std::process::id(), handoff.cancel_secret);
 
+    let credentials = handoff.login.credentials.as_ref();
     let mut session = Session {
         socket,
         input: Input::default(),
@@ -83,6 +86,7 @@ async fn serve(mut socket: UnixStream, handoff: Handoff, control: Arc<Control>) 
         statements: HashMap::new(),
         portals: HashMap::new(),
         portals_created: 0,
+        expires: credentials.and_then(|credentials| credentials.expires),
     };
     if let Err(error) = session.run().await {
         session.output.fatal(&error);
@@ -95,10 +99,10 @@ async fn serve(mut socket: UnixStream, handoff: Handoff, control: Arc<Control>) 
 fn configure(handoff: &Handoff) -> Result<(Engine, Variables), Error> {
     let Handoff { login, limits, .. } = handoff;
     let mut settings = options::node_settings(&handoff.server).map_err(Error::internal)?;
-    if let Some(password) = login.password.clone() {
+    if let Some(credentials) = &login.credentials {
         settings.credentials = Some(Credentials {
-            user: login.user.clone(),
-            password,
+            user: credentials.login.clone(),
+            password: credentials.password.clone(),
         });
     }
     let engine_limits = Limits {
@@ -128,6 +132,13 @@ impl Session {
                     self.ready().await?;
                 }
                 _ if is_skipping => {}
+                // A connection pool replaces a closed connection, with new credentials.
+                _ if self.has_expired() => {
+                    let message = "terminating connection because its token or API key has expired";
+                    return Err(
+                        Error::new("28000", message).with_hint("Connect again with a new one.")
+                    );
+                }
                 tag => {
                     let result = self.handle(&frame).await;
                     if let Err(error) = &result {
@@ -143,6 +154,11 @@ impl Session {
             }
         }
         Ok(())
+    }
+
+    fn has_expired(&self) -> bool {
+        self.expires
+            .is_some_and(|expires| SystemTime::now() >= expires)
     }
 
     async fn handle(&mut self, frame: &Frame) -> Result<(), Error> {
