@@ -1,0 +1,106 @@
+"""Connector workers and backups with a token file that rotates, and with an API key."""
+
+import contextlib
+import json
+import subprocess
+import threading
+import time
+
+import launcher
+import pytest
+from company import TIMEOUT, Company, wait_until
+from identity_servers import TokenIssuer
+
+# In seconds.
+TOKEN_LIFETIME = 6
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    """One node. Its provider allows no clock skew, so that tokens end when they expire."""
+    directory = tmp_path_factory.mktemp("workers")
+    with Company.launch(directory, size=1) as site, TokenIssuer(directory / "oidc") as site.oidc:
+        mapping = {"shop-team": ["$connectors", "$ops"]}
+        site.add_provider(site.oidc, site.oidc.definition(mapping, clock_skew_seconds=0))
+        site.annals("stream", "meta", "set", "$all", '{"$acl": {"$r": "$connectors"}}')
+        yield site
+
+
+@contextlib.contextmanager
+def rotating_token_file(site, file):
+    """Replaces a token before it expires, as the kubelet does, and yields a connection string for it."""
+    stop = threading.Event()
+
+    def replace():
+        file.with_suffix(".new").write_text(site.oidc.token("shop", lifetime=TOKEN_LIFETIME))
+        file.with_suffix(".new").replace(file)
+
+    def rotate():
+        while not stop.wait(TOKEN_LIFETIME / 4):
+            replace()
+
+    replace()
+    thread = threading.Thread(target=rotate)
+    thread.start()
+    try:
+        yield f"{site.url_for()}&tokenFile={file}"
+    finally:
+        stop.set()
+        thread.join()
+
+
+def check_connector(site, url, name, directory, seconds):
+    """Appends events for some time while a worker runs. Its target must get each once, in order."""
+    (directory / "connector.toml").write_text(
+        f"name = '{name}'\n[source]\ncategories = ['{name}']\nfrom = 'start'\n"
+        f"[target]\nkind = 'files'\npath = '{directory}/out'\nformat = 'ndjson'\ncut_seconds = 0\n"
+    )
+    site.annals("connector", "apply", directory / "connector.toml", "--files-dir", directory)
+
+    def written():
+        files = sorted(file for file in directory.glob("out/*/*") if "#" not in file.name)
+        return [json.loads(line)["revision"] for file in files for line in file.read_text().splitlines()]
+
+    command = [site.binary, "connector", "run", "--name", name, "--files-dir", directory]
+    with subprocess.Popen(command, env=launcher.clean_environment() | {"ANNALS_URL": url}) as worker:
+        try:
+            count = 0
+            deadline = time.monotonic() + seconds
+            while count == 0 or time.monotonic() < deadline:
+                site.annals("stream", "append", f"{name}-1", "--type", "T", "--data", "{}")
+                count += 1
+                time.sleep(0.2)
+            wait_until("the target has all events", lambda: len(written()) >= count or worker.poll() is not None)
+            assert worker.poll() is None
+            assert written() == list(range(count))
+        finally:
+            worker.terminate()
+            worker.wait(TIMEOUT)
+
+
+def test_a_worker_outlives_its_tokens(site, tmp_path):
+    with rotating_token_file(site, tmp_path / "token") as url:
+        check_connector(site, url, "token", tmp_path, seconds=3 * TOKEN_LIFETIME)
+
+
+def test_a_worker_runs_with_an_api_key(site, tmp_path):
+    (tmp_path / "key").write_text(site.create_service("worker", "$connectors"))
+    url = site.url_for().replace("://", "://worker@") + f"&passwordFile={tmp_path}/key"
+    check_connector(site, url, "key", tmp_path, seconds=0)
+
+
+def test_a_throttled_backup_outlives_its_token(site, tmp_path):
+    # More than the buffers between the node and the backup hold, so the call stays open.
+    event = json.dumps({"type": "T", "data": {"text": "x" * 500_000}}) + "\n"
+    for _ in range(96):
+        site.annals("stream", "append", "large-1", stdin=event)
+
+    with rotating_token_file(site, tmp_path / "token") as url:
+        site.annals("backup", "create", "--to", tmp_path / "backups", "--rate", 3_000_000, url=url)
+    [node] = site.nodes
+    calls = [line for line in node.get("/metrics").splitlines() if 'grpc_method="Records"' in line]
+    assert any('grpc_code="Unauthenticated"' in line for line in calls), "the token expired during the call"
+
+    command = [site.binary, "backup", "verify", "--from", tmp_path / "backups"]
+    verified = subprocess.run(command, capture_output=True, text=True)
+    assert verified.returncode == 0, verified.stderr
