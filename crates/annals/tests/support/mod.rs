@@ -1,11 +1,12 @@
 //! Shared test support: runs the real binary, starts nodes and sends HTTP requests to them.
 //!
-//! [`launcher`] starts nodes and clusters. [`secure`] adds certificates and TLS.
+//! [`launcher`] starts nodes and clusters. [`secure`] adds certificates and TLS. [`oidc`] mints tokens.
 
 // Each test binary uses only a part of this module.
 #![allow(dead_code)]
 
 mod launcher;
+pub(crate) mod oidc;
 pub(crate) mod secure;
 
 use std::ffi::OsStr;
