@@ -9,6 +9,8 @@ mod policies;
 #[allow(dead_code, reason = "the hostile tests use the rest")]
 #[path = "hostile/raw.rs"]
 mod raw;
+#[path = "access/tokens.rs"]
+mod tokens;
 #[path = "access/web.rs"]
 mod web;
 
