@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fs;
+use std::time::Duration;
 
 use annals_client::Client;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -9,6 +10,7 @@ use tonic::transport::Channel;
 use uuid::Uuid;
 
 use crate::callers::{self, Response};
+use crate::support::oidc::TestIssuer;
 use crate::support::secure::{self, Certs};
 use crate::support::{self, Running, eventually, free_ports};
 use crate::table::{self, Protocol, Recovery, Row};
@@ -35,6 +37,8 @@ pub(crate) struct TestNode {
     objects: HashMap<String, String>,
     /// The session cookies, by login name.
     sessions: HashMap<String, String>,
+    /// The provider of the callers whose login starts with `corp:`.
+    issuer: Option<TestIssuer>,
 }
 
 impl TestNode {
@@ -72,6 +76,7 @@ impl TestNode {
             definitions,
             objects,
             sessions: HashMap::new(),
+            issuer: None,
         };
 
         node.create("start", "");
@@ -109,6 +114,23 @@ impl TestNode {
         let file = self.directory.path().join("policies.json");
         fs::write(&file, document.to_string()).expect("written");
         self.run(&["policy", "apply", file.to_str().expect("UTF-8")]);
+    }
+
+    /// Defines the provider `corp`, whose identities can then be used in place of logins.
+    pub(crate) fn add_provider(&mut self) {
+        let issuer = TestIssuer::start();
+        self.create("external", &issuer.url());
+        self.issuer = Some(issuer);
+    }
+
+    /// Returns the `authorization` header of an account or of an external identity.
+    fn authorization(&self, login: &str) -> String {
+        let Some(subject) = login.strip_prefix("corp:") else {
+            return basic(login);
+        };
+        let issuer = self.issuer.as_ref().expect("the provider was added");
+        let token = issuer.token(subject, &[], Duration::from_secs(3_600));
+        format!("Bearer {token}")
     }
 
     /// Makes the call of a row as an account, or without credentials.
@@ -152,7 +174,7 @@ impl TestNode {
 
     fn send(&mut self, row: &Row, login: Option<&str>, target: &str, body: &str) -> Response {
         let mut headers: Vec<_> = login
-            .map(|login| format!("authorization: {}", basic(login)))
+            .map(|login| format!("authorization: {}", self.authorization(login)))
             .into_iter()
             .collect();
         match row.protocol {
@@ -253,7 +275,7 @@ impl TestNode {
     }
 
     fn rpc(&self, login: Option<&str>, method: &str, messages: &str, reads_all: bool) -> Response {
-        let authorization = login.map(basic);
+        let authorization = login.map(|login| self.authorization(login));
         let (channel, header) = match login {
             Some(AS_NODE) => (self.node_channel(), Some(("annals-as-node", "true"))),
             Some(VIA_NODE) => (self.node_channel(), None),

@@ -139,6 +139,39 @@ fn a_node_certificate_is_an_administrator_only_on_request() {
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
+#[test]
+fn an_external_identity_has_the_permissions_of_an_account_in_its_groups() {
+    let mut node = TestNode::start(None);
+    node.add_provider();
+    let mut differences = Vec::new();
+    for row in table::rows() {
+        // It has no account of its own, and no password with which to sign in to the console.
+        let is_console = matches!(
+            row.protocol,
+            Protocol::Page | Protocol::Follow | Protocol::Form
+        );
+        if is_console || row.body.contains("<me>") || row.target.contains("<me>") {
+            continue;
+        }
+        for (letter, name) in [('u', "corp:ann"), ('o', "corp:olga"), ('a', "corp:admin")] {
+            let response = node.call(&row, Some(name));
+            let expected = if row.expected[0].contains(letter) {
+                letter
+            } else {
+                '-'
+            };
+            if cell(&row, &response, letter) != expected {
+                let text = response.text.escape_debug().to_string();
+                differences.push(format!(
+                    "line {}, {name}: {} {text:.300}",
+                    row.line, response.status
+                ));
+            }
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
 /// Runs all rows on a node whose `$settings` give every permission to `grantee`, and compares one column.
 fn check(column: usize, grantee: Option<&str>) {
     check_node(column, TestNode::start(grantee));
