@@ -295,7 +295,7 @@ fn large_headers(victim: &Victim) {
         "{rejected:?}"
     );
     let mut many = Call::to(READ).raw(b"");
-    for _ in 0..300 {
+    for _ in 0..600 {
         many = many.with("annals-again", &[b'x'; 50]);
     }
     let rejected = many.make(victim.port);
