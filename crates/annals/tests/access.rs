@@ -4,6 +4,8 @@ mod support;
 
 #[path = "access/declared.rs"]
 mod declared;
+#[path = "access/lifetimes.rs"]
+mod lifetimes;
 #[path = "access/policies.rs"]
 mod policies;
 #[allow(dead_code, reason = "the hostile tests use the rest")]
