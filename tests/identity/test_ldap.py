@@ -18,6 +18,7 @@ from uuid import uuid4
 import fake_directory as fake
 import pytest
 from company import TIMEOUT, Company, wait_until
+from form_browser import FirstForm, FormBrowser
 from identity_servers import GROUP_BASE, USER_BASE, USERS, Directory, ldif_entry
 from kurrentdbclient import KurrentDBClient
 from kurrentdbclient.exceptions import UnauthenticatedError
@@ -332,7 +333,29 @@ def test_malformed_replies_do_not_harm_the_node(company, directory):
         assert log_in(company, "ann", "secret") == ACCEPTED
 
 
-# --- Open calls ---
+# --- Open calls and sessions ---
+
+
+def sign_in_to_console(company, login, password):
+    browser = FormBrowser(company.ca_file)
+    _, _, page = browser.request(f"{company.console_url}/sign-in")
+    browser.request(f"{company.console_url}/sign-in", FirstForm(page).fields | {"login": login, "password": password})
+    assert is_signed_in(company, browser)
+    return browser
+
+
+def is_signed_in(company, browser):
+    status, _, page = browser.request(f"{company.console_url}/streams")
+    return status == HTTPStatus.OK and 'type="password"' not in page
+
+
+def test_a_restart_does_not_revive_the_session_of_a_removed_user(company, directory):
+    browsers = {login: sign_in_to_console(company, login, directory.passwords[login]) for login in ["ann", "bob"]}
+    reload(directory, {"ann": USERS["ann"]})
+    company.stop()
+    company.start()
+    assert not is_signed_in(company, browsers["bob"])
+    assert is_signed_in(company, browsers["ann"])
 
 
 def test_open_calls_outlast_the_cache_and_an_outage_but_not_a_change_of_the_entry(company, directory):
@@ -341,7 +364,8 @@ def test_open_calls_outlast_the_cache_and_an_outage_but_not_a_change_of_the_entr
     clients = {
         login: KurrentDBClient(company.url_for(login, directory.passwords[login])) for login in ["ann", "bob", "dora"]
     }
-    subscriptions = {login: client.subscribe_to_stream(stream) for login, client in clients.items()}
+    subscriptions = {login: client.subscribe_to_stream(stream, timeout=600) for login, client in clients.items()}
+    browsers = {login: sign_in_to_console(company, login, directory.passwords[login]) for login in clients}
     logged_in_at = time.monotonic()
 
     def receives_an_event(login):
@@ -353,11 +377,10 @@ def test_open_calls_outlast_the_cache_and_an_outage_but_not_a_change_of_the_entr
     assert all(map(receives_an_event, subscriptions))
 
     # Bob leaves one of his groups, and Dora the company.
-    withdrawn = node.metric("annals_ldap_identities_withdrawn_total")
     directory.load({"ann": USERS["ann"], "bob": ["shop-team"]})
     directory.start()
-    wait_until("the recheck", lambda: node.metric("annals_ldap_identities_withdrawn_total") >= withdrawn + 2)
     for login in ["bob", "dora"]:
+        wait_until(f"the session of {login} has ended", lambda: not is_signed_in(company, browsers[login]))
         with pytest.raises(UnauthenticatedError):
             next(subscriptions[login])
     assert who_is(company, "bob", directory.passwords["bob"]) == (f"{directory.name}:bob", ["orders"])
@@ -370,5 +393,7 @@ def test_open_calls_outlast_the_cache_and_an_outage_but_not_a_change_of_the_entr
     assert binds(directory, "ann") == binds_before + 1
     company.annals("stream", "append", stream, "--type", "Placed", "--data", "{}")
     assert receives_an_event("ann")
+    assert is_signed_in(company, browsers["ann"])
+    assert node.metric("annals_ldap_identities_withdrawn_total") >= 2
     for client in clients.values():
         client.close()

@@ -62,6 +62,8 @@ pub(crate) struct LdapLogins {
     attempts: Attempts,
     throttle: Throttle,
     live: LiveIdentities,
+    /// Held during the first recheck of a session, so that those use one connection at a time.
+    session_recheck: tokio::sync::Mutex<()>,
     statistics: Mutex<Statistics>,
     /// True if the latest use of the directory has failed.
     is_failing: AtomicBool,

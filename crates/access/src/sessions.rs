@@ -148,7 +148,9 @@ impl Access {
         let record = self.directory.valid_session(&self.log, id)?;
         let kind = match &record.assertion {
             Some(assertion) => {
-                IdentityKind::External(self.directory.session_identities.of(id, assertion))
+                let identity = self.directory.session_identities.of(id, assertion);
+                self.watch_session_identity(&identity);
+                IdentityKind::External(identity)
             }
             None => IdentityKind::Account,
         };

@@ -113,6 +113,7 @@ pub async fn finish_sign_in(
 pub async fn resume_session(context: &Context, token: &str) -> Option<(String, HeaderValue)> {
     let id = session_token::id_of(token.as_bytes())?;
     context.access.catch_up_with_sessions().await;
+    context.access.recheck_new_session(id).await;
     let login = context.access.session_login(id).ok()?;
     let mut authorization =
         HeaderValue::try_from(format!("{}{token}", session_token::SCHEME)).ok()?;

@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use annals_core::access::external::{Assertion, ExternalName};
 use annals_identity::ldap::{Client, Error, Lookup};
-use annals_log::ExternalIdentity;
+use annals_log::{ExternalIdentity, SessionId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{LdapLogins, LdapProvider, within_timeout};
+use super::{LdapLogins, LdapProvider, TIMEOUT, within_timeout};
 use crate::Access;
 use crate::providers::StoredProvider;
 
@@ -39,7 +39,15 @@ struct LiveUser {
     confirmed_at: Instant,
 }
 
+impl LiveUser {
+    fn has(&self, identity: &Arc<ExternalIdentity>) -> bool {
+        let is_same = |weak: &Weak<ExternalIdentity>| weak.as_ptr() == Arc::as_ptr(identity);
+        self.identities.iter().any(is_same)
+    }
+}
+
 impl LiveIdentities {
+    /// Includes an identity in the rechecks, unless it already is.
     pub(super) fn watch(&self, identity: &Arc<ExternalIdentity>) {
         let mut users = self.0.lock();
         let name = identity.assertion().name.clone();
@@ -47,7 +55,15 @@ impl LiveIdentities {
             identities: Vec::new(),
             confirmed_at: Instant::now(),
         });
-        user.identities.push(Arc::downgrade(identity));
+        if !user.has(identity) {
+            user.identities.push(Arc::downgrade(identity));
+        }
+    }
+
+    fn is_watched(&self, identity: &Arc<ExternalIdentity>) -> bool {
+        let users = self.0.lock();
+        let user = users.get(&identity.assertion().name);
+        user.is_some_and(|user| user.has(identity))
     }
 
     /// Forgets the identities that have ended, and returns the rest. The user whose confirmation is
@@ -67,6 +83,60 @@ impl LiveIdentities {
     fn confirm(&self, name: &ExternalName) {
         if let Some(user) = self.0.lock().get_mut(name) {
             user.confirmed_at = Instant::now();
+        }
+    }
+}
+
+impl Access {
+    /// Rechecks the session of an LDAP user when it is first used on this node. Each node withdraws
+    /// identities in its own memory, so an ended session would otherwise work again on another node, or
+    /// after a restart. If the directory is unavailable, the session continues.
+    pub async fn recheck_new_session(&self, id: SessionId) {
+        let record = self.directory.valid_session(&self.log, id);
+        let Some(assertion) = record.ok().and_then(|record| record.assertion) else {
+            return;
+        };
+        let identity = self.directory.session_identities.of(id, &assertion);
+        let Some(provider) = self.ldap_provider_of(&identity) else {
+            return;
+        };
+        let logins = &self.ldap;
+        if logins.live.is_watched(&identity) {
+            return;
+        }
+
+        // Concurrent requests of the session wait for the result of the first.
+        let recheck = async {
+            let _turn = logins.session_recheck.lock().await;
+            if !logins.live.is_watched(&identity) {
+                let user = LiveUser {
+                    identities: vec![Arc::downgrade(&identity)],
+                    confirmed_at: Instant::now(),
+                };
+                let users = [(assertion.name.clone(), user)];
+                logins.recheck_users(&provider, &users).await;
+                logins.live.watch(&identity);
+            }
+        };
+        if tokio::time::timeout(TIMEOUT, recheck).await.is_err() {
+            logins.live.watch(&identity);
+        }
+    }
+
+    /// Includes the identity of a session in the rechecks, if it is from the directory.
+    pub(crate) fn watch_session_identity(&self, identity: &Arc<ExternalIdentity>) {
+        if self.ldap_provider_of(identity).is_some() {
+            self.ldap.live.watch(identity);
+        }
+    }
+
+    /// A store that cannot be read gives `None`, and then no identity is admitted either.
+    fn ldap_provider_of(&self, identity: &ExternalIdentity) -> Option<LdapProvider> {
+        let provider = self.ldap_provider().ok()??;
+        if provider.name() == identity.assertion().name.provider() {
+            Some(provider)
+        } else {
+            None
         }
     }
 }
@@ -116,7 +186,7 @@ impl LdapLogins {
             };
             match self.recheck_on(&mut client, stored, &mut remaining).await {
                 Ok(()) => {
-                    let _ = tokio::time::timeout(super::TIMEOUT, client.close()).await;
+                    let _ = tokio::time::timeout(TIMEOUT, client.close()).await;
                 }
                 Err(error) => failure = Some(error),
             }
