@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use annals_access::session_token;
 pub use annals_access::single_sign_on::{Callback, Redirect, SignInError};
-use annals_log::Caller;
 use annals_log::audit::Decision;
+use annals_log::{Caller, Failure};
 use axum::extract::Request;
 use axum::response::Response;
 use futures::future::BoxFuture;
@@ -62,15 +62,19 @@ pub fn member(context: &Context, address: &str) -> Option<Channel> {
 /// Starts a console session for the user whose password is in the headers. Returns its token.
 ///
 /// # Errors
-/// [`SignInError::Rejected`]: the headers contain no valid password of a user. Or the session of an
+/// [`SignInError::Rejected`]: the headers contain no valid password of a user.
+/// [`SignInError::ProviderUnavailable`]: the LDAP directory cannot be used. Or the session of an
 /// external identity cannot be written.
 pub async fn start_session(
     context: &Context,
     headers: HeaderMap,
     peer: SocketAddr,
 ) -> Result<String, SignInError> {
-    let caller = caller_of(context, headers, peer).await;
-    let caller = caller.ok_or(SignInError::Rejected)?;
+    let caller = match caller_of(context, headers, peer).await {
+        Ok(caller) => caller,
+        Err(Failure::ProviderUnavailable(_)) => return Err(SignInError::ProviderUnavailable),
+        Err(_) => return Err(SignInError::Rejected),
+    };
     Ok(context.access.start_session(&caller).await?)
 }
 
@@ -158,7 +162,7 @@ pub async fn audit(
     on: &str,
 ) {
     // If authentication fails, the action fails too.
-    if let Some(caller) = caller_of(context, headers, peer).await {
+    if let Ok(caller) = caller_of(context, headers, peer).await {
         context
             .log
             .audit()
@@ -166,7 +170,11 @@ pub async fn audit(
     }
 }
 
-async fn caller_of(context: &Context, headers: HeaderMap, peer: SocketAddr) -> Option<Caller> {
+async fn caller_of(
+    context: &Context,
+    headers: HeaderMap,
+    peer: SocketAddr,
+) -> Result<Caller, Failure> {
     let mut extensions = Extensions::new();
     // The request has been counted towards the caller's quota already.
     extensions.insert(RemotePeer::new(
@@ -177,5 +185,4 @@ async fn caller_of(context: &Context, headers: HeaderMap, peer: SocketAddr) -> O
     context
         .caller_of(&MetadataMap::from_headers(headers), &extensions)
         .await
-        .ok()
 }
