@@ -46,6 +46,7 @@ const DESTROY: &[(&str, &[&str], &str)] = &[
     ("connector delete", &["reports"], "--yes"),
     ("user delete", &["ann"], "--yes"),
     ("provider delete", &["corp"], "--yes"),
+    ("policy clear", &[], "--yes"),
     ("cluster remove", &["2"], "--yes"),
     ("cluster replace", &["2", "--with", "127.0.0.1:1"], "--yes"),
     ("cluster scale", &["1"], "--yes"),
@@ -140,6 +141,10 @@ const KEEP: &[&str] = &[
     "erasure ls",
     "hold place",
     "hold ls",
+    // The previous document stays in the stream.
+    "policy apply",
+    "policy show",
+    "auth check",
     "backup create",
     "backup ls",
     "backup verify",

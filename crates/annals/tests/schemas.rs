@@ -248,6 +248,7 @@ fn of_events(commands: &mut Commands, directory: &Path) {
     wait_ready(node.running.port);
     let server = node.running.url();
     erasures(commands, &server);
+    policies(commands, &server);
     streams(commands, &server);
     groups(commands, &server);
     projections(commands, &server, directory);
@@ -364,6 +365,22 @@ fn streams(commands: &mut Commands, server: &str) {
     assert!(gone, "an event that is gone: {links:#?}");
     commands.at(server, "stream ls", &["--system"]);
     commands.at(server, "all read", &[]);
+}
+
+fn policies(commands: &mut Commands, server: &str) {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let document = r#"{
+        "streamPolicies": {"closed": {"$r": [], "$w": [], "$d": [], "$mr": [], "$mw": []}},
+        "streamRules": [{"startsWith": "vault-", "policy": "closed"}]
+    }"#;
+    fs::write(file.path(), document).expect("written");
+
+    commands.at(server, "policy show", &[]);
+    let path = file.path().to_str().expect("UTF-8");
+    commands.at(server, "policy apply", &[path]);
+    commands.at(server, "policy show", &[]);
+    commands.at(server, "auth check", &["admin", "read", "vault-1"]);
+    commands.at(server, "policy clear", &["--yes"]);
 }
 
 /// It runs before there are backups and connectors, so that every copy ends as done.
