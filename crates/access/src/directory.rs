@@ -73,6 +73,7 @@ impl Principals for Directory {
                 }
                 return Ok(self.external_principal(log, external)?);
             }
+            IdentityKind::ApiKey(_) => return Err(Failure::Unauthenticated),
             IdentityKind::Account => {}
         }
 

@@ -19,6 +19,7 @@
 mod auditing;
 mod author;
 mod content;
+mod credentials;
 mod declared;
 mod erasure;
 mod links;
@@ -171,6 +172,7 @@ impl Log {
         wait: Wait<'_>,
     ) -> Result<Admitted, Failure> {
         let principal = permissions::check(self, author, command)?;
+        credentials::check(self, author, command)?;
         declared::check(self, author, command)?;
         content::check(self, author, command, wait).await?;
         if let Some(principal) = &principal {

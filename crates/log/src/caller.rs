@@ -103,6 +103,8 @@ impl ExternalIdentity {
 pub enum IdentityKind {
     /// The account with the caller's name. A caller without a name is anonymous.
     Account,
+    /// The account with the caller's name, for as long as it has this API key.
+    ApiKey(KeyDigest),
     /// The node's local token, which makes the caller an operator of that node.
     LocalToken,
     /// The certificate of a node of this cluster, which makes the caller an administrator.
@@ -116,6 +118,10 @@ pub enum IdentityKind {
 /// The identifier of a session: the SHA-256 of its token. It does not allow signing in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SessionId(pub [u8; 32]);
+
+/// The SHA-256 of an API key. It does not allow authenticating.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyDigest(pub [u8; 32]);
 
 impl Caller {
     /// Returns the login name; empty for trusted and anonymous callers.
@@ -132,10 +138,23 @@ impl Caller {
         let Caller::Known(identity) = self else {
             return None;
         };
-        if !matches!(identity.kind, IdentityKind::Account) || identity.name.is_empty() {
+        let has_account = matches!(
+            identity.kind,
+            IdentityKind::Account | IdentityKind::ApiKey(_)
+        );
+        if !has_account || identity.name.is_empty() {
             return None;
         }
         Some(&identity.name)
+    }
+
+    /// Returns true if the caller has authenticated with an API key.
+    #[inline]
+    pub fn used_key(&self) -> bool {
+        match self {
+            Caller::Trusted => false,
+            Caller::Known(identity) => matches!(identity.kind, IdentityKind::ApiKey(_)),
+        }
     }
 
     /// Returns the external identity of the caller, if an identity provider has authenticated it.
@@ -146,6 +165,7 @@ impl Caller {
         match &identity.kind {
             IdentityKind::External(external) => Some(external),
             IdentityKind::Account
+            | IdentityKind::ApiKey(_)
             | IdentityKind::LocalToken
             | IdentityKind::NodeCertificate
             | IdentityKind::UsersFile => None,

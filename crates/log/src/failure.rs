@@ -113,6 +113,11 @@ pub enum Failure {
     ProviderNotFound(String),
     /// There is no account of this name.
     UserNotFound(String),
+    /// The account has no API key with this id.
+    KeyNotFound(String),
+    /// A caller that has authenticated with an API key tried to change an account or an identity
+    /// provider.
+    KeyNotAllowed,
     /// An account of this name already exists, or it was modified concurrently.
     UserConflict(String),
     /// The client requires the leader, which is another node.
@@ -318,6 +323,8 @@ impl Failure {
             Failure::AccessDenied { .. } => "access_denied",
             Failure::Unauthenticated => "unauthenticated",
             Failure::UserConflict(_) => "invalid",
+            Failure::KeyNotFound(_) => "not_found",
+            Failure::KeyNotAllowed => "access_denied",
             Failure::NotLeader { .. } => "not_leader",
             Failure::NotReady | Failure::ProviderUnavailable(_) => "not_ready",
             Failure::ShuttingDown => "shutting_down",
@@ -405,6 +412,10 @@ impl Failure {
             }
             Failure::ProviderNotFound(name) => format!("Identity provider '{name}' is not found."),
             Failure::UserNotFound(login) => format!("User '{login}' is not found."),
+            Failure::KeyNotFound(id) => format!("API key '{id}' is not found."),
+            Failure::KeyNotAllowed => "Access Denied: an API key cannot change accounts, keys or \
+                 identity providers. Authenticate in another way."
+                .to_owned(),
             Failure::UserConflict(login) => {
                 format!("User '{login}' already exists or was modified concurrently.")
             }

@@ -31,7 +31,7 @@ mod tracer;
 pub use admission::{Author, Component, check_erasure_request, is_closed_to_all};
 pub use authorization::Principals;
 pub use blocking::blocking;
-pub use caller::{Caller, ExternalIdentity, Identity, IdentityKind, SessionId};
+pub use caller::{Caller, ExternalIdentity, Identity, IdentityKind, KeyDigest, SessionId};
 pub use deadline::{Deadline, LEADERLESS_MAX};
 pub use failure::{Failure, broken};
 pub use handle::{Log, Settings};

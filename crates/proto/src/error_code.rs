@@ -103,6 +103,8 @@ error_codes! {
     SqlUnavailable = "ANN-2020",
     /// A SQL statement was rejected or has failed.
     SqlStatement = "ANN-2021",
+    /// A caller with an API key tried to change an account or an identity provider.
+    KeyNotAllowed = "ANN-2022",
     /// A login through an identity provider did not complete.
     LoginFailed = "ANN-2024",
     /// `annals doctor` cannot get the server's status.

@@ -123,7 +123,9 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         | Failure::Behind { .. }
         | Failure::ProjectionBehind { .. }
         | Failure::GroupDropped(_) => ErrorCode::Unavailable,
+        Failure::KeyNotAllowed => ErrorCode::KeyNotAllowed,
         Failure::UserNotFound(_)
+        | Failure::KeyNotFound(_)
         | Failure::ProviderNotFound(_)
         | Failure::IndexNotFound(_)
         | Failure::ScavengeNotFound(_)

@@ -90,6 +90,7 @@ impl Service {
             IdentityKind::Account if identity.name.is_empty() => CredentialKind::None,
             IdentityKind::Account if identity.proved.is_some() => CredentialKind::Password,
             IdentityKind::Account | IdentityKind::NodeCertificate => CredentialKind::Certificate,
+            IdentityKind::ApiKey(_) => CredentialKind::ApiKey,
             IdentityKind::LocalToken => CredentialKind::LocalToken,
             // This caller exists only inside the leader, and makes no requests.
             IdentityKind::UsersFile => CredentialKind::None,

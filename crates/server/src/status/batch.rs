@@ -39,7 +39,7 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
                 any("event_store.client.StreamDeleted", &detail),
             )
         }
-        Failure::AccessDenied { .. } => (
+        Failure::AccessDenied { .. } | Failure::KeyNotAllowed => (
             Code::PermissionDenied,
             "AccessDenied".to_owned(),
             any("event_store.client.AccessDenied", &v1::AccessDenied {}),
@@ -103,6 +103,7 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
         // Except for `Broken`, these cannot happen in a batch, which does not concern groups,
         // accounts or scavenges.
         Failure::UserNotFound(_)
+        | Failure::KeyNotFound(_)
         | Failure::ProviderNotFound(_)
         | Failure::ScanScavenged
         | Failure::UserConflict(_)

@@ -82,7 +82,9 @@ pub(super) fn status(failure: &Failure) -> Status {
         | Failure::Overloaded
         | Failure::ShuttingDown
         | Failure::ProviderUnavailable(_) => Code::Unavailable,
-        Failure::ProviderNotFound(_) => Code::NotFound,
+        Failure::ProviderNotFound(_) | Failure::KeyNotFound(_) => Code::NotFound,
+        // Without the trailer `exception`, so that clients show the message.
+        Failure::KeyNotAllowed => Code::PermissionDenied,
         Failure::TimedOut(_) | Failure::Interrupted => Code::Aborted,
         Failure::ScanScavenged => Code::FailedPrecondition,
         Failure::Behind { .. } | Failure::ProjectionBehind { .. } => Code::DeadlineExceeded,

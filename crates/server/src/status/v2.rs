@@ -248,8 +248,10 @@ pub(super) fn status(failure: &Failure, recipient: Recipient) -> Status {
                 detail: None,
             },
         ),
+        Failure::KeyNotAllowed => (Code::PermissionDenied, server("ACCESS_DENIED", None)),
         // v2 has no calls for groups, accounts or scavenges.
         Failure::UserNotFound(_)
+        | Failure::KeyNotFound(_)
         | Failure::ProviderNotFound(_)
         | Failure::UserConflict(_)
         | Failure::GroupFailed { .. }
