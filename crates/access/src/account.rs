@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use annals_core::access::{Principal, Proof, account_stream};
+use annals_core::access::{ADMINS, Principal, Proof, account_stream};
 use annals_core::{Revision, State, StreamName, Timestamp, rfc3339};
 use annals_log::{Failure, broken};
 use annals_store::{Record, Store};
@@ -16,8 +16,13 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::api_key::ApiKey;
+
 /// The type of an account's events.
 pub(crate) const ACCOUNT_TYPE: &str = "$User";
+
+/// The key of [`StoredAccount::stable_since`] in the metadata of an event.
+const STABLE_SINCE: &str = "stableSince";
 
 /// The maximum number of cached accounts. The cache is cleared when it is full.
 const CACHED_MAX: usize = 10_000;
@@ -34,8 +39,52 @@ pub struct Account {
     pub groups: Vec<String>,
     /// True if the user cannot log in.
     pub disabled: bool,
-    /// The password's argon2id hash with its parameters and salt, in the PHC format.
+    /// The password's argon2id hash with its parameters and salt, in the PHC format. It is empty for
+    /// a service account, so that no password matches.
     pub hash: Arc<str>,
+    /// The API keys, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<ApiKey>,
+    /// The groups whose members may have projections run as this account. Readers of projections
+    /// find them with [`annals_core::access::delegates_in`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub delegates: Vec<String>,
+}
+
+impl Account {
+    /// Returns an enabled account without a password, keys or delegates.
+    pub fn new(login_name: String, full_name: String, groups: Vec<String>) -> Self {
+        Account {
+            login_name,
+            full_name,
+            groups,
+            disabled: false,
+            hash: Arc::from(""),
+            keys: Vec::new(),
+            delegates: Vec::new(),
+        }
+    }
+
+    /// Returns true for a service account, which has no password.
+    pub fn is_service(&self) -> bool {
+        self.hash.is_empty()
+    }
+
+    /// Returns true for an enabled administrator with a password. A cluster needs one, because API keys
+    /// cannot change accounts, and an identity provider can fail.
+    pub fn can_manage_accounts(&self) -> bool {
+        let is_admin = self.groups.iter().any(|group| group == ADMINS);
+        is_admin && !self.disabled && !self.is_service()
+    }
+
+    /// Returns the account without the parts that need [`crate::api_key::MIN_CLUSTER_VERSION`].
+    pub(crate) fn without_keys_and_delegates(&self) -> Account {
+        Account {
+            keys: Vec::new(),
+            delegates: Vec::new(),
+            ..self.clone()
+        }
+    }
 }
 
 impl std::fmt::Debug for Account {
@@ -57,6 +106,16 @@ pub struct StoredAccount {
     pub account: Arc<Account>,
     /// The principal with which this account's permissions are checked.
     pub principal: Arc<Principal>,
+    /// The revision since which only the keys and the delegates have changed.
+    pub(crate) stable_since: u64,
+}
+
+impl StoredAccount {
+    /// Returns true if nothing but keys and delegates has changed since this revision. A console
+    /// session that started at it then continues.
+    pub(crate) fn continues(&self, revision: u64) -> bool {
+        (self.stable_since..=self.revision.get()).contains(&revision)
+    }
 }
 
 /// A cache of accounts.
@@ -109,15 +168,20 @@ pub(crate) fn load(store: &Store, login: &str) -> Result<Option<StoredAccount>, 
 
 /// Returns the metadata for a new event of an account, which holds the current time. The event's
 /// own timestamp is older while the clock of the log is held ([`annals_core::clock`]).
-pub(crate) fn change_metadata() -> Bytes {
+///
+/// `stable_since` is set for a change of only keys or delegates. It is not in the data, so that a copy of
+/// an account that an administrator edits and appends does not keep its sessions.
+pub(crate) fn change_metadata(stable_since: Option<u64>) -> Bytes {
     let now = rfc3339::exact(Timestamp::from(SystemTime::now()));
-    serde_json::json!({ "at": now }).to_string().into()
+    let mut metadata = serde_json::json!({ "at": now });
+    if let Some(revision) = stable_since {
+        metadata[STABLE_SINCE] = revision.into();
+    }
+    metadata.to_string().into()
 }
 
 /// Returns the time of a change of an account. Events of release 0.1 have no metadata.
-fn changed_at(record: &Record) -> Timestamp {
-    let metadata: serde_json::Value =
-        serde_json::from_slice(record.metadata_slice()).unwrap_or_default();
+fn changed_at(record: &Record, metadata: &serde_json::Value) -> Timestamp {
     metadata["at"]
         .as_str()
         .and_then(rfc3339::parse)
@@ -150,9 +214,12 @@ fn read(
         tracing::warn!(%stream, %revision, "ignoring an account whose login name does not match its stream");
         return Ok(None);
     }
+    let metadata: serde_json::Value =
+        serde_json::from_slice(record.metadata_slice()).unwrap_or_default();
     Ok(Some(StoredAccount {
         revision,
-        changed: changed_at(&record),
+        changed: changed_at(&record, &metadata),
+        stable_since: metadata[STABLE_SINCE].as_u64().unwrap_or(revision.get()),
         account: Arc::new(account),
         principal: Arc::new(principal),
     }))

@@ -7,7 +7,7 @@ use annals_core::Principal;
 use annals_log::{Caller, Failure, Identity, IdentityKind};
 
 use crate::tokens::TokenHeader;
-use crate::{Access, credentials, local_token, session_token};
+use crate::{Access, api_key, credentials, local_token, session_token};
 
 /// The name of a caller that acts as a node. No account can have it, because it starts with `$`.
 pub const NODE_LOGIN: &str = "$node";
@@ -71,8 +71,8 @@ impl Access {
     }
 
     /// Authenticates a caller with the name and password in the value of an `authorization` header.
-    /// The password can be the ticket of a console session. The header can also have the token of an
-    /// OIDC provider ([`crate::tokens`]).
+    /// The password can be an API key, or the ticket of a console session. The header can also have the
+    /// token of an OIDC provider ([`crate::tokens`]).
     ///
     /// # Errors
     /// [`Failure::Unauthenticated`]: the credentials are wrong or malformed.
@@ -99,13 +99,17 @@ impl Access {
             }
         }
 
-        // An invalid ticket continues as a wrong password, which is audited and slowed down.
         let given = credentials::parse(header)?;
+        if api_key::is_key(&given.password) {
+            return self.prove_key(given, address).await;
+        }
+
+        // An invalid ticket continues as a wrong password, which is audited and slowed down.
         if let Some(caller) = self.prove_ticket(&given, address).await {
             return Ok(caller);
         }
 
-        // Look up the account. A disabled one is treated like one that does not exist.
+        // Look up the account. One that is disabled or has no password takes as long as a missing one.
         self.directory.check_applied(&self.log, &given.login)?;
         let stored = self
             .directory
@@ -122,7 +126,9 @@ impl Access {
             return Ok(caller);
         }
         let hash = match &stored {
-            Some(stored) if !stored.account.disabled => Some(stored.account.hash.clone()),
+            Some(stored) if !stored.account.disabled && !stored.account.is_service() => {
+                Some(stored.account.hash.clone())
+            }
             Some(_) | None => None,
         };
 
@@ -174,6 +180,10 @@ impl Access {
                 return Some(name);
             }
             let given = credentials::parse(header).ok()?;
+            if api_key::is_key(&given.password) {
+                let is_valid = self.is_valid_key(&given);
+                return if is_valid { Some(given.login) } else { None };
+            }
             return self.session_login(self.session_of_ticket(&given)?).ok();
         };
         let stored = self

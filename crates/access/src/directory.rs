@@ -8,6 +8,7 @@ use annals_core::{Principal, Proof};
 use annals_log::{Failure, Identity, IdentityKind, Log, Principals};
 
 use crate::account::Accounts;
+use crate::api_key::ApiKey;
 use crate::external_sessions::SessionIdentities;
 use crate::providers::Providers;
 use crate::session_token::LocalSessions;
@@ -73,8 +74,7 @@ impl Principals for Directory {
                 }
                 return Ok(self.external_principal(log, external)?);
             }
-            IdentityKind::ApiKey(_) => return Err(Failure::Unauthenticated),
-            IdentityKind::Account => {}
+            IdentityKind::Account | IdentityKind::ApiKey(_) => {}
         }
 
         // The account must still exist and be enabled.
@@ -86,7 +86,12 @@ impl Principals for Directory {
             return Err(Failure::Unauthenticated);
         }
 
-        // The password or session with which the caller authenticated must still be valid.
+        // The key, password or session with which the caller authenticated must still be valid.
+        if let IdentityKind::ApiKey(digest) = &identity.kind
+            && ApiKey::check(&stored.account, digest).is_err()
+        {
+            return Err(Failure::Unauthenticated);
+        }
         if let Some(verified_hash) = &identity.proved
             && *verified_hash != stored.account.hash
         {

@@ -127,11 +127,12 @@ async fn create_admin(log: &Log, data: &Path, first: &FirstAdmin) -> Result<(), 
     let chosen = password.clone();
     let hash = tokio::task::spawn_blocking(move || passwords::hash(&chosen)).await;
     let account = Account {
-        login_name: ADMIN.to_owned(),
-        full_name: "Administrator".to_owned(),
-        groups: vec![ADMINS.to_owned()],
-        disabled: false,
         hash: Arc::from(hash.map_err(|_| Failure::ShuttingDown)??),
+        ..Account::new(
+            ADMIN.to_owned(),
+            "Administrator".to_owned(),
+            vec![ADMINS.to_owned()],
+        )
     };
     let created = register::create(log, &Caller::Trusted, &account).await;
     match (first, &created) {

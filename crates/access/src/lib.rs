@@ -21,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 mod account;
+pub mod api_key;
 mod authentication;
 mod credentials;
 mod directory;
@@ -43,7 +44,7 @@ mod throttle;
 pub mod tokens;
 pub mod users_file;
 
-/// The limits of password checks.
+/// The limits of passwords, of their checks, and of API keys.
 pub mod limits {
     pub use crate::credentials::PASSWORD_BYTES_MAX;
     pub use crate::passwords::{

@@ -274,13 +274,17 @@ fn argon2() -> Argon2<'static> {
 /// Returns the hash of a password with a new salt, in the PHC format. Blocking, and uses 19 MiB.
 ///
 /// # Errors
-/// [`Failure::Invalid`]: the password is empty or too long.
+/// [`Failure::Invalid`]: the password is empty, too long, or has the form of an API key.
 pub(crate) fn hash(password: &str) -> Result<String, Failure> {
     if password.is_empty() || password.len() > PASSWORD_BYTES_MAX {
         return Err(Failure::invalid(
             "password",
             format!("a password must be 1 to {PASSWORD_BYTES_MAX} bytes long"),
         ));
+    }
+    if crate::api_key::is_key(password) {
+        let why = "a password must not have the form of an API key";
+        return Err(Failure::invalid("password", why));
     }
     let mut salt = [0; 16];
     super::proofs::random(&mut salt);

@@ -14,6 +14,7 @@ use bytes::Bytes;
 
 use crate::account::load;
 use crate::account::{self, ACCOUNT_TYPE, Account, StoredAccount};
+use crate::api_key::{self, ApiKey, DESCRIPTION_BYTES_MAX, KEYS_MAX};
 
 /// The stream with the name of every account that was ever created.
 pub const USERS: &str = annals_core::system_streams::names::ACCOUNTS;
@@ -37,24 +38,67 @@ pub fn check(account: &Account) -> Result<(), Failure> {
             format!("a full name must not exceed {FULL_NAME_BYTES_MAX} bytes"),
         ));
     }
-    let bytes: usize = account.groups.iter().map(String::len).sum();
-    if account.groups.len() > GROUPS_MAX || bytes > GROUPS_BYTES_MAX {
+    check_groups("groups", &account.groups)?;
+    check_groups("delegates", &account.delegates)?;
+    check_keys(&account.keys)
+}
+
+/// Validates the groups or the delegates of an account.
+pub(crate) fn check_groups(field: &'static str, groups: &[String]) -> Result<(), Failure> {
+    let bytes: usize = groups.iter().map(String::len).sum();
+    if groups.len() > GROUPS_MAX || bytes > GROUPS_BYTES_MAX {
         let why = format!(
-            "a user can be in at most {GROUPS_MAX} groups, whose names must not exceed \
+            "a user can have at most {GROUPS_MAX} {field}, whose names must not exceed \
              {GROUPS_BYTES_MAX} bytes in total"
         );
-        return Err(Failure::invalid("groups", why));
+        return Err(Failure::invalid(field, why));
     }
     let is_invalid_group = |group: &String| {
         group.is_empty()
             || group == annals_core::access::EVERYBODY
             || group.chars().any(char::is_control)
     };
-    if account.groups.iter().any(is_invalid_group) {
+    if groups.iter().any(is_invalid_group) {
         return Err(Failure::invalid(
-            "groups",
+            field,
             "a group name must not be empty, contain control characters, or be $all",
         ));
+    }
+    Ok(())
+}
+
+fn check_keys(keys: &[ApiKey]) -> Result<(), Failure> {
+    if keys.len() > KEYS_MAX {
+        let why = format!("an account can have at most {KEYS_MAX} keys, including expired ones");
+        return Err(Failure::invalid("keys", why));
+    }
+    for (index, key) in keys.iter().enumerate() {
+        if keys[..index].iter().any(|other| other.id == key.id) {
+            let why = format!("two keys have the id {}", key.id);
+            return Err(Failure::invalid("keys", why));
+        }
+        let description = &key.description;
+        if description.len() > DESCRIPTION_BYTES_MAX || description.chars().any(char::is_control) {
+            let why = format!(
+                "a description must not exceed {DESCRIPTION_BYTES_MAX} bytes or contain control \
+                 characters"
+            );
+            return Err(Failure::invalid("description", why));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that every member knows keys and delegates.
+///
+/// # Errors
+/// [`Failure::ClusterVersionTooLow`].
+pub(crate) fn check_keys_supported(log: &Log) -> Result<(), Failure> {
+    if log.store().registers().cluster_version() < api_key::MIN_CLUSTER_VERSION {
+        return Err(Failure::ClusterVersionTooLow {
+            what: "service accounts, API keys and delegates",
+            needed: api_key::MIN_CLUSTER_VERSION,
+        });
     }
     Ok(())
 }
@@ -76,7 +120,7 @@ pub(crate) async fn create_expecting(
     account: &Account,
 ) -> Result<(), Failure> {
     check(account)?;
-    write(log, caller, "users:create", expected, account, true).await
+    write(log, caller, "users:create", expected, account, None).await
 }
 
 /// Replaces an account, if it has not changed since it was found. Durable on return.
@@ -98,7 +142,7 @@ pub async fn replace(
         action,
         Expected::Exactly(stored.revision),
         account,
-        false,
+        Some(stored),
     )
     .await
 }
@@ -116,14 +160,18 @@ pub async fn remove(log: &Log, caller: &Caller, stored: &StoredAccount) -> Resul
     commit(log, caller, login, command).await
 }
 
+/// Writes an account. `previous` is `None` if it is new.
 async fn write(
     log: &Log,
     caller: &Caller,
     action: &'static str,
     expected: Expected,
     account: &Account,
-    is_new: bool,
+    previous: Option<&StoredAccount>,
 ) -> Result<(), Failure> {
+    if !account.keys.is_empty() || !account.delegates.is_empty() {
+        check_keys_supported(log)?;
+    }
     let login = &account.login_name;
     let data = serde_json::to_vec(account)
         .map_err(|error| Failure::broken("writing an account", &error))?;
@@ -135,11 +183,12 @@ async fn write(
 
     // The account itself.
     let mut targets = vec![target(stream_of(login)?, expected)];
-    let account_event = event(Content::Json, account::change_metadata(), Bytes::from(data));
+    let metadata = account::change_metadata(stable_since(previous, account));
+    let account_event = event(Content::Json, metadata, Bytes::from(data));
     let mut events = vec![(0, account_event)];
 
     // Its entry in the list of all accounts.
-    if is_new {
+    if previous.is_none() {
         let list_event = event(Content::Binary, Bytes::new(), Bytes::from(login.clone()));
         targets.push(target(users(), Expected::Any));
         events.push((1, list_event));
@@ -148,13 +197,41 @@ async fn write(
     // The audit entry, which commits atomically with the change.
     if let Caller::Known(_) = caller {
         let index = u32::try_from(targets.len()).expect("there are at most two targets");
-        let audit_event = audit::event(caller, action, login, Decision::Allowed, "");
+        let old_keys = previous.map_or(&[][..], |previous| &previous.account.keys);
+        let details = describe_key_changes(old_keys, &account.keys);
+        let audit_event = audit::event(caller, action, login, Decision::Allowed, &details);
         targets.push(target(audit::stream(), Expected::Any));
         events.push((index, audit_event));
     }
 
     let command = Command::Append(Append { targets, events });
     commit(log, caller, login, command).await
+}
+
+/// Returns [`StoredAccount::stable_since`] for a change of only keys or delegates, which ends no console
+/// session. `None` for any other change.
+fn stable_since(previous: Option<&StoredAccount>, account: &Account) -> Option<u64> {
+    let previous = previous?;
+    let has_changed = *previous.account != *account;
+    let rest_is_equal =
+        previous.account.without_keys_and_delegates() == account.without_keys_and_delegates();
+    if has_changed && rest_is_equal {
+        Some(previous.stable_since)
+    } else {
+        None
+    }
+}
+
+/// Names the keys that a change adds and removes, for the audit trail.
+fn describe_key_changes(old: &[ApiKey], new: &[ApiKey]) -> String {
+    let mut changes = Vec::new();
+    for key in old.iter().filter(|key| !new.contains(key)) {
+        changes.push(format!("removed the key {}", key.id));
+    }
+    for key in new.iter().filter(|key| !old.contains(key)) {
+        changes.push(format!("added the key {}", key.id));
+    }
+    changes.join(", ")
 }
 
 /// Commits a change of an account. The component writes it, because a caller that changes its own
@@ -231,4 +308,16 @@ pub fn list(store: &Store) -> Result<Vec<StoredAccount>, Failure> {
 /// [`Failure::UserNotFound`].
 pub fn find(store: &Store, login: &str) -> Result<StoredAccount, Failure> {
     account::load(store, login)?.ok_or_else(|| Failure::UserNotFound(login.to_owned()))
+}
+
+/// Returns true if an account other than `login` [can manage accounts](Account::can_manage_accounts).
+///
+/// # Errors
+/// The store cannot be read.
+pub async fn has_other_admin(log: &Log, login: &str) -> Result<bool, Failure> {
+    let store = log.store().clone();
+    let all = annals_log::blocking(move || list(&store)).await?;
+    Ok(all
+        .iter()
+        .any(|other| other.account.login_name != login && other.account.can_manage_accounts()))
 }

@@ -5,8 +5,8 @@
 //! second one ends it. So every node accepts a session and learns of its end, and no backup, log or
 //! store file contains anything that allows signing in.
 //!
-//! A session is valid until the first of these: sign-out, its expiry, any change of its account, or a
-//! restore into another cluster.
+//! A session is valid until the first of these: sign-out, its expiry, any change of its account other
+//! than of its keys and delegates, or a restore into another cluster.
 //!
 //! Operators need the console most when the log cannot be written. A session that starts then is
 //! kept in the memory of one node, and has a shorter lifetime.
@@ -222,7 +222,7 @@ impl Directory {
         }
         let account = self.accounts.find(log.store(), &record.login)?;
         match (account, record.account_revision) {
-            (Some(account), Some(revision)) if account.revision.get() == revision => Ok(record),
+            (Some(account), Some(revision)) if account.continues(revision) => Ok(record),
             _ => Err(Failure::Unauthenticated),
         }
     }

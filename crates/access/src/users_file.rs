@@ -1,4 +1,5 @@
-//! The users file: accounts that the operator declares, with their passwords in separate files.
+//! The users file: accounts that the operator declares, with their passwords and API keys in
+//! separate files.
 //!
 //! Every node reads the files once a second (`parse`). It compares their contents, because a
 //! mounted secret changes no reliable modification time. The leader makes the stored accounts match
@@ -15,7 +16,7 @@
 //! - The admission gate rejects other changes to a declared account. A change that passes a node
 //!   with a different file is reverted, and that is logged and audited.
 //! - An account that leaves the file is neither changed nor deleted.
-//! - Passwords are never logged.
+//! - Passwords and keys are never logged.
 
 mod parse;
 mod reconcile;

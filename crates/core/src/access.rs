@@ -23,7 +23,9 @@ pub mod external;
 pub mod policies;
 mod verdict;
 
-pub use self::account::{ACCOUNT_PREFIX, LOGIN_BYTES_MAX, LoginError, account_stream, check_login};
+pub use self::account::{
+    ACCOUNT_PREFIX, LOGIN_BYTES_MAX, LoginError, account_stream, check_login, delegates_in,
+};
 pub use self::acl::{Acl, Defaults};
 pub use self::authority::{Grant, grant, holds_secrets, is_implied};
 pub use self::verdict::{Guarded, Source, Verdict, judge};

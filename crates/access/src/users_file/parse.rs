@@ -1,4 +1,4 @@
-//! Reads and validates the users file, and the password files that it names.
+//! Reads and validates the users file, and the password and key files that it names.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -10,6 +10,7 @@ use serde::Deserialize;
 use zeroize::Zeroizing;
 
 use crate::account::Account;
+use crate::api_key::{ApiKey, KEYS_MAX};
 use crate::first_admin::ADMIN;
 use crate::{password_file, register};
 
@@ -18,6 +19,9 @@ pub const USERS_FILE_BYTES_MAX: usize = 256 * 1024;
 
 /// The maximum number of declared accounts. A new leader verifies the password of each.
 pub const DECLARED_USERS_MAX: usize = 256;
+
+/// The description of every declared key.
+const KEY_DESCRIPTION: &str = "declared in the users file";
 
 /// The reason why a users file cannot be used. No message quotes a line of a file.
 #[derive(Debug, thiserror::Error)]
@@ -60,10 +64,20 @@ pub enum UsersFileError {
         /// The cause.
         cause: io::Error,
     },
+    /// A key file cannot be read, or contains no key.
+    #[error("user {login:?}: cannot use {path} in `key_files`: {cause}")]
+    Key {
+        /// The login in the file.
+        login: String,
+        /// The key file.
+        path: PathBuf,
+        /// The cause.
+        cause: io::Error,
+    },
     /// A new cluster with this file would have no administrator.
     #[error(
-        "the user \"admin\" is disabled or not in $admins, so the file must declare another \
-         enabled member of $admins"
+        "the user \"admin\" is disabled, a service account or not in $admins, so the file must \
+         declare another enabled member of $admins with a password"
     )]
     NoAdministrator,
 }
@@ -75,11 +89,16 @@ pub(super) struct Declared {
     full_name: String,
     groups: Vec<String>,
     pub(super) disabled: bool,
-    pub(super) password: Zeroizing<String>,
+    /// `None` for a service account.
+    pub(super) password: Option<Zeroizing<String>>,
+    /// The keys, without their time of creation.
+    keys: Vec<ApiKey>,
+    delegates: Vec<String>,
 }
 
 impl Declared {
-    /// Returns the account to store. `hash` is a hash of the declared password.
+    /// Returns the account to store. `hash` is a hash of the declared password, or empty without one.
+    /// The keys are not dated yet.
     pub(super) fn to_account(&self, hash: Arc<str>) -> Account {
         Account {
             login_name: self.login.clone(),
@@ -87,12 +106,20 @@ impl Declared {
             groups: self.groups.clone(),
             disabled: self.disabled,
             hash,
+            keys: self.keys.clone(),
+            delegates: self.delegates.clone(),
         }
     }
 
-    /// Returns true if the account is enabled and in `$admins`.
+    /// Returns true if the account is enabled, in `$admins`, and has a password.
     pub(super) fn is_active_admin(&self) -> bool {
-        !self.disabled && self.groups.iter().any(|group| group == ADMINS)
+        let is_admin = self.groups.iter().any(|group| group == ADMINS);
+        is_admin && !self.disabled && self.password.is_some()
+    }
+
+    /// Returns true if the account has keys or delegates, which not every cluster version allows.
+    pub(super) fn has_keys_or_delegates(&self) -> bool {
+        !self.keys.is_empty() || !self.delegates.is_empty()
     }
 }
 
@@ -107,7 +134,13 @@ struct Document {
 #[serde(deny_unknown_fields)]
 struct UserTable {
     login: String,
-    password_file: PathBuf,
+    password_file: Option<PathBuf>,
+    #[serde(default)]
+    service: bool,
+    #[serde(default)]
+    key_files: Vec<PathBuf>,
+    #[serde(default)]
+    delegates: Vec<String>,
     groups: Option<Vec<String>>,
     full_name: Option<String>,
     #[serde(default)]
@@ -165,17 +198,31 @@ fn read_document(path: &Path) -> Result<Document, UsersFileError> {
     })
 }
 
-/// Validates one table and reads its password. A relative path starts at `directory`.
+/// Validates one table and reads its password and keys. A relative path starts at `directory`.
 fn declare(table: UserTable, directory: &Path) -> Result<Declared, UsersFileError> {
     let login = table.login;
-    let path = directory.join(table.password_file);
-    let password = require_regular_file(&path)
-        .and_then(|()| password_file::read(&path))
-        .map_err(|cause| UsersFileError::Password {
-            login: login.clone(),
-            path,
-            cause,
-        })?;
+    let invalid = |why: &str| UsersFileError::Account {
+        login: login.clone(),
+        why: why.to_owned(),
+    };
+
+    // `service` is explicit, so that a forgotten `password_file` does not remove a password.
+    let password = match (table.password_file, table.service) {
+        (Some(file), false) => Some(read_password(&login, directory.join(file))?),
+        (None, true) => None,
+        (Some(_), true) => return Err(invalid("a service account has no `password_file`")),
+        (None, false) => return Err(invalid("set either `password_file` or `service = true`")),
+    };
+
+    if table.key_files.len() > KEYS_MAX {
+        return Err(invalid(&format!(
+            "an account can have at most {KEYS_MAX} keys"
+        )));
+    }
+    let mut keys = Vec::new();
+    for file in table.key_files {
+        keys.push(read_key(&login, directory.join(file))?);
+    }
 
     let groups = match table.groups {
         Some(groups) => groups,
@@ -188,6 +235,8 @@ fn declare(table: UserTable, directory: &Path) -> Result<Declared, UsersFileErro
         groups,
         disabled: table.disabled,
         password,
+        keys,
+        delegates: table.delegates,
     };
     register::check(&declared.to_account(Arc::from(""))).map_err(|failure| {
         UsersFileError::Account {
@@ -196,6 +245,28 @@ fn declare(table: UserTable, directory: &Path) -> Result<Declared, UsersFileErro
         }
     })?;
     Ok(declared)
+}
+
+fn read_password(login: &str, path: PathBuf) -> Result<Zeroizing<String>, UsersFileError> {
+    let read = require_regular_file(&path).and_then(|()| password_file::read(&path));
+    read.map_err(|cause| UsersFileError::Password {
+        login: login.to_owned(),
+        path,
+        cause,
+    })
+}
+
+fn read_key(login: &str, path: PathBuf) -> Result<ApiKey, UsersFileError> {
+    let read = require_regular_file(&path).and_then(|()| password_file::read_key(&path));
+    let key = read.map_err(|cause| UsersFileError::Key {
+        login: login.to_owned(),
+        path,
+        cause,
+    })?;
+    Ok(ApiKey {
+        description: KEY_DESCRIPTION.to_owned(),
+        ..key
+    })
 }
 
 /// Rejects pipes and devices. The files are read repeatedly, and reading those could block forever.
@@ -218,6 +289,7 @@ mod tests {
         };
         write("secret", "hunter2\r\n");
         write("empty", "\n");
+        write("key", &format!("{}\n", *crate::api_key::generate()));
         write("users.toml", text);
         load(&directory.path().join("users.toml"))
     }
@@ -229,7 +301,7 @@ mod tests {
     #[test]
     fn omitted_keys_have_defaults() {
         let accounts = parse(&(user("ann", "") + &user("admin", ""))).expect("valid");
-        assert_eq!(*accounts[0].password, "hunter2");
+        assert_eq!(accounts[0].password, Some("hunter2".to_owned().into()));
         assert_eq!(accounts[0].full_name, "ann");
         assert!(accounts[0].groups.is_empty() && !accounts[0].disabled);
         assert!(accounts[1].is_active_admin());
@@ -258,6 +330,16 @@ mod tests {
             ),
             (user("admin", "disabled = true"), "another enabled member"),
             (user("admin", "groups = []"), "another enabled member"),
+            ("[[user]]\nlogin = 'ann'".to_owned(), "set either"),
+            (user("ann", "service = true"), "has no `password_file`"),
+            (user("ann", "key_files = ['secret']"), "must contain a key"),
+            (user("ann", "key_files = ['key', 'key']"), "two keys"),
+            (user("ann", "").replace("secret", "key"), "`key_files`"),
+            (user("ann", "delegates = ['$all']"), "a group name"),
+            (
+                "[[user]]\nlogin = 'admin'\nservice = true".to_owned(),
+                "another enabled member",
+            ),
             (too_many, "more than 256 users"),
             ("#".repeat(USERS_FILE_BYTES_MAX + 1), "must not exceed"),
         ] {

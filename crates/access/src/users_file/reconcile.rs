@@ -10,12 +10,13 @@
 //! - No pass starts while this node's file is invalid.
 //! - A change from before this leadership stands for [`PROPAGATION_SECONDS`] if this node's file is
 //!   older than the change. A declaration that disables the account is applied regardless.
-//! - No write disables or demotes the last administrator.
+//! - No write disables or demotes the last administrator with a password.
+//! - While the cluster version is too low for keys and delegates, the rest of a declaration is applied.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use annals_core::access::account_stream;
 use annals_core::{Expected, State, Timestamp};
@@ -24,8 +25,9 @@ use zeroize::Zeroizing;
 
 use super::parse::Declared;
 use super::{CHECK_INTERVAL, Declaration, UsersFile};
-use crate::account::StoredAccount;
+use crate::account::{Account, StoredAccount};
 use crate::first_admin::ADMIN;
+use crate::session_token::unix_seconds;
 use crate::{Access, register};
 
 /// The name under which the audit trail records the changes.
@@ -34,6 +36,9 @@ const NAME: &str = "$users-file";
 /// How long a changed file may take to reach all nodes. Kubernetes updates a mounted Secret within
 /// about two minutes.
 const PROPAGATION_SECONDS: u64 = 300;
+
+/// The interval at which the version of a new cluster is checked.
+const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The reason why an account cannot be made to match its declaration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,6 +51,8 @@ enum Obstacle {
         "it was changed or deleted after this node read its file, which may be outdated; waiting up to {PROPAGATION_SECONDS} s for a newer one"
     )]
     FileMayBeOutdated,
+    #[error("its keys and delegates need a higher cluster version; run `annals cluster raise`")]
+    ClusterVersionTooLow,
 }
 
 /// The result of comparing one account with its declaration.
@@ -136,6 +143,10 @@ impl<'a> Reconciler<'a> {
         self.inherited
             .retain(|login, _| super::contains(accounts, login));
 
+        if accounts.iter().any(Declared::has_keys_or_delegates) {
+            self.await_version_of_new_cluster().await;
+        }
+
         // Administrators come first, so that a successor exists before another one is demoted.
         // `admin` comes last, because the nodes of a new cluster are ready once it exists.
         let mut ordered: Vec<&Declared> = accounts.iter().collect();
@@ -160,6 +171,17 @@ impl<'a> Reconciler<'a> {
         Ok(())
     }
 
+    /// Waits until a new cluster has raised its version. Otherwise the cluster would
+    /// become ready without the declared keys.
+    async fn await_version_of_new_cluster(&self) {
+        let log = &self.access.log;
+        let deadline = Instant::now() + log.request_timeout();
+        let is_too_low = || register::check_keys_supported(log).is_err();
+        while self.access.awaits_admin() && is_too_low() && Instant::now() < deadline {
+            tokio::time::sleep(VERSION_POLL_INTERVAL).await;
+        }
+    }
+
     async fn reconcile(
         &mut self,
         declared: &Declared,
@@ -179,13 +201,40 @@ impl<'a> Reconciler<'a> {
         self.inherited
             .entry(declared.login.clone())
             .or_insert(state);
-        match stored {
-            Some(stored) => self.update(declared, read_at, &stored).await,
+        let omits_keys = declared.has_keys_or_delegates()
+            && register::check_keys_supported(&self.access.log).is_err();
+        let reconciled = match stored {
+            Some(stored) => self.update(declared, read_at, &stored).await?,
             None if self.may_undo_deletion(declared, read_at, state) => {
-                Ok(Reconciled::Blocked(Obstacle::FileMayBeOutdated))
+                Reconciled::Blocked(Obstacle::FileMayBeOutdated)
             }
-            None => self.create(declared, state).await,
+            None => self.create(declared, state).await?,
+        };
+        if omits_keys && matches!(reconciled, Reconciled::Matches) {
+            return Ok(Reconciled::Blocked(Obstacle::ClusterVersionTooLow));
         }
+        Ok(reconciled)
+    }
+
+    /// Returns the account to store for a declaration. `stored` is the current one, if there is one.
+    async fn account_for(
+        &mut self,
+        declared: &Declared,
+        stored: Option<&Account>,
+    ) -> Result<Account, Failure> {
+        let stored_hash = stored.map(|account| &account.hash);
+        let mut account = declared.to_account(self.hash_for(declared, stored_hash).await?);
+        if register::check_keys_supported(&self.access.log).is_err() {
+            return Ok(account.without_keys_and_delegates());
+        }
+
+        // A key keeps the time at which it was first stored.
+        let stored_keys = stored.map_or(&[][..], |account| &account.keys);
+        for key in &mut account.keys {
+            let same = stored_keys.iter().find(|other| other.digest == key.digest);
+            key.created = same.map_or_else(unix_seconds, |same| same.created);
+        }
+        Ok(account)
     }
 
     /// True if the account was deleted before this leadership, possibly because it had left a file
@@ -210,7 +259,7 @@ impl<'a> Reconciler<'a> {
             State::Live(revision) => Expected::Exactly(revision),
             State::Tombstoned => return Ok(Reconciled::Blocked(Obstacle::Tombstoned)),
         };
-        let account = declared.to_account(self.hash_for(declared, None).await?);
+        let account = self.account_for(declared, None).await?;
         register::create_expecting(&self.access.log, &self.caller, expected, &account).await?;
         tracing::info!(
             login = declared.login,
@@ -225,8 +274,7 @@ impl<'a> Reconciler<'a> {
         read_at: Timestamp,
         stored: &StoredAccount,
     ) -> Result<Reconciled, Failure> {
-        let hash = self.hash_for(declared, Some(&stored.account.hash)).await?;
-        let account = declared.to_account(hash);
+        let account = self.account_for(declared, Some(&stored.account)).await?;
         if account == *stored.account {
             return Ok(Reconciled::Matches);
         }
@@ -239,8 +287,8 @@ impl<'a> Reconciler<'a> {
             return Ok(Reconciled::Blocked(Obstacle::FileMayBeOutdated));
         }
 
-        let loses_admin = is_active_admin(stored) && !declared.is_active_admin();
-        if loses_admin && !self.has_other_admin(&declared.login).await? {
+        let loses_admin = stored.account.can_manage_accounts() && !declared.is_active_admin();
+        if loses_admin && !register::has_other_admin(&self.access.log, &declared.login).await? {
             return Ok(Reconciled::Blocked(Obstacle::LastAdministrator));
         }
 
@@ -254,13 +302,17 @@ impl<'a> Reconciler<'a> {
         Ok(Reconciled::Matches)
     }
 
-    /// Returns a hash of the declared password: `stored` if that is one, or else a new one.
+    /// Returns a hash of the declared password: `stored` if that is one, or else a new one. It is
+    /// empty for a service account.
     async fn hash_for(
         &mut self,
         declared: &Declared,
         stored: Option<&Arc<str>>,
     ) -> Result<Arc<str>, Failure> {
-        let password = &declared.password;
+        let Some(password) = &declared.password else {
+            self.verified.remove(&declared.login);
+            return Ok(Arc::from(""));
+        };
         if let Some(verified) = self.verified.get(&declared.login)
             && verified.password == *password
             && (stored == Some(&verified.hash) || stored == verified.compared_with.as_ref())
@@ -289,18 +341,6 @@ impl<'a> Reconciler<'a> {
         self.verified.insert(declared.login.clone(), verified);
         Ok(hash)
     }
-
-    async fn has_other_admin(&self, login: &str) -> Result<bool, Failure> {
-        let store = self.access.log.store().clone();
-        let all = blocking(move || register::list(&store)).await?;
-        Ok(all
-            .iter()
-            .any(|other| other.account.login_name != login && is_active_admin(other)))
-    }
-}
-
-fn is_active_admin(stored: &StoredAccount) -> bool {
-    !stored.account.disabled && stored.principal.is_admin()
 }
 
 /// True if the change of an account may come from a file that has yet to reach this node.

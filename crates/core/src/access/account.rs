@@ -49,6 +49,18 @@ pub fn check_login(login: &str) -> Result<(), LoginError> {
     Ok(())
 }
 
+/// Returns the groups whose members may have projections run as an account, from the data of the
+/// account's latest event. There are none if the data cannot be parsed.
+pub fn delegates_in(account: &[u8]) -> Vec<String> {
+    #[derive(serde::Deserialize)]
+    struct Delegating {
+        delegates: Vec<String>,
+    }
+    serde_json::from_slice::<Delegating>(account)
+        .map(|account| account.delegates)
+        .unwrap_or_default()
+}
+
 /// The stream of an account; `None` if no account can have this name.
 pub fn account_stream(login: &str) -> Option<StreamName> {
     check_login(login).ok()?;

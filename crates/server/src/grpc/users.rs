@@ -80,13 +80,7 @@ impl Service {
     async fn create_user(&self, request: Request<CreateReq>) -> Result<CreateResp, Failure> {
         let (caller, request) = self.admin(request, "users:create").await?;
         let options = request.options.ok_or_else(no_options)?;
-        let mut account = Account {
-            login_name: options.login_name,
-            full_name: options.full_name,
-            groups: options.groups,
-            disabled: false,
-            hash: Arc::from(""),
-        };
+        let mut account = Account::new(options.login_name, options.full_name, options.groups);
         // Checked before the expensive hashing of the password.
         register::check(&account)?;
         account.hash = self.hashed(options.password).await?;
