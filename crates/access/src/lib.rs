@@ -28,6 +28,7 @@ mod directory;
 pub mod external;
 mod external_sessions;
 pub mod first_admin;
+mod key_admin;
 pub mod ldap;
 pub mod local_token;
 mod password_file;
@@ -47,6 +48,7 @@ pub mod users_file;
 /// The limits of passwords, of their checks, and of API keys.
 pub mod limits {
     pub use crate::credentials::PASSWORD_BYTES_MAX;
+    pub use crate::key_admin::KEY_LIFETIME_DAYS_MAX;
     pub use crate::passwords::{
         IN_FLIGHT_MAX, IN_FLIGHT_PER_ADDRESS_MAX, WAITING_MAX, WAITING_PER_ADDRESS_MAX,
     };

@@ -2,7 +2,8 @@
 //!
 //! Administrators may call every method. Other users may read their own account, and change its
 //! password by providing the current one. Administrators cannot revoke their own permissions, so at
-//! least one always remains.
+//! least one always remains. A caller with an API key may only read. Only the deletion of an account
+//! changes its keys; those are managed by `keys`.
 
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ impl Service {
             .map_err(|failure| reject_v1(&self.context, &failure))
     }
 
-    /// Returns the caller, who must be an administrator, and the request.
+    /// Returns the caller of a change, who must be an administrator without an API key, and the request.
     async fn admin<T>(
         &self,
         request: Request<T>,
@@ -48,6 +49,7 @@ impl Service {
     ) -> Result<(Caller, T), Failure> {
         let caller = self.context.caller(&request).await?;
         self.context.log.permit_admin(&caller, operation)?;
+        self.context.log.reject_key(&caller, operation, "")?;
         Ok((caller, request.into_inner()))
     }
 
@@ -72,9 +74,34 @@ impl Service {
         let known = self.find(login).await?;
         let mut account = (*known.account).clone();
         change(&mut account);
+        if known.account.is_service() && !account.is_service() {
+            return Err(has_no_password());
+        }
         let stays_admin = !account.disabled && account.groups.iter().any(|group| group == ADMINS);
-        keep_one_admin(caller, &known, stays_admin)?;
+        if !stays_admin {
+            self.keep_one_admin(caller, &known).await?;
+        }
         register::replace(&self.context.log, caller, operation, &known, &account).await
+    }
+
+    /// Checks that an administrator with a password remains if this account stops being one.
+    async fn keep_one_admin(&self, caller: &Caller, known: &StoredAccount) -> Result<(), Failure> {
+        let login = &known.account.login_name;
+        let is_own_account = matches!(caller, Caller::Known(_)) && caller.name() == login;
+        if is_own_account && known.principal.is_admin() {
+            let why = "you cannot revoke your own permissions as an administrator; another administrator must do it";
+            return Err(Failure::invalid("login_name", why));
+        }
+
+        // An external administrator is no replacement, because its provider can fail.
+        if caller.external().is_some()
+            && known.account.can_manage_accounts()
+            && !register::has_other_admin(&self.context.log, login).await?
+        {
+            let why = "this is the last local administrator, who is needed while an identity provider is unavailable; create another one first";
+            return Err(Failure::invalid("login_name", why));
+        }
+        Ok(())
     }
 
     async fn create_user(&self, request: Request<CreateReq>) -> Result<CreateResp, Failure> {
@@ -114,7 +141,7 @@ impl Service {
         let known = self
             .find(request.options.ok_or_else(no_options)?.login_name)
             .await?;
-        keep_one_admin(&caller, &known, false)?;
+        self.keep_one_admin(&caller, &known).await?;
         register::remove(&self.context.log, &caller, &known).await?;
         Ok(DeleteResp {})
     }
@@ -166,7 +193,17 @@ impl Service {
         if caller.name() != options.login_name {
             self.context.log.permit_admin(&caller, OPERATION)?;
         }
+        self.context
+            .log
+            .reject_key(&caller, OPERATION, &options.login_name)?;
+        if caller.external().is_some() && caller.name() == options.login_name {
+            let why = "change your password at your identity provider";
+            return Err(Failure::invalid("login_name", why));
+        }
         let known = self.find(options.login_name).await?;
+        if known.account.is_service() {
+            return Err(has_no_password());
+        }
         let current = Zeroizing::new(options.current_password);
         let hash = known.account.hash.clone();
         let is_correct = self.context.access.verify_password(current, hash).await?;
@@ -207,20 +244,9 @@ fn no_options() -> Failure {
     Failure::invalid("options", "the options are missing")
 }
 
-/// Rejects changes by which administrators lose their own permissions. So there is always an
-/// administrator left.
-fn keep_one_admin(
-    caller: &Caller,
-    known: &StoredAccount,
-    stays_admin: bool,
-) -> Result<(), Failure> {
-    let is_own_account =
-        matches!(caller, Caller::Known(_)) && caller.name() == known.account.login_name;
-    if is_own_account && known.principal.is_admin() && !stays_admin {
-        let why = "you cannot revoke your own permissions as an administrator; another administrator must do it";
-        return Err(Failure::invalid("login_name", why));
-    }
-    Ok(())
+fn has_no_password() -> Failure {
+    let why = "a service account has no password; create an API key for it instead";
+    Failure::invalid("password", why)
 }
 
 fn to_proto(known: &StoredAccount) -> DetailsResp {
