@@ -48,6 +48,7 @@ mod waiting;
 pub mod web;
 mod write_coalescing;
 
+pub use annals_access::api_key::generate as generate_api_key;
 pub use annals_access::local_token::read as read_local_token;
 pub use annals_core::projection::Schema as ProjectionSchema;
 pub use config::Config;

@@ -8,6 +8,7 @@
 //! replication calls, the gRPC layer). Gauges that mirror the node's state are read from it at each
 //! scrape.
 
+mod api_keys;
 mod background;
 mod backups;
 mod compat;
@@ -41,6 +42,7 @@ use prometheus::{
     Registry, TextEncoder,
 };
 
+use self::api_keys::ApiKeyGauges;
 use self::background::Background;
 use self::backups::BackupGauges;
 use self::compat::Compat;
@@ -108,6 +110,7 @@ struct Inner {
     users_file: UsersFileGauges,
     ldap: LdapMetrics,
     providers: ProviderMetrics,
+    api_keys: ApiKeyGauges,
     backups: BackupGauges,
     otlp: Otlp,
     lease_held: IntGauge,
@@ -268,6 +271,7 @@ impl Metrics {
         let users_file = UsersFileGauges::declare(&mut d);
         let ldap = LdapMetrics::declare(&mut d);
         let providers = ProviderMetrics::declare(&mut d);
+        let api_keys = ApiKeyGauges::declare(&mut d);
         let backups = BackupGauges::declare(&mut d);
         let otlp = Otlp::declare(&mut d);
         d.group = "maintenance";
@@ -334,6 +338,7 @@ impl Metrics {
             users_file,
             ldap,
             providers,
+            api_keys,
             backups,
             otlp,
             lease_held,

@@ -8,6 +8,7 @@ pub(crate) mod events;
 pub(crate) mod fuzzing;
 pub(crate) mod gossip;
 pub(crate) mod identities;
+pub(crate) mod keys;
 pub(crate) mod logs;
 pub(crate) mod maintenance;
 pub(crate) mod monitoring;

@@ -6,7 +6,7 @@ use axum::Router;
 use tonic::service::{Routes, RoutesBuilder};
 
 use super::{
-    backup, cluster, erasures, events, gossip, identities, logs, maintenance, monitoring,
+    backup, cluster, erasures, events, gossip, identities, keys, logs, maintenance, monitoring,
     operations, permissions, persistent_subscriptions, projections, server_features, streams,
     streams_v2, users,
 };
@@ -23,6 +23,7 @@ pub(crate) fn all(context: &Arc<Context>, streams: streams::Server) -> Router {
         .add_service(persistent_subscriptions::service(context.clone()))
         .add_service(users::service(context.clone()))
         .add_service(identities::service(context.clone()))
+        .add_service(keys::service(context.clone()))
         .add_service(gossip::service(context.clone()))
         .add_service(server_features::service())
         .add_service(projections::service(context.clone()))

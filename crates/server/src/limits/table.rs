@@ -378,6 +378,8 @@ fn tokens() -> Vec<Limit> {
 fn credentials() -> Vec<Limit> {
     use annals_access::identity::ldap::{SEARCH_BYTES_MAX, SEARCH_ENTRIES_MAX};
     use annals_access::ldap;
+    use annals_access::api_key::{DESCRIPTION_BYTES_MAX, KEYS_MAX};
+    use annals_access::limits::KEY_LIFETIME_DAYS_MAX;
     use annals_access::limits::{
         FREE_FAILURES, IN_FLIGHT_MAX, IN_FLIGHT_PER_ADDRESS_MAX, PASSWORD_BYTES_MAX, PAUSE_MAX,
         WAITING_MAX, WAITING_PER_ADDRESS_MAX,
@@ -393,6 +395,17 @@ fn credentials() -> Vec<Limit> {
             None,
             "`access/users_file`, before the passwords are read",
             "the node does not start, or changes no account until the file is valid",
+        ),
+        limit(
+            "API keys of an account",
+            format!(
+                "{KEYS_MAX}, each with a description of {} and a lifetime of \
+                 {KEY_LIFETIME_DAYS_MAX} days or without an end",
+                bytes(DESCRIPTION_BYTES_MAX as u64)
+            ),
+            None,
+            "`access/register`, `access/key_admin`",
+            "INVALID_ARGUMENT",
         ),
         limit(
             "size of a password",

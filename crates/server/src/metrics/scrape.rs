@@ -90,6 +90,7 @@ impl Metrics {
         inner
             .providers
             .refresh(|| context.access.token_statistics());
+        inner.api_keys.refresh(node.store());
         inner.backups.refresh(node.store());
         let drain_waiting = node.stop_intent().waiting_seconds();
         inner.drain_waiting.set(gauge(drain_waiting));
