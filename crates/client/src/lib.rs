@@ -16,6 +16,7 @@ pub mod event;
 mod events;
 mod groups;
 pub mod identities;
+mod keys;
 mod logs;
 mod maintenance;
 mod password_file;
@@ -44,6 +45,7 @@ pub use event::{Expected, NewEvent, Recorded, Resolved};
 pub use events::{Events, Located, Place, Query};
 pub use groups::consumer::{GroupConsumer, GroupMessage, NackAction};
 pub use groups::{Group, Groups, NewGroup};
+pub use keys::{AccountKeys, ApiKey, CreatedKey, Keys};
 pub use logs::{LogLines, Logs};
 pub use maintenance::{DrainOptions, Maintenance};
 pub use projections::{

@@ -2,6 +2,7 @@
 //! the machine could see them.
 
 pub(crate) mod external;
+pub(crate) mod key;
 
 use std::io::{IsTerminal as _, Read as _};
 
@@ -38,11 +39,12 @@ Examples:
         #[arg(add = ArgValueCandidates::new(complete::accounts))]
         login: String,
     },
-    /// Create an account. Prompts for its password.
+    /// Create an account. Prompts for its password, unless it is a service account.
     #[command(after_help = "\
 Examples:
   annals user create ann --full-name 'Ann Example' --group sales
-  annals user create backup --group '$ops' --password-stdin < secret")]
+  annals user create backup --group '$ops' --password-stdin < secret
+  annals user create shop --service --group orders")]
     Create {
         /// Login name of the account.
         login: String,
@@ -56,6 +58,9 @@ Examples:
         /// Read the password from standard input.
         #[arg(long)]
         password_stdin: bool,
+        /// Create a service account, which has API keys instead of a password.
+        #[arg(long, conflicts_with = "password_stdin")]
+        service: bool,
     },
     /// Change the full name or the groups of an account.
     #[command(after_help = "\
@@ -89,6 +94,24 @@ Examples:
         #[arg(long)]
         password_stdin: bool,
     },
+    /// Create, list and revoke API keys.
+    #[command(
+        subcommand,
+        after_help = "\
+Examples:
+  annals user key create shop --expires 90d
+  annals user key ls shop"
+    )]
+    Key(key::Command),
+    /// Show or set the groups whose members may have projections run as an account.
+    #[command(after_help = "\
+A delegate can read and write whatever the account can, through a projection.
+
+Examples:
+  annals user delegates reports
+  annals user delegates reports analysts developers
+  annals user delegates reports --none")]
+    Delegates(key::DelegatesArguments),
     /// Disable an account. Its credentials are rejected immediately, even in running requests.
     #[command(after_help = "\
 Examples:
@@ -148,6 +171,10 @@ pub(crate) struct ChangedUser {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+    // `key generate` must work without a valid connection string.
+    if let Command::Key(command) = arguments.command {
+        return key::run(command, &arguments.connection).await;
+    }
     let client = arguments.connection.client()?;
     let users = client.users();
     let format = arguments.connection.format();
@@ -160,9 +187,17 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             full_name,
             groups,
             password_stdin,
+            service,
         } => {
-            let password = password(&login, password_stdin)?;
-            users.create(&login, &password, &full_name, &groups).await?;
+            if service {
+                client
+                    .keys()
+                    .create_service_account(&login, &full_name, &groups)
+                    .await?;
+            } else {
+                let password = password(&login, password_stdin)?;
+                users.create(&login, &password, &full_name, &groups).await?;
+            }
             print_change(&login, "created", format)?;
         }
         Command::Update {
@@ -197,6 +232,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Enable { login } if external::is_external(&login) => {
             external::change(&client, &login, Change::Enable, format).await?;
         }
+        Command::Key(_) => unreachable!("handled above"),
+        Command::Delegates(flags) => key::delegates(flags, &client.keys(), format).await?,
         Command::Disable { login } => {
             users.disable(&login).await?;
             print_change(&login, "disabled", format)?;
