@@ -15,6 +15,7 @@ mod connectors;
 mod dry_run;
 mod erasures;
 mod groups;
+mod keys;
 mod plan;
 mod projections;
 mod streams;
@@ -66,7 +67,10 @@ pub(crate) async fn handle(
     let is_confirmed = is_posted && context.params.flag("confirm");
     if is_confirmed && let Some(plan) = &mut plan {
         match execute(context, name, plan).await {
-            Ok(()) => {
+            Ok(Some(result)) => {
+                return Ok(WebPage::new(&form.title, html! {}, result).respond(context));
+            }
+            Ok(None) => {
                 let next = plan.next.as_ref().unwrap_or(&form.back);
                 return Ok(Redirect::to(&format!("{next}?done=true")).into_response());
             }
@@ -131,12 +135,19 @@ async fn plan_action<'a>(
         "password" => users::set_password(context, form),
         "enable-user" => users::enable(context, form),
         "disable-user" => users::disable(context, form),
+        "create-service-account" => users::create_service_account(context, form),
+        "create-key" => keys::create(context, form).await,
+        "revoke-key" => keys::revoke(context, form),
 
         _ => Err(HttpProblem::not_found("unknown action")),
     }
 }
 
-async fn execute(context: &RequestContext, name: &str, plan: &mut ActionPlan<'_>) -> Result<()> {
+async fn execute(
+    context: &RequestContext,
+    name: &str,
+    plan: &mut ActionPlan<'_>,
+) -> Result<Option<Markup>> {
     plan.check_confirmation(&context.params)?;
 
     // Record the action first, because it can take effect even if this request is cancelled.
@@ -146,14 +157,14 @@ async fn execute(context: &RequestContext, name: &str, plan: &mut ActionPlan<'_>
     node.audit(credentials, context.peer, action, plan.object.clone())
         .await;
 
-    (&mut plan.work).await?;
+    let result = (&mut plan.work).await?;
 
     // Wait until this node has applied the change. If that fails, the next page is slightly stale,
     // and its footer shows the position that it reflects.
     let linearizable = context.client.linearizable().events();
     let barrier = linearizable.locate(Place::Position(0), None);
     let _ = tokio::time::timeout(APPLY_TIMEOUT, barrier).await;
-    Ok(())
+    Ok(result)
 }
 
 fn render(

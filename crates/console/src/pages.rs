@@ -215,6 +215,7 @@ async fn page(context: &RequestContext, path: &[&str]) -> Result<WebPage> {
         ["erasures", id] => erasures::page(context, id).await,
         ["holds"] => erasures::holds(context).await,
         ["users"] => accounts::users(context).await,
+        ["users", login, "keys"] => accounts::keys(context, login).await,
         ["providers"] => providers::page(context).await,
         ["audit"] => accounts::audit(context).await,
         ["explain", code] => explanation(context, code),

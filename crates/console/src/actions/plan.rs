@@ -38,8 +38,8 @@ pub(super) struct ActionPlan<'a> {
     pub(super) observed_state: String,
     /// The page to show afterwards, instead of [`ActionForm::back`].
     pub(super) next: Option<String>,
-    /// Has no effect until it is polled.
-    pub(super) work: BoxFuture<'a, Result<()>>,
+    /// Has no effect until it is polled. It may return a page to show instead of the next one.
+    pub(super) work: BoxFuture<'a, Result<Option<Markup>>>,
 }
 
 impl ActionForm {
@@ -69,10 +69,31 @@ impl<'a> ActionPlan<'a> {
         effect: Markup,
         work: impl Future<Output = std::result::Result<T, Error>> + Send + 'a,
     ) -> Self {
-        let work = Box::pin(async {
+        let work = async {
             work.await?;
-            Ok(())
-        });
+            Ok(None)
+        };
+        ActionPlan::with_work(button, object, effect, Box::pin(work))
+    }
+
+    /// Returns a plan whose work produces a secret. That is shown in the response itself, because a
+    /// redirect would have to store it or put it into a URL.
+    pub(super) fn showing_result(
+        button: &'static str,
+        object: &str,
+        effect: Markup,
+        work: impl Future<Output = std::result::Result<Markup, Error>> + Send + 'a,
+    ) -> Self {
+        let work = async { Ok(Some(work.await?)) };
+        ActionPlan::with_work(button, object, effect, Box::pin(work))
+    }
+
+    fn with_work(
+        button: &'static str,
+        object: &str,
+        effect: Markup,
+        work: BoxFuture<'a, Result<Option<Markup>>>,
+    ) -> Self {
         ActionPlan {
             button,
             object: object.to_owned(),
@@ -195,7 +216,7 @@ mod tests {
         };
         let plan = ActionPlan::new("Run", "a", Markup::default(), work);
         assert!(!has_run.load(Ordering::Relaxed));
-        assert!(matches!(plan.work.now_or_never(), Some(Ok(()))));
+        assert!(matches!(plan.work.now_or_never(), Some(Ok(None))));
         assert!(has_run.load(Ordering::Relaxed));
     }
 }

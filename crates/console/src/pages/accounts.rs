@@ -1,9 +1,9 @@
-//! `/users` and `/audit`: accounts, default permissions and the audit trail.
+//! `/users` and `/audit`: accounts, their API keys, default permissions and the audit trail.
 
 use std::time::SystemTime;
 
 use annals_client::system_streams::names;
-use annals_client::{Direction, Recorded, User};
+use annals_client::{ApiKey, Direction, Recorded, User};
 use chrono::DateTime;
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -60,6 +60,7 @@ pub(super) async fn users(context: &RequestContext) -> Result<WebPage> {
     let actions = html! {
         a.button href="/providers" { "Identity providers" }
         (action_button(context, "New account", "create-user", &[]))
+        (action_button(context, "New service account", "create-service-account", &[]))
     };
     Ok(WebPage::new("Users", actions, body))
 }
@@ -89,6 +90,47 @@ fn describe_policies(document: &[u8]) -> Markup {
     }
 }
 
+pub(super) async fn keys(context: &RequestContext, login: &str) -> Result<WebPage> {
+    let account = context.client.keys().list(login).await?;
+    let rows = html! { @for key in &account.keys { (key_row(context, login, key)) } };
+    let columns = ["Id", "Description", "Created", "Expires", "Actions"];
+    let body = html! {
+        (no_authentication_warning(context))
+        @if account.is_service_account {
+            p { "This is a service account. It has no password, and cannot sign in to the console." }
+        }
+        @if account.keys.is_empty() {
+            p.empty { "The account has no API keys." }
+        } @else {
+            (table("API keys", &columns, &rows))
+        }
+        @if !account.delegates.is_empty() {
+            p { "Members of these groups may have projections run as this account: " (account.delegates.join(", ")) }
+        }
+    };
+    let actions = html! {
+        @if context.is_admin() { (action_button(context, "New key", "create-key", &[("login", login)])) }
+    };
+    let title = format!("API keys of {login}");
+    Ok(WebPage::new(&title, actions, body))
+}
+
+fn key_row(context: &RequestContext, login: &str, key: &ApiKey) -> Markup {
+    let target = [("login", login), ("id", key.id.as_str())];
+    html! {
+        tr {
+            td { code { (key.id) } }
+            td.prose { (key.description) }
+            td { (time(key.created)) }
+            td {
+                @if let Some(expires) = key.expires { (time(expires)) } @else { "never" }
+                @if key.is_expired() { " " span.badge.bad { "expired" } }
+            }
+            td { (action_button(context, "Revoke", "revoke-key", &target)) }
+        }
+    }
+}
+
 fn user_row(context: &RequestContext, user: &User) -> Markup {
     let target = [("login", user.login.as_str())];
     html! {
@@ -101,6 +143,7 @@ fn user_row(context: &RequestContext, user: &User) -> Markup {
             }
             td {
                 .buttons {
+                    a.button href=(links::keys(&user.login)) { "API keys" }
                     (action_button(context, "Set password", "password", &target))
                     @if user.disabled { (action_button(context, "Enable", "enable-user", &target)) }
                     @else { (action_button(context, "Disable", "disable-user", &target)) }

@@ -16,6 +16,11 @@ pub(crate) fn states(projection: &str) -> String {
     path("projections", projection) + "/states"
 }
 
+/// Returns the path of the list of an account's API keys.
+pub(crate) fn keys(login: &str) -> String {
+    path("users", login) + "/keys"
+}
+
 /// Returns the path of a consumer group's page.
 pub(crate) fn group(source: &str, name: &str) -> String {
     format!("{}/{}", path("groups", source), segment(name))
