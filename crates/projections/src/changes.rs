@@ -139,7 +139,8 @@ pub(crate) fn check_length(definition: &Definition) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the login name with whose permissions the scripts of a caller run.
+/// Returns the login name with whose permissions the scripts of a caller run by default. For an external
+/// caller it is the name of no account: see [`crate::delegation`].
 ///
 /// `None` means that they have no owner, and the permissions of an administrator. This is the case without
 /// authentication, and for a caller that acts as a node. The caller must have passed
@@ -157,7 +158,7 @@ pub fn run_as(caller: &Caller) -> Option<String> {
 ///
 /// The sender never becomes the owner. Clients and the console send back a script that the owner wrote, and no
 /// string comparison can distinguish that from a script of the sender's own. Keeping the owner gives nobody more
-/// permissions, because only the owner and administrators may send a script.
+/// permissions, because only the owner, its delegates and administrators may send a script.
 pub fn with_script(definition: Definition, script: String) -> Definition {
     Definition {
         query: script,

@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::definition::Definition;
 use crate::handle::Projections;
-use crate::owner::owner;
+use crate::owner::Reader;
 use crate::source::{SourceFilter, SourcePage, SourceReader};
 
 const PAGE: PageLimit = PageLimit {
@@ -33,8 +33,8 @@ pub(crate) const NO_END: Position = Position::new(u64::MAX);
 /// A cursor in a source, with the events of one page. It must be dropped after an error.
 pub(crate) struct Feed {
     projections: Arc<Projections>,
-    /// The login name of the owner, whose permissions are looked up for every page.
-    run_as: Option<String>,
+    /// Its permissions are looked up for every page.
+    on_behalf_of: Reader,
     /// `None` while `prefetch` has the reader.
     reader: Option<PacedReader>,
     /// The read of the next page, if one was started. It gives the reader back.
@@ -61,13 +61,14 @@ impl Feed {
         after: Position,
         kind: Kind,
     ) -> Result<Feed, Failure> {
-        Feed::open_filtered(projections, definition, definition.filter()?, after, kind).await
+        let owner = Reader::Owner(definition.run_as.clone());
+        Feed::open_filtered(projections, owner, definition.filter()?, after, kind).await
     }
 
-    /// As [`Feed::open`], for a part of the definition's source.
+    /// As [`Feed::open`], for any reader and any source.
     pub(crate) async fn open_filtered(
         projections: &Arc<Projections>,
-        definition: &Definition,
+        on_behalf_of: Reader,
         filter: SourceFilter,
         after: Position,
         kind: Kind,
@@ -75,11 +76,10 @@ impl Feed {
         let store = projections.log.store().clone();
         let filter = Arc::new(filter);
         let source = blocking(move || SourceReader::open(&store, filter, after)).await?;
-        let owner = definition.run_as.as_deref().unwrap_or_default();
-        let pacer = projections.log.read_pacer(kind, owner);
+        let pacer = projections.log.read_pacer(kind, on_behalf_of.name());
         Ok(Feed {
             projections: projections.clone(),
-            run_as: definition.run_as.clone(),
+            on_behalf_of,
             wakeup: source.wakeup(projections.log.store()),
             reader: Some(PacedReader {
                 source,
@@ -139,7 +139,7 @@ impl Feed {
         // This read sees everything that is applied so far. Anything later triggers another wake-up.
         self.wakeup.mark_seen();
         let projections = self.projections.clone();
-        let run_as = self.run_as.clone();
+        let on_behalf_of = self.on_behalf_of.clone();
         let prefetch = tokio::spawn(async move {
             let started = Instant::now();
             let permit = reader.pacer.admit(reader.source.cursor()).await;
@@ -150,7 +150,7 @@ impl Feed {
                         records: PAGE.records.min(step.records),
                         bytes: PAGE.bytes.min(step.bytes),
                     };
-                    let owner = owner(&projections, run_as.as_deref())?;
+                    let owner = on_behalf_of.principal(&projections)?;
                     reader
                         .source
                         .read(projections.log.store(), owner, until, limit)

@@ -18,6 +18,7 @@ mod assigned;
 mod blame;
 pub mod changes;
 mod definition;
+pub mod delegation;
 mod disclosure;
 mod emitted;
 mod engines;

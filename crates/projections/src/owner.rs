@@ -3,9 +3,52 @@
 use std::sync::Arc;
 
 use annals_core::Principal;
-use annals_log::Failure;
+use annals_log::{Caller, Failure};
 
+use crate::changes::run_as;
 use crate::handle::Projections;
+
+/// The party with whose permissions a script reads its source.
+#[derive(Clone)]
+pub(crate) enum Reader {
+    /// The owner of a projection, as in [`owner`].
+    Owner(Option<String>),
+    /// The caller of a query. It needs no account, and the query fails when its credentials end.
+    Caller(Caller),
+}
+
+impl Reader {
+    /// Returns the reader of a caller's query.
+    pub(crate) fn of_query(caller: &Caller) -> Reader {
+        if caller.login().is_some() || caller.external().is_some() {
+            Reader::Caller(caller.clone())
+        } else {
+            Reader::Owner(run_as(caller))
+        }
+    }
+
+    /// Returns the name to which the reads are charged. It is empty if there is none.
+    pub(crate) fn name(&self) -> &str {
+        match self {
+            Reader::Owner(name) => name.as_deref().unwrap_or_default(),
+            Reader::Caller(caller) => caller.name(),
+        }
+    }
+
+    /// Returns the current principal, or `None` if there are no permissions to check.
+    ///
+    /// # Errors
+    /// As [`owner`], or [`Failure::Unauthenticated`] for a caller.
+    pub(crate) fn principal(
+        &self,
+        projections: &Projections,
+    ) -> Result<Option<Arc<Principal>>, Failure> {
+        match self {
+            Reader::Owner(name) => owner(projections, name.as_deref()),
+            Reader::Caller(caller) => projections.log.principal(caller),
+        }
+    }
+}
 
 /// Returns the principal with this login name, or `None` without authentication.
 ///

@@ -3,7 +3,7 @@
 //! | caller | status | contents | enable, disable | other changes |
 //! |---|---|---|---|---|
 //! | administrator | yes | yes | yes | yes |
-//! | owner, in `$deployers` or `$ops` | yes | yes | yes | yes |
+//! | owner or its delegate, in `$deployers` or `$ops` | yes | yes | yes | yes |
 //! | other member of `$ops` | yes | no | yes | no |
 //! | reader ([`annals_reading::may_read_projection`]) | yes | yes | no | no |
 //!
@@ -89,6 +89,15 @@ pub enum ChangeKind {
     StartOrStop,
     /// Anything else.
     Modify,
+}
+
+/// The reason why [`permit_name`] checks a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NameUsage {
+    /// A projection is created with it.
+    NewProjection,
+    /// The projection with this name gets another owner.
+    NewOwner,
 }
 
 /// Proof that a caller may make a change.
@@ -345,7 +354,7 @@ pub async fn permit_change(
     Ok(ChangePermit { owned })
 }
 
-/// Checks that a caller may use a name, and that the new projection could not read or write the streams of
+/// Checks that a caller may use a name, and that a projection of `owner` could not read or write the streams of
 /// another account's projection. `$projections-a-b-result` can belong to `a` or to `a-b`, and it outlives both.
 ///
 /// # Errors
@@ -353,22 +362,27 @@ pub async fn permit_change(
 pub async fn permit_name(
     projections: &Arc<Projections>,
     caller: &Caller,
+    owner: Option<&str>,
     name: &Name,
+    usage: NameUsage,
 ) -> Result<(), Failure> {
-    let Some(principal) = projections.log.principal(caller)? else {
+    let Some(author) = projections.log.principal(caller)? else {
         return Ok(());
     };
     projections
         .log
         .read_barrier(Instant::now() + projections.log.request_timeout())
         .await?;
-    permit_deployer_of(projections, caller, &principal, "projections:create", name)?;
+    permit_deployer_of(projections, caller, &author, "projections:create", name)?;
+
+    // The owner can read the projection's streams, whoever has created it.
+    let principal = self::owner(projections, owner)?.unwrap_or(author);
     let projections = projections.clone();
     let name = name.clone();
     blocking(move || {
         let store = projections.log.store();
         let registry = store.projections();
-        if registry.named(name.as_str()).is_some() {
+        if usage == NameUsage::NewProjection && registry.named(name.as_str()).is_some() {
             return Err(Failure::ProjectionExists(name.to_string()));
         }
 
@@ -384,7 +398,11 @@ pub async fn permit_name(
             }
         }
 
-        // Each of them must belong to the caller. An administrator may also overlap with those of other
+        if usage == NameUsage::NewOwner {
+            others.remove(&name);
+        }
+
+        // Each of them must belong to the same owner. An administrator may also overlap with those of other
         // administrators, and with those whose owner no longer has an active account.
         for other in others {
             let is_acceptable = match last_owner(store, &other)? {

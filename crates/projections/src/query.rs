@@ -9,18 +9,18 @@ use std::time::{Duration, Instant};
 use annals_background::Kind;
 use annals_core::Position;
 use annals_core::projection::{Schema, View};
-use annals_log::{Failure, blocking};
+use annals_log::{Caller, Failure, blocking};
 use annals_projector::messages::{Change, Define, Fold, OnError, Only};
 use bytes::Bytes;
 
 use crate::blame::{BatchOutcome, EventFailure};
-use crate::changes::check_length;
+use crate::changes::{check_length, run_as};
 use crate::definition::Definition;
 use crate::engines::EngineTurn;
 use crate::feed::Feed;
 use crate::folder::Folder;
 use crate::handle::Projections;
-use crate::owner::owner;
+use crate::owner::Reader;
 use crate::states::{StateSource, bytes_of, view_of};
 
 /// The longest time that a query may fold, without its waits for the background budget.
@@ -50,21 +50,26 @@ pub struct LiveQuery {
 
 impl LiveQuery {
     /// Starts to fold the events up to `as_of`, which this node must have applied, for one partition or all.
-    /// Unless `last` is 0, only that many of the latest events of the source are folded.
+    /// Unless `last` is 0, only that many of the latest events of the source are folded. The script reads with the
+    /// permissions of the caller.
     ///
     /// # Errors
     /// The script has an error, or too many queries run.
     pub async fn begin(
         projections: &Arc<Projections>,
-        definition: Definition,
+        caller: &Caller,
+        script: String,
         partition: Option<String>,
         as_of: Position,
         last: usize,
     ) -> Result<LiveQuery, Failure> {
+        let definition = Definition {
+            query: script,
+            ..Definition::default()
+        };
         check_length(&definition)?;
-        let turn = projections
-            .engines
-            .query_turn(definition.run_as.as_deref())?;
+        let reader = Reader::of_query(caller);
+        let turn = projections.engines.query_turn(run_as(caller).as_deref())?;
         let define = Define {
             name: "query".to_owned(),
             script: definition.query.clone(),
@@ -81,19 +86,19 @@ impl LiveQuery {
         let after = if last == 0 {
             Position::START
         } else {
-            before_last(projections, &definition, as_of, last).await?
+            before_last(projections, &reader, &definition, as_of, last).await?
         };
         let mut filter = definition.filter()?;
         if let Some(partition) = partition.clone() {
             let store = projections.log.store().clone();
-            let owner = owner(projections, definition.run_as.as_deref())?;
+            let owner = reader.principal(projections)?;
             filter = blocking(move || {
                 filter.restrict_to_partition(&store, owner.as_ref(), &partition)?;
                 Ok::<_, Failure>(filter)
             })
             .await?;
         }
-        let feed = Feed::open_filtered(projections, &definition, filter, after, Kind::Scan).await?;
+        let feed = Feed::open_filtered(projections, reader, filter, after, Kind::Scan).await?;
 
         // Fold only the requested partition, unless a shared state needs the events of all.
         let mut options = Fold::default();
@@ -223,6 +228,7 @@ impl LiveQuery {
 /// increasingly long suffixes of the log.
 async fn before_last(
     projections: &Arc<Projections>,
+    reader: &Reader,
     definition: &Definition,
     end: Position,
     last: usize,
@@ -238,7 +244,9 @@ async fn before_last(
     let mut throttled = Duration::ZERO;
     while length < end.get().saturating_mul(4) {
         let after = Position::new(end.get().saturating_sub(length));
-        let mut feed = Feed::open(projections, definition, after, Kind::Scan).await?;
+        let filter = definition.filter()?;
+        let mut feed =
+            Feed::open_filtered(projections, reader.clone(), filter, after, Kind::Scan).await?;
         let mut latest = VecDeque::new();
         while feed.position() < end {
             if is_out_of_time(started, throttled + feed.throttled())? {

@@ -24,6 +24,7 @@
 #![forbid(unsafe_code)]
 
 mod cursor;
+mod delegation;
 mod error;
 mod event;
 mod failing;
@@ -43,6 +44,7 @@ mod view;
 mod wakeup;
 
 pub use cursor::{Backlog, Cursor, Step};
+pub use delegation::acts_for;
 pub use error::Error;
 pub use event::{Entry, RecordedEvent, ResolvedEvent, WITHHELD, link_target};
 pub use index_end::visible_len;

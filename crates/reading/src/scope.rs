@@ -9,6 +9,7 @@ use annals_core::{Permission, Principal, State, StreamName};
 use annals_store::Store;
 
 use crate::Error;
+use crate::delegation::acts_for;
 
 /// The streams that a reader may read.
 #[derive(Clone, Debug)]
@@ -226,8 +227,10 @@ fn is_closed_by_deleted_projection(
             continue;
         }
 
-        let owner = owner_in(record.data_slice());
-        let was_owner = principal.is_known() && owner.as_ref() == Some(&principal.name);
+        let was_owner = match owner_in(record.data_slice()) {
+            Some(owner) => acts_for(store, principal, &owner)?,
+            None => false,
+        };
         if !was_owner && !is_projection_reader(store, principal, &name)? {
             return Ok(true);
         }
@@ -281,8 +284,8 @@ pub fn is_projection_reader(
     Ok(verdict.is_allowed)
 }
 
-/// True if a principal is the owner in the definition of a projection, and in that of its rebuild.
-/// Blocking.
+/// True if a principal is the owner, or one of its delegates, in the definition of a projection and in
+/// that of its rebuild. Blocking.
 ///
 /// # Errors
 /// [`Error::Store`].
@@ -300,7 +303,10 @@ pub fn owns_projection(
         let owner = store
             .record_at(&stream, revision)?
             .and_then(|record| owner_in(record.data_slice()));
-        if owner.as_ref() != Some(&principal.name) {
+        let Some(owner) = owner else {
+            return Ok(false);
+        };
+        if !acts_for(store, principal, &owner)? {
             return Ok(false);
         }
     }

@@ -147,8 +147,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             emit,
             track_emitted_streams,
             one_time: _,
+            run_as,
         } => {
             let script = read(&file).await?;
+            let run_as = run_as.as_deref();
             let created = match name {
                 Some(name) => {
                     let lifetime = Lifetime::Continuous {
@@ -156,9 +158,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                         emit,
                         track_emitted_streams,
                     };
-                    projections.create(&lifetime, &script).await.map(|()| name)
+                    create(&projections, &lifetime, &script, run_as)
+                        .await
+                        .map(|()| name)
                 }
-                None => create_one_time(&client, &script).await,
+                None => create_one_time(&client, &script, run_as).await,
             };
             let name = created.map_err(|error| problem::rejected(error, &script, &file))?;
             let settled = settle(&projections, &name).await?;
@@ -218,11 +222,15 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             file,
             emit,
             no_emit,
+            run_as,
         } => {
             let script = read(&file).await?;
             // Without either flag, the setting stays as it is.
             let emit = if emit || no_emit { Some(emit) } else { None };
-            let edited = projections.update(&name, &script, emit).await;
+            let edited = match &run_as {
+                Some(account) => projections.update_as(&name, &script, emit, account).await,
+                None => projections.update(&name, &script, emit).await,
+            };
             edited.map_err(|error| problem::rejected(error, &script, &file))?;
             let settled = settle(&projections, &name).await?;
             print_started(&settled, "has a new script", Some((&script, &file)), format)?;
@@ -314,10 +322,14 @@ async fn read(file: &Path) -> Result<String, Failure> {
 
 /// Creates a one-time projection and returns the name that the server assigned. The server does not
 /// return the name, so this looks for a new projection with the same script.
-async fn create_one_time(client: &Client, script: &str) -> Result<String, Error> {
+async fn create_one_time(
+    client: &Client,
+    script: &str,
+    run_as: Option<&str>,
+) -> Result<String, Error> {
     let projections = client.projections();
     let before = projections.list(Lifetimes::OneTime).await?;
-    projections.create(&Lifetime::OneTime, script).await?;
+    create(&projections, &Lifetime::OneTime, script, run_as).await?;
     for info in projections.list(Lifetimes::OneTime).await? {
         let is_new = !before.iter().any(|known| known.name == info.name);
         if is_new
@@ -331,6 +343,18 @@ async fn create_one_time(client: &Client, script: &str) -> Result<String, Error>
     Err(Error::Protocol(
         "a one-time projection was created but is not listed",
     ))
+}
+
+async fn create(
+    projections: &Projections,
+    lifetime: &Lifetime,
+    script: &str,
+    run_as: Option<&str>,
+) -> Result<(), Error> {
+    match run_as {
+        Some(account) => projections.create_as(lifetime, script, account).await,
+        None => projections.create(lifetime, script).await,
+    }
 }
 
 /// Waits until a projection has caught up, completed or failed, for at most [`SETTLED_WITHIN`].

@@ -5,14 +5,14 @@ use std::num::NonZero;
 use annals_proto::annals::v1::projections_client::ProjectionsClient;
 use annals_proto::annals::v1::query_request::Of;
 use annals_proto::annals::v1::{
-    ConfirmRebuildRequest, DescribeReply, PartitionsReply, PartitionsRequest, ProjectionRequest,
-    QueryReply, QueryRequest, RebuildRequest, RetryRequest, TablesRequest, WaitRequest,
-    failed_reply, versions_reply,
+    ConfirmRebuildRequest, CreateAsRequest, DescribeReply, PartitionsReply, PartitionsRequest,
+    ProjectionRequest, QueryReply, QueryRequest, RebuildRequest, RetryRequest, TablesRequest,
+    UpdateAsRequest, WaitRequest, create_as_request, failed_reply, versions_reply,
 };
 use tonic::transport::Channel;
 use tonic::{Response, Streaming};
 
-use super::Projections;
+use super::{Lifetime, Projections};
 use crate::client::{Deadline, MESSAGE_BYTES_MAX};
 use crate::select::{Selecting, StateQuery, Table};
 use crate::{Error, Place};
@@ -58,6 +58,68 @@ impl QueryResponses {
 }
 
 impl Projections {
+    /// As [`Projections::create`], for a projection that the account `run_as` owns. It runs with the
+    /// permissions of that account.
+    ///
+    /// # Errors
+    /// [`Error::AccessDenied`] unless that is the caller's account, or names one of the caller's groups
+    /// as a delegate ([`crate::Keys::set_delegates`]).
+    pub async fn create_as(
+        &self,
+        lifetime: &Lifetime,
+        script: &str,
+        run_as: &str,
+    ) -> Result<(), Error> {
+        use create_as_request::{Continuous, Mode, OneTime, Transient};
+        let mode = match lifetime.clone() {
+            Lifetime::Continuous {
+                name,
+                emit,
+                track_emitted_streams,
+            } => Mode::Continuous(Continuous {
+                name,
+                emit,
+                track_emitted_streams,
+            }),
+            Lifetime::OneTime => Mode::OneTime(OneTime {}),
+            Lifetime::Transient { name } => Mode::Transient(Transient { name }),
+        };
+        let message = CreateAsRequest {
+            run_as: run_as.to_owned(),
+            script: script.to_owned(),
+            mode: Some(mode),
+        };
+        let request = || self.client.request(message.clone(), Deadline::Default);
+        self.client
+            .call(|channel| async move { service(channel).create_as(request()).await })
+            .await
+            .map(|_| ())
+    }
+
+    /// As [`Projections::update`], and makes the account `run_as` the owner.
+    ///
+    /// # Errors
+    /// As [`Projections::create_as`], or the projection is being rebuilt.
+    pub async fn update_as(
+        &self,
+        name: &str,
+        script: &str,
+        emit: Option<bool>,
+        run_as: &str,
+    ) -> Result<(), Error> {
+        let message = UpdateAsRequest {
+            name: name.to_owned(),
+            run_as: run_as.to_owned(),
+            script: script.to_owned(),
+            emit,
+        };
+        let request = || self.client.request(message.clone(), Deadline::Default);
+        self.client
+            .call(|channel| async move { service(channel).update_as(request()).await })
+            .await
+            .map(|_| ())
+    }
+
     /// Returns the progress of a projection and of its rebuild, and the node that runs it.
     ///
     /// # Errors

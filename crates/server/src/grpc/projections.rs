@@ -10,6 +10,7 @@ mod columns;
 mod encoded;
 pub(super) mod own;
 mod query;
+mod run_as;
 pub(crate) mod select;
 pub(crate) mod states;
 mod statistics;
@@ -21,8 +22,8 @@ use std::sync::Arc;
 use annals_core::projection::{Change, Mode, Name};
 use annals_log::{Caller, Failure};
 use annals_projections::Definition;
-use annals_projections::changes::{self, run_as};
-use annals_projections::permissions::{self, ChangeKind};
+use annals_projections::permissions::{self, ChangeKind, NameUsage};
+use annals_projections::{changes, delegation};
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::projections::projections_server::{
     Projections, ProjectionsServer,
@@ -123,6 +124,16 @@ fn name(name: String) -> Result<Name, Failure> {
 }
 
 async fn create(context: &Shared, caller: &Caller, request: CreateReq) -> Result<Change, Failure> {
+    create_as(context, caller, request, None).await
+}
+
+/// Returns the change that creates a projection. `run_as` is the owner that the caller requests.
+async fn create_as(
+    context: &Shared,
+    caller: &Caller,
+    request: CreateReq,
+    run_as: Option<String>,
+) -> Result<Change, Failure> {
     use create_req::options::{Continuous, Mode as RequestedMode, Transient};
     let options = request
         .options
@@ -141,15 +152,24 @@ async fn create(context: &Shared, caller: &Caller, request: CreateReq) -> Result
         None => return Err(Failure::invalid("mode", "mode is missing")),
     };
     let name = name(requested_name)?;
+    let projections = &context.projections;
+    let owner = delegation::choose_owner(projections, caller, run_as).await?;
     let definition = Definition {
         query,
         mode: mode_name(mode).to_owned(),
         track_emitted_streams,
-        run_as: run_as(caller),
+        run_as: owner.clone(),
         ..Definition::default()
     };
-    let definition = changes::check(&context.projections, name.as_str(), definition, emits).await?;
-    permissions::permit_name(&context.projections, caller, &name).await?;
+    let definition = changes::check(projections, name.as_str(), definition, emits).await?;
+    permissions::permit_name(
+        projections,
+        caller,
+        owner.as_deref(),
+        &name,
+        NameUsage::NewProjection,
+    )
+    .await?;
     Ok(Change::Create {
         name,
         mode,
@@ -158,7 +178,17 @@ async fn create(context: &Shared, caller: &Caller, request: CreateReq) -> Result
     })
 }
 
-async fn update(context: &Shared, _: &Caller, request: UpdateReq) -> Result<Change, Failure> {
+async fn update(context: &Shared, caller: &Caller, request: UpdateReq) -> Result<Change, Failure> {
+    update_as(context, caller, request, None).await
+}
+
+/// Returns the change that edits a projection. Without `run_as`, it keeps its owner.
+async fn update_as(
+    context: &Shared,
+    caller: &Caller,
+    request: UpdateReq,
+    run_as: Option<String>,
+) -> Result<Change, Failure> {
     use update_req::options::EmitOption;
     let options = request
         .options
@@ -171,7 +201,13 @@ async fn update(context: &Shared, _: &Caller, request: UpdateReq) -> Result<Chan
         None => return Err(Failure::invalid("emit_option", "emit_option is missing")),
     };
     let (before, definition) = changes::current(&context.projections, name.as_str()).await?;
-    let definition = changes::with_script(definition, query);
+    let mut definition = changes::with_script(definition, query);
+    if let Some(account) = run_as
+        && definition.run_as.as_ref() != Some(&account)
+    {
+        delegation::permit_new_owner(&context.projections, caller, &before, &account).await?;
+        definition.run_as = Some(account);
+    }
     let definition = changes::check(
         &context.projections,
         name.as_str(),

@@ -30,6 +30,7 @@ shows the line.
 Examples:
   annals projection create totals --file totals.js
   annals projection create alerts --file alerts.js --emit
+  annals projection create totals --file totals.js --run-as reports
   annals projection create --one-time --file audit.js")]
     Create {
         /// Name of the projection.
@@ -47,6 +48,10 @@ Examples:
         /// Process the current log once and stop. The server chooses a name, which is printed.
         #[arg(long)]
         one_time: bool,
+        /// Run it as this account, which must name one of your groups as a delegate. Default: your
+        /// own account, or the default of your identity provider.
+        #[arg(long, value_name = "LOGIN")]
+        run_as: Option<String>,
     },
     /// List projections and their status.
     #[command(after_help = "\
@@ -222,7 +227,7 @@ Examples:
     #[command(after_help = "\
 The new script applies subsequent events to the existing states. To reprocess all events, use
 `rebuild` instead. Failed events are retried. If the new script has an error, the old one is kept.
-The owner does not change, and the script runs with the owner's permissions.
+The script runs with the permissions of the owner, which changes only with --run-as.
 
 Examples:
   annals projection edit totals --file totals.js
@@ -240,6 +245,10 @@ Examples:
         /// Do not allow the script to emit events and links.
         #[arg(long, conflicts_with = "emit")]
         no_emit: bool,
+        /// Make this account the owner. It must name one of your groups as a delegate. Default:
+        /// unchanged.
+        #[arg(long, value_name = "LOGIN")]
+        run_as: Option<String>,
     },
     /// Resume a projection from its checkpoint and wait until it is running.
     #[command(after_help = "\

@@ -13,16 +13,18 @@ use annals_projections::waiting::{self, AtLeast, named};
 use annals_projections::{Definition, node_of};
 use annals_proto::annals::v1::projections_server::{Projections, ProjectionsServer};
 use annals_proto::annals::v1::{
-    ConfirmRebuildRequest, DescribeReply, FailedReply, PartitionState, PartitionsReply,
-    PartitionsRequest, ProjectionRequest, QueryRequest, RebuildReply, RebuildRequest, RetryReply,
-    RetryRequest, SelectRequest, TablesRequest, VersionsReply, WaitReply, WaitRequest,
-    describe_reply, failed_reply, versions_reply,
+    ConfirmRebuildRequest, CreateAsReply, CreateAsRequest, DescribeReply, FailedReply,
+    PartitionState, PartitionsReply, PartitionsRequest, ProjectionRequest, QueryRequest,
+    RebuildReply, RebuildRequest, RetryReply, RetryRequest, SelectRequest, TablesRequest,
+    UpdateAsReply, UpdateAsRequest, VersionsReply, WaitReply, WaitRequest, describe_reply,
+    failed_reply, versions_reply,
 };
 use annals_store::{Direction, PageLimit};
 use tonic::{Request, Response, Status};
 
 use super::columns;
 use super::query::{QueryReplies, query};
+use super::run_as;
 use super::select::{SelectReplies, Tables, select, tables};
 use super::statistics::REASON_WITHHELD;
 use crate::consistency::{Freshness, reject_v1};
@@ -102,6 +104,22 @@ impl Projections for Service {
         query(&self.0, request)
             .await
             .map_err(|failure| reject_v1(&self.0, &failure))
+    }
+
+    async fn create_as(
+        &self,
+        request: Request<CreateAsRequest>,
+    ) -> Result<Response<CreateAsReply>, Status> {
+        run_as::create(&self.0, request).await?;
+        Ok(Response::new(CreateAsReply {}))
+    }
+
+    async fn update_as(
+        &self,
+        request: Request<UpdateAsRequest>,
+    ) -> Result<Response<UpdateAsReply>, Status> {
+        run_as::update(&self.0, request).await?;
+        Ok(Response::new(UpdateAsReply {}))
     }
 
     async fn rebuild(

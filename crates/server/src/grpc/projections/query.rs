@@ -9,9 +9,9 @@ use annals_core::projection::select::Rejection;
 use annals_core::{PointInTime, Position};
 use annals_log::audit::Decision;
 use annals_log::{Failure, blocking};
-use annals_projections::changes::{self, run_as};
+use annals_projections::changes;
+use annals_projections::permissions;
 use annals_projections::query::{LiveQuery, TIME_MAX};
-use annals_projections::{Definition, permissions};
 use annals_proto::annals::v1::{PartitionState, QueryReply, QueryRequest, query_request};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -100,14 +100,10 @@ pub(super) async fn query(
         }
         None => wanted.linearizable().reach(context).await?.as_of,
     };
-    let definition = Definition {
-        query,
-        run_as: run_as(&caller),
-        ..Definition::default()
-    };
     let query = LiveQuery::begin(
         &context.projections,
-        definition,
+        &caller,
+        query,
         partition,
         as_of,
         last as usize,
