@@ -186,9 +186,10 @@ options! {
     admin_password_file: Option<PathBuf> = None,
 
     /// A TOML file that declares accounts, each in a `[[user]]` table with `login`, `password_file`
-    /// and optionally `groups`, `full_name` and `disabled`. The leader creates these accounts and
-    /// keeps them as declared, and other changes to them are rejected. The file and the password
-    /// files are checked for changes every second. An account that is removed from the file is
+    /// and optionally `groups`, `full_name`, `disabled`, `key_files` and `delegates`. A service account
+    /// has `service = true` instead of `password_file`. The leader creates these accounts and
+    /// keeps them as declared, and other changes to them are rejected. The file and the files that
+    /// it names are checked for changes every second. An account that is removed from the file is
     /// kept. Use the same files on all nodes.
     users_file: Option<PathBuf> = None,
 
