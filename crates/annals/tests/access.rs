@@ -4,6 +4,8 @@ mod support;
 
 #[path = "access/declared.rs"]
 mod declared;
+#[path = "access/keys.rs"]
+mod keys;
 #[path = "access/lifetimes.rs"]
 mod lifetimes;
 #[path = "access/policies.rs"]
@@ -11,6 +13,8 @@ mod policies;
 #[allow(dead_code, reason = "the hostile tests use the rest")]
 #[path = "hostile/raw.rs"]
 mod raw;
+#[path = "access/run_as.rs"]
+mod run_as;
 #[path = "access/tokens.rs"]
 mod tokens;
 #[path = "access/web.rs"]

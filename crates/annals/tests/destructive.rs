@@ -110,6 +110,12 @@ const KEEP: &[&str] = &[
     "user create",
     "user update",
     "user password",
+    "user key create",
+    "user key ls",
+    // Like a new password: a new key restores the access.
+    "user key revoke",
+    "user key generate",
+    "user delegates",
     "user disable",
     "user enable",
     "user revoke",

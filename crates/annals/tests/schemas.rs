@@ -560,6 +560,12 @@ fn accounts(commands: &mut Commands, server: &str) {
     commands.at(server, "user ls", &[]);
     commands.at(server, "user show", &["ann"]);
     commands.at(server, "user update", &["ann", "--full-name", "Ann"]);
+    let key = commands.at(server, "user key create", &["ann", "--expires", "1d"]);
+    commands.at(server, "user key ls", &["ann"]);
+    let id = key.json()["id"].as_str().expect("an id").to_owned();
+    commands.at(server, "user key revoke", &["ann", &id]);
+    commands.at(server, "user key generate", &[]);
+    commands.at(server, "user delegates", &["ann", "analysts"]);
     commands.at(server, "user disable", &["ann"]);
     commands.at(server, "user enable", &["ann"]);
     commands.at(server, "user delete", &["ann", "--yes"]);

@@ -393,3 +393,48 @@ fn a_client_follows_its_password_file() {
         .expect("an event");
     assert_eq!(revision, 1);
 }
+
+#[test]
+fn declared_keys_exist_when_the_cluster_is_ready_and_rotate_with_their_files() {
+    let generate = || run(&["user", "key", "generate"]).exits(0).out;
+    let old = generate();
+    let new = generate();
+    let shop = |keys: &str| {
+        format!(
+            "[[user]]\nlogin = 'shop'\nservice = true\ndelegates = ['sales']\nkey_files = [{keys}]"
+        )
+    };
+    let files = Files::new(&shop("'old'"));
+    files.write("old", &old);
+    files.write("new", &new);
+    let nodes = files.start(1, 1);
+    let with_old = ("shop", old.trim_end());
+    let with_new = ("shop", new.trim_end());
+    nodes.append(with_old, "s").exits(0);
+    assert!(
+        nodes
+            .admin(&["user", "delegates", "shop"])
+            .out
+            .contains("sales")
+    );
+    let ran = nodes.run(Some(ADMIN), &["user", "key", "create", "shop"]);
+    assert!(ran.code != 0 && ran.err.contains("users_file"), "{ran:?}");
+
+    files.declare(&shop("'old', 'new'"));
+    eventually("the new key works", || {
+        (nodes.append(with_new, "s").code == 0).then_some(())
+    });
+    nodes.append(with_old, "s").exits(0);
+
+    files.declare(&shop("'new'"));
+    eventually("the old key is rejected", || {
+        (nodes.append(with_old, "s").code != 0).then_some(())
+    });
+    nodes.append(with_new, "s").exits(0);
+
+    // Each version of the file has caused one write.
+    let entries = nodes.audited();
+    let is_change =
+        |entry: &&serde_json::Value| entry["who"] == "$users-file" && entry["on"] == "shop";
+    assert_eq!(entries.iter().filter(is_change).count(), 3);
+}

@@ -16,7 +16,7 @@ const ANN: (&str, &str) = ("ann", "a-long-password");
 const GOSSIP: &str = "/event_store.client.gossip.Gossip/Read";
 const EMPTY_MESSAGE: &str = "\0\0\0\0\0";
 
-fn basic((login, password): (&str, &str)) -> String {
+pub(super) fn basic((login, password): (&str, &str)) -> String {
     format!(
         "authorization: Basic {}",
         BASE64_STANDARD.encode(format!("{login}:{password}"))
@@ -44,7 +44,13 @@ fn send(port: u16, host: &str, path: &str, headers: &[&str], body: &str) -> TcpS
     stream
 }
 
-fn exchange(port: u16, host: &str, path: &str, headers: &[&str], body: &str) -> HttpResponse {
+pub(super) fn exchange(
+    port: u16,
+    host: &str,
+    path: &str,
+    headers: &[&str],
+    body: &str,
+) -> HttpResponse {
     let mut bytes = Vec::new();
     // The node may close the connection without reading the body of a request that it rejects.
     let _ = send(port, host, path, headers, body).read_to_end(&mut bytes);
@@ -253,7 +259,7 @@ fn only_callers_with_permission_see_names_in_metrics() {
 }
 
 /// Returns the token of a new session.
-fn sign_in(port: u16, (login, password): (&str, &str)) -> String {
+pub(super) fn sign_in(port: u16, (login, password): (&str, &str)) -> String {
     let form = format!("token=t&login={login}&password={password}");
     let response = exchange(
         port,
@@ -269,7 +275,7 @@ fn sign_in(port: u16, (login, password): (&str, &str)) -> String {
     cookie.split(';').next().expect("a value").to_owned()
 }
 
-fn with_session(port: u16, token: &str, path: &str, form: &str) -> u16 {
+pub(super) fn with_session(port: u16, token: &str, path: &str, form: &str) -> u16 {
     let cookie = format!("cookie: annals-token=t; __Host-annals-session={token}");
     exchange(
         port,
@@ -281,7 +287,7 @@ fn with_session(port: u16, token: &str, path: &str, form: &str) -> u16 {
     .status
 }
 
-fn any_file_contains(directory: &Path, needle: &[u8]) -> bool {
+pub(super) fn any_file_contains(directory: &Path, needle: &[u8]) -> bool {
     std::fs::read_dir(directory)
         .expect("a directory")
         .flatten()

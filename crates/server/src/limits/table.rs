@@ -376,9 +376,9 @@ fn tokens() -> Vec<Limit> {
 }
 
 fn credentials() -> Vec<Limit> {
+    use annals_access::api_key::{DESCRIPTION_BYTES_MAX, KEYS_MAX};
     use annals_access::identity::ldap::{SEARCH_BYTES_MAX, SEARCH_ENTRIES_MAX};
     use annals_access::ldap;
-    use annals_access::api_key::{DESCRIPTION_BYTES_MAX, KEYS_MAX};
     use annals_access::limits::KEY_LIFETIME_DAYS_MAX;
     use annals_access::limits::{
         FREE_FAILURES, IN_FLIGHT_MAX, IN_FLIGHT_PER_ADDRESS_MAX, PASSWORD_BYTES_MAX, PAUSE_MAX,
