@@ -96,9 +96,13 @@ impl App {
     /// peer's certificate, because a browser also presents it in cross-site requests.
     fn in_memory(self, peer: RemotePeer, caller: AuthenticatedCaller) -> Channel {
         const BUFFER_BYTES: u32 = 256 * 1024;
+        // The listener has already limited the headers. They count for more in HTTP/2 than in HTTP/1,
+        // and the console adds its own.
+        let header_bytes_max = self.context.config.header_list_bytes_max.saturating_mul(2);
         let connect = tower::service_fn(move |_| {
             let (near, far) = tokio::io::duplex(BUFFER_BYTES as usize);
-            let protocol = hyper::server::conn::http2::Builder::new(Tasks);
+            let mut protocol = hyper::server::conn::http2::Builder::new(Tasks);
+            protocol.max_header_list_size(header_bytes_max);
             let service = Connected {
                 via_console: Some(caller.clone()),
                 ..self.to(peer.clone(), None)
