@@ -17,7 +17,6 @@ use crate::cookies;
 use crate::node::{SignInCallback, SignInError, SignInProvider};
 use crate::pages::sign_in;
 use crate::parameters::url;
-use crate::problem::HttpProblem;
 use crate::router::{is_secure, local_path_or_root};
 use crate::view::layout::WebPage;
 
@@ -95,12 +94,8 @@ fn signed_in(context: &RequestContext, back: &str, token: &str) -> Response {
 
 /// Returns the sign-in page with an error, so that the user can try again or use a password.
 fn failure(context: &RequestContext, request: &Parts, back: &str, error: SignInError) -> Response {
-    let problem = HttpProblem::from(error);
-    let status = problem.status();
     let is_secure = is_secure(context.console.options.has_tls, request);
-    let mut response = sign_in::form(context, back, is_secure, Some(problem));
-    *response.status_mut() = status;
-    response
+    sign_in::form(context, back, is_secure, Some(error.into()))
 }
 
 #[cfg(test)]

@@ -53,5 +53,6 @@ pub(crate) fn form(
         }
     };
     let page = WebPage::new("Sign in", html! {}, body);
-    page.with_status(StatusCode::UNAUTHORIZED).respond(context)
+    let status = rejection.map_or(StatusCode::UNAUTHORIZED, |problem| problem.status());
+    page.with_status(status).respond(context)
 }
