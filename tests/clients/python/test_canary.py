@@ -664,6 +664,7 @@ def identity_probes(scene: Scene) -> dict:
     probes |= calls("request", ["/"], ["/sign-in"]) | calls("page", ["/users"], [f"/users/{scene.victim}"])
     probes |= calls("cli", ["provider", "ls"], ["provider", "show", scene.provider.name], ["policy", "show"])
     probes |= calls("cli", ["user", "key", "ls", scene.victim], ["whoami"])
+    probes |= calls("rpc", ["Permissions/GetPolicies", {}])
     for user in ("", scene.victim):
         for stream in (scene.secret, scene.vault, scene.public):
             probes |= calls("rpc", ["Permissions/Check", {1: user, 2: "$r", 3: stream}])
