@@ -23,7 +23,8 @@ def pytest_collection_modifyitems(config, items):
 @pytest.fixture(scope="session")
 def nodes(tmp_path_factory):
     """Three nodes with TLS and accounts. Use `cluster`, which also has the providers."""
-    with Company.launch(tmp_path_factory.mktemp("cluster")) as company:
+    # The Python and Go clients demand the leader for some calls. With this setting, a follower forwards those too.
+    with Company.launch(tmp_path_factory.mktemp("cluster"), settings=["requires_leader=serve"]) as company:
         yield company
 
 

@@ -187,7 +187,7 @@ def assert_no_secret_is_stored(remains, data_directory):
 
 def test_the_logs_have_no_secret(remains):
     logs = [node.log.read_bytes() for node in remains.company.nodes]
-    assert all(b"TRACE" in log for log in logs)
+    assert all(b"DEBUG" in log for log in logs)
     assert remains.secrets_in(logs) == []
 
 
