@@ -114,7 +114,11 @@ impl ConnectorFault {
 
 impl From<annals_client::Error> for ConnectorFault {
     fn from(error: annals_client::Error) -> Self {
-        let message = format!("Annals: {error}");
+        let message = if matches!(error, annals_client::Error::Unauthenticated) {
+            "Annals: the worker's credentials have expired or are not valid".to_owned()
+        } else {
+            format!("Annals: {error}")
+        };
         // A conflict means that another worker has written. The next attempt reads the stream again.
         let is_retryable = error.is_retryable() || error.kind() == annals_client::Kind::Conflict;
         if is_retryable {
