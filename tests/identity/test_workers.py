@@ -5,6 +5,7 @@ import json
 import subprocess
 import threading
 import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import launcher
 import pytest
@@ -49,30 +50,48 @@ def rotating_token_file(site, file):
         thread.join()
 
 
-def check_connector(site, url, name, directory, seconds):
-    """Appends events for some time while a worker runs. Its target must get each once, in order."""
-    (directory / "connector.toml").write_text(
-        f"name = '{name}'\n[source]\ncategories = ['{name}']\nfrom = 'start'\n"
-        f"[target]\nkind = 'files'\npath = '{directory}/out'\nformat = 'ndjson'\ncut_seconds = 0\n"
-    )
-    site.annals("connector", "apply", directory / "connector.toml", "--files-dir", directory)
+@contextlib.contextmanager
+def receiver():
+    """Yields the URL of an HTTP target, and the list of the numbers that it has received."""
+    numbers = []
 
-    def written():
-        files = sorted(file for file in directory.glob("out/*/*") if "#" not in file.name)
-        return [json.loads(line)["revision"] for file in files for line in file.read_text().splitlines()]
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self):
+            numbers.append(json.loads(self.rfile.read(int(self.headers["content-length"])))["n"])
+            self.send_response_only(204)
+            self.end_headers()
 
-    command = [site.binary, "connector", "run", "--name", name, "--files-dir", directory]
-    with subprocess.Popen(command, env=launcher.clean_environment() | {"ANNALS_URL": url}) as worker:
+    with ThreadingHTTPServer((launcher.HOST, 0), Handler) as server:
+        threading.Thread(target=server.serve_forever).start()
         try:
+            yield f"http://{launcher.HOST}:{server.server_port}/", numbers
+        finally:
+            server.shutdown()
+
+
+def check_connector(site, url, name, directory, seconds):
+    """Appends events for some time while a worker runs. Its target must get all of them, in order."""
+    (directory / "secret").write_text("whsec_" + "A" * 32)
+    command = [site.binary, "connector", "run", "--name", name, "--secrets-dir", directory]
+    environment = launcher.clean_environment() | {"ANNALS_URL": url}
+    with receiver() as (target, received), subprocess.Popen(command, env=environment) as worker:
+        try:
+            definition = (
+                f"name = '{name}'\n[source]\ncategories = ['{name}']\nfrom = 'start'\n"
+                f"[target]\nkind = 'http'\nurl = '{target}'\nallow_private = true\nsecrets.file = 'secret'\n"
+            )
+            site.annals("connector", "apply", "/dev/stdin", "--secrets-dir", directory, stdin=definition)
+
             count = 0
             deadline = time.monotonic() + seconds
             while count == 0 or time.monotonic() < deadline:
-                site.annals("stream", "append", f"{name}-1", "--type", "T", "--data", "{}")
+                site.annals("stream", "append", f"{name}-1", "--type", "T", "--data", json.dumps({"n": count}))
                 count += 1
                 time.sleep(0.2)
-            wait_until("the target has all events", lambda: len(written()) >= count or worker.poll() is not None)
+            wait_until("the target has the last event", lambda: count - 1 in received or worker.poll() is not None)
             assert worker.poll() is None
-            assert written() == list(range(count))
+            # Delivery is at least once.
+            assert list(dict.fromkeys(received)) == list(range(count))
         finally:
             worker.terminate()
             worker.wait(TIMEOUT)
