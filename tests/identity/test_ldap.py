@@ -211,8 +211,10 @@ def test_requests_with_the_same_credentials_share_their_binds(company, directory
 def test_local_accounts_and_their_secrets_never_reach_the_directory(company, directory):
     local = f"local-{uuid4().hex}"
     reload(directory, USERS | {local: ["shop-team"]})
-    key = company.create_service(local, "orders")
+    company.annals("user", "create", local, "--password-stdin", stdin="the local password")
+    key = company.create_service(f"service-{uuid4().hex}", "orders")
 
+    assert log_in(company, local, "the local password") == ACCEPTED
     assert log_in(company, local, directory.passwords[local]) == REJECTED
     company.annals("user", "disable", local)
     assert log_in(company, local, directory.passwords[local]) == REJECTED
