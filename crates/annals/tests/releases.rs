@@ -74,13 +74,17 @@ fn the_data_of_every_release_is_read_raised_and_written() {
             ];
             run_with_input(&arguments, INDEXED)
         };
+        let create_service_account = || node.run(&["user", "create", "shop", "--service"]);
         if version() < Some(3) {
+            let rejected = create_service_account();
+            assert!(rejected.err.contains("ANN-2011"), "{rejected:?}");
             let rejected = create();
             assert!(rejected.err.contains("ANN-2011"), "{rejected:?}");
         }
         node.run(&["cluster", "raise"]).exits(0);
         assert!(version() >= Some(3));
         create().exits(0);
+        create_service_account().exits(0);
         node.run(&[
             "stream",
             "append",
