@@ -100,6 +100,15 @@ impl Access {
         }
 
         let given = credentials::parse(header)?;
+
+        // Some services take a key as the user name, so this mistake is common. That name must reach
+        // neither the audit trail nor the LDAP directory.
+        if api_key::is_key(&given.login) {
+            let why = "an API key was sent as the login name; it belongs in the password";
+            let nameless = known(String::new(), None, address);
+            self.log.audit().denied(&nameless, "authenticate", "", why);
+            return Err(Failure::Unauthenticated);
+        }
         if api_key::is_key(&given.password) {
             return self.prove_key(given, address).await;
         }
