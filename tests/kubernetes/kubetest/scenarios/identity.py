@@ -46,8 +46,8 @@ def company_login():
     token = _token("api", "annals")
     append("%24token", token)
     require_rejection("access denied", "%24token", token, "invoice-1")
-    require_rejection("authentication required", "%24token", _token("api", "another"))
-    require_rejection("authentication required", "%24token", _token("stranger", "annals"))
+    require_rejection("invalid credentials", "%24token", _token("api", "another"))
+    require_rejection("invalid credentials", "%24token", _token("stranger", "annals"))
 
     # An upgrade that changes nothing writes nothing, and so ends no call.
     def definitions():
@@ -61,7 +61,7 @@ def company_login():
     require("deletedProviders" in rejection, f"the rejection does not say what to do: {rejection}")
     guide.run("delete-provider")
     installation.helm()
-    require_rejection("authentication required", "%24token", token)
+    require_rejection("invalid credentials", "%24token", token)
     append("billing", key, "invoice-1")
 
 
