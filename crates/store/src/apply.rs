@@ -25,6 +25,7 @@ use annals_core::{
     StreamName, Timestamp, clock,
 };
 use bytes::{Bytes, BytesMut};
+use tokio::sync::watch;
 
 use crate::database::Reach;
 use crate::effects::Effects;
@@ -44,6 +45,8 @@ pub(crate) struct Writer {
     holds: HoldsCache,
     /// The commands of the latest entry that have sent erased content again.
     pub(crate) resent: Option<Resent>,
+    /// The notice of earlier entries, until it is dismissed.
+    earlier_resent: watch::Receiver<Option<Resent>>,
     policies: PoliciesCache,
     stopped: bool,
 }
@@ -56,12 +59,16 @@ type HoldsCache = RefCell<(Option<Revision>, Arc<Holds>)>;
 const ARENA_BYTES: usize = 64 * 1024;
 
 impl Writer {
-    pub(crate) fn new(remembered: IdempotencyWindow) -> Self {
+    pub(crate) fn new(
+        remembered: IdempotencyWindow,
+        earlier_resent: watch::Receiver<Option<Resent>>,
+    ) -> Self {
         Writer {
             remembered,
             arena: BytesMut::with_capacity(ARENA_BYTES),
             holds: HoldsCache::default(),
             resent: None,
+            earlier_resent,
             policies: PoliciesCache::default(),
             stopped: false,
         }
@@ -141,6 +148,7 @@ impl Writer {
             Some(batch) => self.decide_all(state, &mut effects, batch)?,
             None => Vec::new(),
         };
+        self.save_resent(state, Reach::Disk)?;
         self.remember(effects.added_after(self.remembered.tail()));
         state.commit(effects.seal(), Some(mark))?;
         Ok(outcomes)
@@ -154,10 +162,20 @@ impl Writer {
     ) -> Result<Vec<Outcome>, Error> {
         let mut effects = Effects::within(state, Reach::Memory);
         let outcomes = self.decide_all(state, &mut effects, batch)?;
+        self.save_resent(state, Reach::Memory)?;
         let added = effects.added_after(self.remembered.tail()).to_vec();
         state.try_commit(effects.seal(), mark)?;
         self.remember(&added);
         Ok(outcomes)
+    }
+
+    /// Saves the notice if the commands that were just decided have sent erased content again.
+    fn save_resent(&self, state: &State, reach: Reach) -> Result<(), Error> {
+        let Some(resent) = self.resent else {
+            return Ok(());
+        };
+        let earlier = *self.earlier_resent.borrow();
+        resent.with(earlier).save(&state.database, reach)
     }
 
     /// Takes events into the idempotency window.

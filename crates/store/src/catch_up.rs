@@ -363,7 +363,7 @@ impl CatchUp {
         }
         self.store.directory.point_to(self.number)?;
         self.taken_over = true;
-        *writer = Writer::new(remembered);
+        *writer = Writer::new(remembered, self.store.resent.subscribe());
         self.store.state.store(Arc::clone(&self.state));
         current.home.retire();
         drop(writer);

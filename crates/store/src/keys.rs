@@ -9,6 +9,7 @@
 //! | `meta` | `projection` ‖ id | an entry of their registry |
 //! | `meta` | `views from` | the log index from which on the views are whole, after a catch-up |
 //! | `meta` | `given back` | the position up to which this node has compacted, see [`crate::reclaim`] |
+//! | `meta` | `resent` | the latest notice of erased content that was sent again, see [`crate::resent`] |
 //! | `meta` | `id seed`, `ids` ‖ slot | the idempotency window, see [`crate::saved_ids`] |
 //! | `records` | position | the record |
 //! | `heads` | kind ‖ name | the head of a list, see [`crate::heads`] |
@@ -140,6 +141,8 @@ pub enum Key {
     Format,
     /// The position up to which this node has compacted reclaimed events. Differs between nodes.
     Compacted,
+    /// The latest [`crate::Resent`] notice of this node. Differs between nodes.
+    Resent,
     /// The register of this name, which is one of [`Registers::NAMES`].
     Register(&'static str),
     /// The totals of the state and its mark.
@@ -188,6 +191,7 @@ impl Key {
             | Key::AppliedState
             | Key::Register(_)
             | Key::Compacted
+            | Key::Resent
             | Key::Projections
             | Key::Projection(_)
             | Key::IdSeed
@@ -210,6 +214,7 @@ impl Key {
             Key::AppliedState => b"standing".to_vec(),
             Key::Register(name) => name.as_bytes().to_vec(),
             Key::Compacted => b"given back".to_vec(),
+            Key::Resent => b"resent".to_vec(),
             Key::Projections => b"projections".to_vec(),
             Key::Projection(id) => [PROJECTION, &id.get().to_be_bytes()].concat(),
             Key::ViewsFrom => b"views from".to_vec(),
@@ -242,6 +247,7 @@ impl Key {
             Column::Meta if bytes == b"format" => Key::Format,
             Column::Meta if bytes == b"standing" => Key::AppliedState,
             Column::Meta if bytes == b"given back" => Key::Compacted,
+            Column::Meta if bytes == b"resent" => Key::Resent,
             Column::Meta if bytes == b"projections" => Key::Projections,
             Column::Meta if bytes == b"views from" => Key::ViewsFrom,
             Column::Meta if bytes == b"id seed" => Key::IdSeed,
@@ -295,6 +301,7 @@ impl fmt::Display for Key {
             Key::AppliedState => f.write_str("the applied state"),
             Key::Register(name) => write!(f, "the register {name:?}"),
             Key::Compacted => f.write_str("the compaction progress marker"),
+            Key::Resent => f.write_str("the notice of erased content that was sent again"),
             Key::IdSeed => f.write_str("the seed of the saved ids"),
             Key::Ids(slot) => write!(f, "slot {slot} of the saved ids"),
             Key::Record(position) => write!(f, "the record at position {position}"),
@@ -423,6 +430,7 @@ mod tests {
         prop_oneof![
             Just(Key::Format),
             Just(Key::Compacted),
+            Just(Key::Resent),
             prop::sample::select(Registers::NAMES.to_vec()).prop_map(Key::Register),
             Just(Key::AppliedState),
             any::<u64>().prop_map(|p| Key::Record(Position::new(p))),

@@ -13,6 +13,7 @@ use crate::directory::Directory;
 use crate::error::OpenError;
 use crate::list_watch::ListWatches;
 use crate::options::Options;
+use crate::resent::Resent;
 use crate::state::State;
 use crate::store::{Inner, Store};
 
@@ -42,6 +43,8 @@ pub(crate) fn open(data: &Path, options: Options) -> Result<Store, OpenError> {
         source,
     };
     let remembered = state.read_remembered().map_err(unreadable)?;
+    let resent = Resent::load(&state.database).map_err(unreadable)?;
+    let resent = watch::Sender::new(resent);
     let (tail, _) = watch::channel(state.tail());
     let registers = watch::Sender::new(state.totals().registers);
     let projections = watch::Sender::new(state.totals().projections);
@@ -51,11 +54,11 @@ pub(crate) fn open(data: &Path, options: Options) -> Result<Store, OpenError> {
             options,
             cache,
             state: ArcSwap::from_pointee(state),
-            writer: Mutex::new(Writer::new(remembered)),
+            writer: Mutex::new(Writer::new(remembered, resent.subscribe())),
             tail,
             registers,
             projections,
-            resent: watch::Sender::new(None),
+            resent,
             compacting: Mutex::new(()),
             watches,
         }),

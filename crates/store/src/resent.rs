@@ -5,15 +5,26 @@
 //! or not the client waits for the outcome.
 //!
 //! # Invariants
-//! - This changes no outcome and no stored state. The notice is kept in memory only.
+//! - This changes no outcome, and nothing that nodes compare.
+//! - A notice is written before the effects of its entry. So after a restart, the node either applies that
+//!   entry again or finds the notice. A dismissal is not written, because handling a notice twice is harmless.
 //! - A notice may be needless, because a stream's head does not show which of its events were redacted. But
 //!   an ordinary conflict on a live stream never causes one.
 
 use annals_core::decide::Heads;
 use annals_core::{Actual, Command, Outcome, Position, Rejection, Revision, Role, StreamName};
+use bytes::{Buf, BufMut};
+use rocksdb::WriteBatch;
 use tokio::sync::watch;
 
+use crate::database::{Database, Reach};
+use crate::error::Error;
+use crate::keys::{Column, Key};
+use crate::record::Corruption;
 use crate::store::Store;
+
+/// The size of a stored notice: three positions, each in little-endian order.
+const ENCODED_BYTES: usize = 24;
 
 /// One or more commands in the Raft log that may contain erased content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,12 +41,48 @@ pub struct Resent {
 impl Resent {
     /// Adds these commands to those that were noticed earlier.
     pub(crate) fn add_to(self, notice: &mut Option<Resent>) {
-        let earlier = notice.unwrap_or(self);
-        *notice = Some(Resent {
+        *notice = Some(self.with(*notice));
+    }
+
+    /// Returns a notice that covers these commands and earlier ones.
+    pub(crate) fn with(self, earlier: Option<Resent>) -> Resent {
+        let earlier = earlier.unwrap_or(self);
+        Resent {
             at: self.at.max(earlier.at),
             redacted_from: self.redacted_from.min(earlier.redacted_from),
             redacted_through: self.redacted_through.max(earlier.redacted_through),
-        });
+        }
+    }
+
+    /// Writes this notice over the stored one. It becomes durable with the next flush.
+    pub(crate) fn save(self, database: &Database, reach: Reach) -> Result<(), Error> {
+        let mut value = Vec::with_capacity(ENCODED_BYTES);
+        for position in [self.at, self.redacted_from, self.redacted_through] {
+            value.put_u64_le(position.get());
+        }
+        let mut batch = WriteBatch::default();
+        batch.put_cf(&database.columns().meta, Key::Resent.encode(), value);
+        database.write_within(batch, reach)
+    }
+
+    /// Reads the notice that was saved last, whether or not it was dismissed.
+    pub(crate) fn load(database: &Database) -> Result<Option<Resent>, Error> {
+        let Some(stored) = database.get(Column::Meta, &Key::Resent.encode())? else {
+            return Ok(None);
+        };
+        let mut bytes: &[u8] = &stored;
+        if bytes.len() != ENCODED_BYTES {
+            let source = Corruption::Length {
+                expected: ENCODED_BYTES,
+                found: bytes.len(),
+            };
+            return Err(Error::corrupt(Key::Resent, source));
+        }
+        Ok(Some(Resent {
+            at: Position::new(bytes.get_u64_le()),
+            redacted_from: Position::new(bytes.get_u64_le()),
+            redacted_through: Position::new(bytes.get_u64_le()),
+        }))
     }
 }
 

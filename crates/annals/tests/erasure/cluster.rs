@@ -82,6 +82,12 @@ impl Cluster {
         self.running.remove(&port).expect("it is running").kill();
     }
 
+    /// Stops a node with SIGTERM, so that it need not apply any entry again when it starts.
+    pub(crate) fn terminate(&mut self, port: u16) {
+        let node = self.running.remove(&port).expect("it is running");
+        assert_eq!(node.terminate(), Some(0));
+    }
+
     /// Pauses a node with SIGSTOP. Its connections stay open, as in a partition.
     pub(crate) fn cut_off(&mut self, port: u16) {
         let node = self.running.remove(&port).expect("it is running");

@@ -298,3 +298,28 @@ async fn a_stream_that_exceeds_one_batch_of_the_job_loses_the_copies_of_every_ba
     cluster.kill(port);
     cluster.assert_files_clean(port, &marker);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_retry_just_before_a_shutdown_is_scrubbed_after_the_restart() {
+    let mut cluster = Cluster::start(1, &[]).await;
+    let port = cluster.ports.start;
+    let client = cluster.admin().await;
+    let erasures = Erasures(client.clone());
+    let marker = new_marker();
+    let marked = event("Noted", &json!({ "email": marker }));
+    let position = append(&client, ADA, marked.clone()).await;
+    let request = erasures::of_event(position);
+    erasures.start(&request).await.expect("started");
+    erasures.wait(&request.id).await;
+
+    // The node waits for a second before it requests the scrub.
+    let retried = client.append(ADA, Expected::NoStream, vec![marked]).await;
+    retried.expect("a retry succeeds");
+    cluster.terminate(port);
+    cluster.spawn(port);
+    cluster.wait_until_current().await;
+
+    Erasures(cluster.admin().await).wait(&request.id).await;
+    cluster.kill_all();
+    cluster.assert_files_clean(port, &marker);
+}
