@@ -267,6 +267,32 @@ fn a_write_that_would_not_change_permissions_as_it_seems_to_is_rejected() {
 }
 
 #[test]
+fn defaults_that_seem_stricter_than_the_default_policy_are_rejected() {
+    let cluster = Cluster::start(1, &[("ann", "staff"), ("bob", "staff")]);
+    let mut document: Value = serde_json::from_str(&owned_by("ann")).expect("JSON");
+    document["defaultStreamRules"] = json!({"userStreams": "orders", "systemStreams": "orders"});
+    cluster.apply(&document.to_string()).exits(0);
+    let set_defaults = |login: &str, defaults: Value| {
+        let command = format!("stream append $settings --type T --data {defaults}");
+        cluster.run(login, &command)
+    };
+
+    for kind in ["$userStreamAcl", "$systemStreamAcl"] {
+        let closed = json!({kind: {"$r": "$admins"}});
+        let rejected = set_defaults("admin", closed.clone()).exits(1);
+        assert!(rejected.err.contains("grants $r to ann"), "{rejected:#?}");
+        let denied = set_defaults("bob", closed).exits(1);
+        assert!(denied.err.contains("access denied"), "{denied:#?}");
+    }
+
+    // Equal defaults keep the streams closed when the document is removed.
+    set_defaults("admin", json!({"$userStreamAcl": {"$w": "ann"}})).exits(0);
+    cluster.run("admin", "policy clear --yes").exits(0);
+    cluster.run("ann", &append("cart-1")).exits(0);
+    cluster.denies("bob", &append("cart-1"), "$settings");
+}
+
+#[test]
 fn no_append_through_a_lagging_follower_uses_a_replaced_rule() {
     let cluster = Cluster::start(3, &[("ann", "staff"), ("bob", "staff")]);
     let has_state = |node: &&Running, state: &str| {

@@ -228,6 +228,16 @@ impl Policies {
         document::parse(json)
     }
 
+    /// The policy that `defaultStreamRules` names for application streams.
+    pub fn user_default(&self) -> Option<&Policy> {
+        self.user_default.as_deref()
+    }
+
+    /// The policy that `defaultStreamRules` names for system streams.
+    pub fn system_default(&self) -> Option<&Policy> {
+        self.system_default.as_deref()
+    }
+
     /// Parses a stored document. The admission gate rejects invalid ones, but if one is in the log, the
     /// result admits only administrators to every stream that a rule could match.
     pub fn parse_stored(json: &[u8]) -> Policies {

@@ -39,6 +39,9 @@ pub(super) async fn check(
             for (target, event) in &append.events {
                 let stream = &append.targets[*target as usize].stream;
                 check_settings(stream, event)?;
+                if stream.as_str() == SETTINGS {
+                    Box::pin(policies::check_defaults(log, author, stream, event, wait)).await?;
+                }
                 if stream.as_str() == POLICIES {
                     Box::pin(policies::check_document(log, event, wait)).await?;
                 }

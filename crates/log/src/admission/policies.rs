@@ -5,6 +5,7 @@
 use annals_core::access::policies::{
     Applicable, EVENT_TYPE, MIN_CLUSTER_VERSION, Policies, STREAM,
 };
+use annals_core::access::{ADMINS, Defaults, EVERYBODY};
 use annals_core::system_streams::names;
 use annals_core::{Acl, Event, Metadata, Permission, StreamName};
 
@@ -95,6 +96,66 @@ pub(super) async fn check_metadata(
          permissions on {stream}. Change that rule, or set its allowStreamAcl"
     );
     Err(Failure::invalid("data", why))
+}
+
+/// Rejects an event of `$settings` that seems to take a permission away which `defaultStreamRules` grants.
+///
+/// Defaults that are no stricter are accepted, so that they can be in place before the rules are removed.
+pub(super) async fn check_defaults(
+    log: &Log,
+    author: Author<'_>,
+    settings: &StreamName,
+    event: &Event,
+    wait: Wait<'_>,
+) -> Result<(), Failure> {
+    let Author::Caller(caller) = author else {
+        return Ok(());
+    };
+    // `apply` checks the permission too, but the last error would reveal a part of the document.
+    log.permit(caller, Permission::Write, settings)?;
+    // This node may lack a document that another node has acknowledged.
+    wait.for_earlier_appends(log).await?;
+    let policies = log.store().policies().map_err(|error| broken(&error))?;
+    let Some(policies) = policies else {
+        return Ok(());
+    };
+
+    let defaults = Defaults::parse(event.data());
+    for (acl, policy) in [
+        (&defaults.user, policies.user_default()),
+        (&defaults.system, policies.system_default()),
+    ] {
+        let Some(policy) = policy else {
+            continue;
+        };
+        if let Some((permission, name)) = grant_beyond(policy.acl(), acl) {
+            let why = format!(
+                "these defaults would have no effect, because defaultStreamRules in {STREAM} replaces \
+                 them, and its policy \"{}\" grants {} to {name}. Change that policy",
+                policy.name(),
+                permission.key(),
+            );
+            return Err(Failure::invalid("data", why));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a permission and a name to which `granting` gives it, although `restricting` does not.
+fn grant_beyond<'a>(granting: &'a Acl, restricting: &Acl) -> Option<(Permission, &'a str)> {
+    for permission in Permission::ALL {
+        let Some(admitted) = restricting.names(permission) else {
+            continue;
+        };
+        if admitted.iter().any(|name| name == EVERYBODY) {
+            continue;
+        }
+        let mut granted = granting.names(permission).unwrap_or_default().iter();
+        if let Some(name) = granted.find(|name| *name != ADMINS && !admitted.contains(name)) {
+            return Some((permission, name));
+        }
+    }
+    None
 }
 
 /// Returns the prefix of the rule that would override a new ACL. An unchanged ACL does not count, because
