@@ -7,7 +7,7 @@ use annals_client::{
     Client, Cursor, Direction, Filter, Item, ReadOptions, Reading, Recorded, Source,
 };
 use annals_core::erasure::Holds;
-use annals_core::system_streams::{StreamKind, kind_of, names};
+use annals_core::system_streams::{StreamKind, SystemStream, Writers, kind_of, names};
 use annals_core::{Timestamp, metadata, snapshot};
 
 use crate::error::Error;
@@ -191,14 +191,18 @@ impl Reader {
     }
 }
 
-/// True for the streams that record erasures and legal holds, and for their metadata. They refer to
-/// the positions and the nodes of their own cluster, and no import may write them.
-pub fn records_erasures(stream: &str) -> bool {
+/// True for the streams that no import may write, and for their metadata: those that only the server
+/// writes, such as erasures, legal holds, sessions and identity providers.
+pub fn is_never_imported(stream: &str) -> bool {
     let described = stream.strip_prefix("$$").unwrap_or(stream);
-    matches!(
-        kind_of(described),
-        Some(StreamKind::Redactions | StreamKind::Erasure | StreamKind::Holds)
-    )
+    SystemStream::of(described).is_some_and(|system| {
+        system.writers == Writers::Server || system.kind == StreamKind::Redactions
+    })
+}
+
+/// True for the streams that define identity providers or revoke their identities.
+pub fn configures_providers(stream: &str) -> bool {
+    kind_of(stream) == Some(StreamKind::Provider)
 }
 
 /// Returns the names of the legal holds that are in force after an event, if it is one of `$holds`.

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -58,8 +59,8 @@ events have been written. The error names its line. Use --rename to rename a str
 --skip-rejected to write such lines to a file unchanged and continue.
 
 System streams, whose names start with $, are omitted unless --system is given. Stream metadata
-is imported with its stream, and $tb is adjusted if the stream's revisions change. Erasures and
-legal holds are never imported.
+is imported with its stream, and $tb is adjusted if the stream's revisions change. Erasures,
+legal holds, sessions, identity providers and revoked identities are never imported.
 
 Examples:
   annals import --file events.ndjson
@@ -213,11 +214,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         None => None,
     };
     let holds = SourceHolds::default();
+    let has_providers = Arc::new(AtomicBool::new(false));
     let validator = EventValidator {
         renames: Renames::parse(&arguments.rename)?,
         skipped: skipped.clone(),
         skips_silently: false,
         holds: Arc::clone(&holds),
+        has_providers: Arc::clone(&has_providers),
     };
     let SourceEvents { incoming, end } = read_source(&arguments, state.after, validator).await?;
     let mut import = Import::new(&target, placing, state.moved.clone(), gaps);
@@ -279,6 +282,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         );
     }
     warn_about_holds(&lock(&holds));
+    if has_providers.load(Ordering::Relaxed) {
+        eprintln!(
+            "warning: the identity providers of the source were not imported. Use `annals provider apply` in the \
+             target, and repeat each `annals user revoke`"
+        );
+    }
 
     let report = result?;
     let skipped = skipped.map_or(0, |skipped| skipped.events);
@@ -364,6 +373,7 @@ async fn preview(
         skipped: None,
         skips_silently,
         holds: SourceHolds::default(),
+        has_providers: Arc::default(),
     };
     let SourceEvents { mut incoming, end } = read_source(arguments, after, validator).await?;
     let unit = if arguments.from.is_some() {
@@ -497,6 +507,8 @@ struct EventValidator {
     /// True during the preview of an import that will skip and report invalid events.
     skips_silently: bool,
     holds: SourceHolds,
+    /// Set when an event about an identity provider is omitted.
+    has_providers: Arc<AtomicBool>,
 }
 
 impl EventValidator {
@@ -508,10 +520,12 @@ impl EventValidator {
         place: &str,
         line: impl FnOnce() -> Result<Vec<u8>, Error>,
     ) -> Result<Option<PortableEvent>, Error> {
-        if event
-            .as_ref()
-            .is_ok_and(|event| history::records_erasures(&event.stream))
+        if let Ok(event) = &event
+            && history::is_never_imported(&event.stream)
         {
+            if history::configures_providers(&event.stream) {
+                self.has_providers.store(true, Ordering::Relaxed);
+            }
             return Ok(None);
         }
         let error = match event.and_then(|event| self.renames.admit(&event)) {

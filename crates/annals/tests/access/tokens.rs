@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 use tonic::Code;
 
 use self::cluster::{Cluster, as_password, bearer};
-use crate::support::eventually;
 use crate::support::oidc::{TestIssuer, signing_input, unix_seconds};
+use crate::support::{Running, eventually};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -54,6 +54,25 @@ fn a_token_works_in_both_forms_on_every_node_and_is_the_author() {
         }
     }
     assert_eq!(cluster.authors("order-1"), ["corp:ann"; 6]);
+}
+
+#[test]
+fn an_import_omits_providers_and_revocations_and_warns_about_them() {
+    let (source, issuer) = cluster_with_provider(1);
+    let token = issuer.token("ann", &["shop"], HOUR);
+    let port = source.ports().start;
+    assert_eq!(source.append(port, &bearer(&token), "order-1").status, 201);
+    source.admin(&["user", "revoke", "corp:ann"]);
+    let file = source.path("export.ndjson").display().to_string();
+    source.admin(&["export", "--system", "--to", &file]);
+
+    let target = Running::dev(1, &[]);
+    let imported = target
+        .run(&["import", "--system", "--file", &file])
+        .exits(0);
+    assert!(imported.err.contains("annals user revoke"), "{imported:#?}");
+    target.run(&["stream", "read", "order-1"]).exits(0);
+    target.run(&["stream", "read", "$providers"]).exits(3);
 }
 
 #[test]

@@ -205,7 +205,7 @@ impl Cluster {
         Client::from_connection_string(&self.admin_url()).expect("valid")
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 }
