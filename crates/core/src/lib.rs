@@ -42,6 +42,7 @@ pub mod rfc3339;
 pub mod scavenge;
 pub mod snapshot;
 pub mod stream_name;
+pub mod tag;
 pub mod timestamp;
 mod wire;
 

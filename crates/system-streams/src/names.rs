@@ -8,6 +8,8 @@ pub const CATEGORY: &str = "$ce-";
 pub const EVENT_TYPE: &str = "$et-";
 /// The prefix of the index of a correlation id: `$bc-4711`.
 pub const CORRELATION: &str = "$bc-";
+/// The prefix of the index of a tag: `$tag-course:c1`.
+pub const TAG: &str = "$tag-";
 /// The index of the first event of each stream.
 pub const STREAMS: &str = "$streams";
 /// The prefix of the filters that select an index from `$all`: `$idx-ce-order`.

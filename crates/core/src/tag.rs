@@ -1,0 +1,283 @@
+//! Tags: the labels under which an event can be found, whichever stream it is in.
+//!
+//! A client puts them into the event's metadata, as `"$tags": ["course:c1", "student:s7"]`.
+//!
+//! # Invariants
+//! - Only events of application streams have tags, and only from [`MIN_CLUSTER_VERSION`] on.
+//! - The tags of an event never change. Its stub keeps them, so they outlive an erasure.
+//! - The admission gate rejects a `$tags` that would not be indexed completely. `apply` never rejects:
+//!   it takes the first [`PER_EVENT_MAX`] valid ones.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::LazyLock;
+
+use annals_system_streams::names;
+use memchr::memmem::Finder;
+use serde::Deserialize;
+use serde::de::{Deserializer as _, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+use crate::StreamName;
+use crate::cluster_version::ClusterVersion;
+use crate::json_object::for_each_field;
+
+/// The cluster version from which events have tags, and appends can have conditions and checks on
+/// indexes.
+pub const MIN_CLUSTER_VERSION: ClusterVersion = ClusterVersion::THIRD;
+
+/// The key in the metadata of an event.
+pub const KEY: &str = "$tags";
+
+/// The maximum number of tags of one event.
+pub const PER_EVENT_MAX: usize = 32;
+
+/// The maximum length of a tag, in bytes.
+pub const BYTES_MAX: usize = 256;
+
+/// Separates the tags of a [`TagList`]. No tag has a control character.
+const SEPARATOR: char = '\0';
+
+/// The reason why `$tags` cannot be indexed completely.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TagError {
+    /// The value has another type.
+    #[error("{KEY} must be a list of strings")]
+    NotAList,
+    /// The metadata has the key, but cannot be parsed.
+    #[error("the metadata is not a valid object, so its {KEY} would be ignored")]
+    Unparsable,
+    /// The list is too long.
+    #[error("an event can have at most {PER_EVENT_MAX} tags")]
+    TooMany,
+    /// A tag is empty, too long, or has a control character.
+    #[error("a tag has 1 to {BYTES_MAX} bytes, and no control characters")]
+    Invalid,
+}
+
+/// A valid tag. Tags are compared byte by byte.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Tag(String);
+
+impl Tag {
+    /// Validates a tag.
+    ///
+    /// # Errors
+    /// [`TagError::Invalid`].
+    pub fn new(tag: impl Into<String>) -> Result<Tag, TagError> {
+        let tag = tag.into();
+        check(&tag)?;
+        Ok(Tag(tag))
+    }
+
+    /// Returns the tag whose index is read under this name (`$tag-X`), if it is one.
+    pub fn of_stream(stream: &StreamName) -> Option<Tag> {
+        Tag::new(stream.as_str().strip_prefix(names::TAG)?).ok()
+    }
+
+    /// Returns the name under which the index of this tag is read.
+    pub fn stream(&self) -> StreamName {
+        StreamName::new(format!("{}{}", names::TAG, self.0))
+            .expect("a tag is shorter than a stream name may be")
+    }
+
+    /// Returns the text of the tag.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for Tag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+fn check(tag: &str) -> Result<(), TagError> {
+    let has_valid_length = (1..=BYTES_MAX).contains(&tag.len());
+    if has_valid_length && !tag.chars().any(char::is_control) {
+        Ok(())
+    } else {
+        Err(TagError::Invalid)
+    }
+}
+
+/// The valid tags in the metadata of one event, and the first reason why there were others.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TagList {
+    encoded: String,
+    /// The number of strings that were offered, including repeated and invalid ones.
+    offered: usize,
+    count: usize,
+    problem: Option<TagError>,
+}
+
+impl TagList {
+    /// Finds the tags in JSON metadata. Of several `$tags`, the last one counts.
+    pub fn in_json(metadata: &[u8]) -> TagList {
+        static QUOTED_KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"$tags\""));
+        static ESCAPE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\\u00"));
+
+        // Most metadata has no tags, and searching is cheaper than parsing. An escape may spell the key.
+        let mut list = TagList::default();
+        if !metadata.trim_ascii_start().starts_with(b"{") {
+            return list;
+        }
+        let has_key = QUOTED_KEY.find(metadata).is_some();
+        if !has_key && ESCAPE.find(metadata).is_none() {
+            return list;
+        }
+
+        let mut value = None;
+        let parsed = for_each_field(metadata, |key, text| {
+            if key == KEY {
+                value = Some(text);
+            }
+        });
+        if parsed.is_err() {
+            if has_key {
+                list.reject(TagError::Unparsable);
+            }
+            return list;
+        }
+
+        // Serializers write `null` for a list that was not set.
+        let Some(value) = value.filter(|value| *value != "null") else {
+            return list;
+        };
+        let visited = serde_json::Deserializer::from_str(value).deserialize_seq(&mut list);
+        if visited.is_err() {
+            list.reject(TagError::NotAList);
+        }
+        list
+    }
+
+    /// Adds a tag, unless it is invalid, the list has it already, or the list is full.
+    pub fn push(&mut self, tag: &str) {
+        self.offered += 1;
+        if self.offered > PER_EVENT_MAX {
+            self.reject(TagError::TooMany);
+        }
+        if let Err(problem) = check(tag) {
+            self.reject(problem);
+            return;
+        }
+        if self.count == PER_EVENT_MAX || self.iter().any(|known| known == tag) {
+            return;
+        }
+        if self.count > 0 {
+            self.encoded.push(SEPARATOR);
+        }
+        self.encoded.push_str(tag);
+        self.count += 1;
+    }
+
+    /// Notes that a part of `$tags` cannot be indexed.
+    pub fn reject(&mut self, problem: TagError) {
+        self.problem.get_or_insert(problem);
+    }
+
+    /// Returns the first reason why the list lacks a part of `$tags`.
+    pub fn problem(&self) -> Option<TagError> {
+        self.problem
+    }
+
+    /// Returns the tags in the client's order, each once.
+    pub fn iter(&self) -> impl Iterator<Item = &str> {
+        decode(&self.encoded)
+    }
+
+    /// Returns the form in which a record stores the tags. It is empty if there are none.
+    pub fn encoded(&self) -> &str {
+        &self.encoded
+    }
+}
+
+/// Returns the tags in [`TagList::encoded`].
+pub fn decode(encoded: &str) -> impl Iterator<Item = &str> {
+    encoded.split_terminator(SEPARATOR)
+}
+
+impl<'a> Visitor<'a> for &mut TagList {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of strings")
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(self, mut items: A) -> Result<(), A::Error> {
+        #[derive(Deserialize)]
+        #[serde(transparent)]
+        struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+
+        // Each item is parsed on its own, so that an invalid one does not hide the rest.
+        while let Some(item) = items.next_element::<&'a RawValue>()? {
+            match serde_json::from_str::<Text<'a>>(item.get()) {
+                Ok(Text(tag)) => self.push(&tag),
+                Err(_) => self.reject(TagError::NotAList),
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found(metadata: &str) -> (Vec<String>, Option<TagError>) {
+        let list = TagList::in_json(metadata.as_bytes());
+        (list.iter().map(str::to_owned).collect(), list.problem())
+    }
+
+    #[test]
+    fn tags_are_found_however_the_json_spells_them() {
+        for metadata in [
+            r#"{"$tags":["a","b"]}"#,
+            r#" { "x": 1, "$tags" : [ "a", "\u0062", "a" ] }"#,
+            r#"{"\u0024tags":["a","b"]}"#,
+            r#"{"$tags":["c"],"$tags":["a","b"]}"#,
+        ] {
+            let expected = (vec!["a".to_owned(), "b".to_owned()], None);
+            assert_eq!(found(metadata), expected, "{metadata}");
+        }
+    }
+
+    #[test]
+    fn other_metadata_has_no_tags_and_no_problem() {
+        for metadata in [
+            "",
+            "binary \"$tags\"",
+            r#"{"$tags":null}"#,
+            r#"{"$tags":[]}"#,
+            r#"{"inner":{"$tags":["a"]}}"#,
+            r#"{"broken\u0041"#,
+        ] {
+            assert_eq!(found(metadata), (Vec::new(), None), "{metadata}");
+        }
+    }
+
+    #[test]
+    fn whatever_is_not_indexed_is_reported() {
+        let long = format!(r#"{{"$tags":["{}","a"]}}"#, "x".repeat(BYTES_MAX + 1));
+        for (metadata, indexed, problem) in [
+            (r#"{"$tags":5}"#, 0, TagError::NotAList),
+            (r#"{"$tags":"a"}"#, 0, TagError::NotAList),
+            (r#"{"$tags":[5,"a"]}"#, 1, TagError::NotAList),
+            (r#"{"$tags":["\ud800","a"]}"#, 1, TagError::NotAList),
+            (r#"{"$tags":["","a"]}"#, 1, TagError::Invalid),
+            (r#"{"$tags":["a\u0000b"]}"#, 0, TagError::Invalid),
+            (r#"{"$tags":["a"],}"#, 0, TagError::Unparsable),
+            (long.as_str(), 1, TagError::Invalid),
+        ] {
+            let (tags, found_problem) = found(metadata);
+            assert_eq!(tags.len(), indexed, "{metadata}");
+            assert_eq!(found_problem, Some(problem), "{metadata}");
+        }
+
+        let many: Vec<String> = (0..=PER_EVENT_MAX).map(|n| n.to_string()).collect();
+        let (tags, problem) = found(&serde_json::json!({ KEY: many }).to_string());
+        assert_eq!(tags, many[..PER_EVENT_MAX]);
+        assert_eq!(problem, Some(TagError::TooMany));
+    }
+}
