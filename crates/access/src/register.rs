@@ -204,7 +204,11 @@ async fn write(
         events.push((index, audit_event));
     }
 
-    let command = Command::Append(Append { targets, events });
+    let command = Command::Append(Append {
+        targets,
+        events,
+        condition: None,
+    });
     commit(log, caller, login, command).await
 }
 

@@ -347,15 +347,17 @@ pub(crate) fn denies<H: Heads>(
             acl: stream_acl.as_deref(),
             policies: Applicable::of(policies.as_deref(), &stream),
         };
+        // Whoever may read an index may check it. An index cannot be written.
+        let is_index =
+            crate::query::is_index(&stream) && version >= crate::tag::MIN_CLUSTER_VERSION;
         for &permission in permissions {
+            let grant = if is_index && permission == Permission::Read {
+                Grant::AclOrAnyAccount
+            } else {
+                Grant::AclOrDefaults
+            };
             let settings = || default_permissions(heads);
-            let verdict = judge(
-                principal,
-                guarded,
-                permission,
-                Grant::AclOrDefaults,
-                settings,
-            )?;
+            let verdict = judge(principal, guarded, permission, grant, settings)?;
             if !verdict.is_allowed {
                 let has_reason = version >= policies::MIN_CLUSTER_VERSION;
                 return Ok(Some(Denied::Permission {
@@ -369,7 +371,19 @@ pub(crate) fn denies<H: Heads>(
         Ok(None)
     };
     match command {
-        Command::Append(Append { targets, .. }) => {
+        Command::Append(Append {
+            targets, condition, ..
+        }) => {
+            // A failed condition reveals that an index has an entry.
+            if let Some(condition) = condition
+                && !principal.is_admin()
+            {
+                for index in condition.query.indexes() {
+                    if let Some(denied) = lacks(&index, Permission::Read)? {
+                        return Ok(Some(denied));
+                    }
+                }
+            }
             for target in targets {
                 let permission = match target.role {
                     Role::Write => Permission::Write,

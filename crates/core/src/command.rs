@@ -13,6 +13,7 @@ use crate::housekeeping::Housekeeping;
 use crate::import::{self, Import, Imported};
 use crate::origin::SaltSeed;
 use crate::projection::Step;
+use crate::query::Condition;
 use crate::wire::{DecodeError, Input};
 use crate::{Expected, Principal, Proof, Revision, StreamName, Timestamp};
 
@@ -64,6 +65,9 @@ pub struct Append {
     /// The events in the order in which they get their positions, each with
     /// the index of its stream in `targets`.
     pub events: Vec<(u32, Event)>,
+    /// The condition on the whole log, from [`crate::tag::MIN_CLUSTER_VERSION`] on. Boxed, so that it
+    /// barely increases the size of every command.
+    pub condition: Option<Box<Condition>>,
 }
 
 /// A stream that an append writes or checks.
@@ -96,6 +100,7 @@ impl Append {
                 role: Role::Write,
             }],
             events: events.into_iter().map(|event| (0, event)).collect(),
+            condition: None,
         }
     }
 }
@@ -151,6 +156,8 @@ const DELETE: u8 = 2;
 const TOMBSTONE: u8 = 3;
 const FOR: u8 = 5;
 const FOR_SALTED: u8 = 6;
+/// An append that is followed by its condition.
+const CONDITIONAL_APPEND: u8 = 7;
 const IMPORT: u8 = 48;
 const IMPORT_KEEPING_TIMES: u8 = 49;
 const PROJECT: u8 = 81;
@@ -171,6 +178,7 @@ impl Command {
     pub fn is_housekeeping(encoded: &[u8]) -> bool {
         let clients = [
             APPEND,
+            CONDITIONAL_APPEND,
             DELETE,
             TOMBSTONE,
             FOR,
@@ -238,7 +246,10 @@ impl Command {
     fn put(&self, out: &mut BytesMut) {
         match self {
             Command::Append(append) => {
-                out.put_u8(APPEND);
+                out.put_u8(match append.condition {
+                    Some(_) => CONDITIONAL_APPEND,
+                    None => APPEND,
+                });
                 put_len(out, append.targets.len());
                 for target in &append.targets {
                     out.put_u8(match target.role {
@@ -252,6 +263,9 @@ impl Command {
                 for (target, event) in &append.events {
                     out.put_u32_le(*target);
                     put_event(out, event);
+                }
+                if let Some(condition) = &append.condition {
+                    condition.put(out);
                 }
             }
             Command::Delete { stream, expected } => {
@@ -325,7 +339,8 @@ impl Command {
                     .iter()
                     .map(|(_, event)| 37 + event.size())
                     .sum();
-                9 + targets + events
+                let condition = append.condition.as_deref();
+                9 + targets + events + condition.map_or(0, Condition::encoded_len)
             }
             Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => {
                 14 + stream.as_str().len()
@@ -383,7 +398,7 @@ impl Command {
     /// Reads the command that follows its tag.
     fn read(tag: u8, input: &mut Input) -> Result<Command, DecodeError> {
         Ok(match tag {
-            APPEND => {
+            APPEND | CONDITIONAL_APPEND => {
                 let count = input.count(6)?;
                 let mut targets = Vec::with_capacity(count);
                 for _ in 0..count {
@@ -410,7 +425,15 @@ impl Command {
                     }
                     events.push((target, read_event(input)?));
                 }
-                Command::Append(Append { targets, events })
+                let mut condition = None;
+                if tag == CONDITIONAL_APPEND {
+                    condition = Some(Box::new(Condition::read(input)?));
+                }
+                Command::Append(Append {
+                    targets,
+                    events,
+                    condition,
+                })
             }
             DELETE => {
                 let expected = read_expected(input)?;

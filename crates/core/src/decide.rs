@@ -30,7 +30,7 @@ use crate::{
     Actual, Append, Appended, Command, Expected, Outcome, Position, Registers, Rejection, Revision,
     Role, StreamName, Target, Timestamp, Violation,
 };
-use crate::{cluster_version, housekeeping, import, projection, snapshot};
+use crate::{cluster_version, housekeeping, import, projection, query, snapshot};
 
 /// The state of the log that decisions depend on, as of the previous command.
 pub trait Heads {
@@ -81,6 +81,10 @@ pub trait Heads {
         }
         let data = self.newest_data(&policies::stream())?;
         Ok(Some(Arc::new(Policies::parse_stored(&data))))
+    }
+    /// The indexes, for conditions and for checks on indexes. The default panics when it is used.
+    fn indexes(&self) -> &dyn query::Indexes<Self::Error> {
+        &query::NoIndexes
     }
 }
 
@@ -237,6 +241,12 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
     // Compare each target with its expected state.
     let mut checked = Vec::with_capacity(append.targets.len());
     for (target, ids) in append.targets.iter().zip(&ids) {
+        if target.role == Role::Check
+            && let Some(state) = query::index_state(heads, target)?
+        {
+            checked.push(check_index(target.expected, state));
+            continue;
+        }
         let head = heads.head(&target.stream)?;
         let state = state_of(heads, &target.stream, &head)?;
         let check = check_target(heads, target, ids, &head, state)?;
@@ -256,6 +266,12 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
     let violations = find_violations(append, &checked);
     if !violations.is_empty() {
         return Ok(Decision::of(rejection(heads, violations)));
+    }
+
+    if let Some(condition) = &append.condition
+        && let Some(unsatisfied) = query::unsatisfied(heads, condition)?
+    {
+        return Ok(Decision::of(Outcome::Unsatisfied(unsatisfied)));
     }
 
     // Assign positions and revisions.
@@ -291,6 +307,20 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
         events: place.events,
         ..Decision::of(outcome)
     })
+}
+
+/// Compares the state of an index with its expected state.
+fn check_index(expected: Expected, state: State) -> CheckedTarget {
+    let check = if check_satisfied(expected, state, &Head::default()) {
+        TargetCheck::AsExpected
+    } else {
+        TargetCheck::Conflict
+    };
+    CheckedTarget {
+        check,
+        last: Actual::from(state).last(),
+        state,
+    }
 }
 
 /// Returns true if every written target already has the append's events. Targets that are only

@@ -36,6 +36,7 @@ pub mod origin;
 pub mod outcome;
 pub mod position;
 pub mod projection;
+pub mod query;
 pub mod registers;
 pub mod revision;
 pub mod rfc3339;

@@ -6,6 +6,7 @@ use crate::cluster_version::ClusterVersion;
 use crate::command::{put_bytes, put_expected, put_len, read_expected, read_stream};
 use crate::head::State;
 use crate::import::TimeConflict;
+use crate::query::Unsatisfied;
 use crate::wire::{DecodeError, Input};
 use crate::{
     Denied, Expected, Permission, Position, Revision, StreamName, Timestamp, erasure, lease,
@@ -36,6 +37,8 @@ pub enum Outcome {
     /// The outcome of a command about an erasure or a legal hold, or the rejection of any command that
     /// one of them forbids.
     Erasure(erasure::Answer),
+    /// Rejected as a whole: the condition of an append does not hold, or could not be decided yet.
+    Unsatisfied(Unsatisfied),
 }
 
 /// A command that was applied.
@@ -137,6 +140,7 @@ impl Outcome {
             | Outcome::ClusterVersion(_)
             | Outcome::TimeConflict(_)
             | Outcome::Erasure(_)
+            | Outcome::Unsatisfied(_)
             | Outcome::Projection(_) => Err(self.into()),
         }
     }
@@ -202,6 +206,7 @@ impl Outcome {
             | Outcome::Lease(_)
             | Outcome::TimeConflict(_)
             | Outcome::Erasure(_)
+            | Outcome::Unsatisfied(_)
             | Outcome::ClusterVersion(_) => Err(self.into()),
         }
     }
@@ -260,6 +265,10 @@ impl Outcome {
             Outcome::Denied(Denied::Account { as_of }) => {
                 out.put_u8(6);
                 out.put_u64_le(as_of.get());
+            }
+            Outcome::Unsatisfied(unsatisfied) => {
+                out.put_u8(8);
+                unsatisfied.encode(&mut out);
             }
             Outcome::Scavenge(answer) => {
                 out.put_u8(16);
@@ -365,6 +374,7 @@ impl Outcome {
             6 => Outcome::Denied(Denied::Account {
                 as_of: Position::new(input.u64()?),
             }),
+            8 => Outcome::Unsatisfied(Unsatisfied::read(&mut input)?),
             16 => Outcome::Scavenge(scavenge::Answer::read(&mut input)?),
             32 => Outcome::Lease(lease::Answer::read(&mut input)?),
             48 => Outcome::TimeConflict(Box::new(TimeConflict {

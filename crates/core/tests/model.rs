@@ -467,6 +467,7 @@ fn append() -> impl Strategy<Value = Command> {
     let target = (stream(), expected(), prop::bool::weighted(0.8), events());
     prop::collection::vec(target, 1..4).prop_map(|parts| {
         let mut append = Append {
+            condition: None,
             targets: Vec::new(),
             events: Vec::new(),
         };

@@ -142,6 +142,7 @@ impl Erasures {
                 (0, journal::json_event(Progress::TYPE, progress.to_json())),
                 (1, link),
             ],
+            condition: None,
         };
 
         let author = Author::ComponentFor(Component::Erasure, caller);

@@ -158,6 +158,11 @@ pub enum Failure {
     Conflict(Violation),
     /// The consistency checks of an append failed.
     Inconsistent(Vec<Violation>),
+    /// An event matches the condition of an append.
+    ConditionFailed {
+        /// The position of the newest match that is known.
+        position: Position,
+    },
     /// The stream was deleted.
     StreamDeleted {
         /// The stream.
@@ -333,6 +338,7 @@ impl Failure {
             Failure::TimedOut(_) => "timed_out",
             Failure::Behind { .. } | Failure::ProjectionBehind { .. } => "behind",
             Failure::Conflict(_) | Failure::Inconsistent(_) => "wrong_expected_version",
+            Failure::ConditionFailed { .. } => "condition_failed",
             Failure::StreamDeleted { .. } => "stream_deleted",
             Failure::SessionTwice(_) | Failure::InvalidScript(_) => "invalid",
             Failure::IndexNotFound(_)
@@ -460,6 +466,9 @@ impl Failure {
                 last_number(*actual)
             ),
             Failure::Inconsistent(violations) => describe_violations(violations),
+            Failure::ConditionFailed { position } => {
+                format!("The append condition failed: the event at position {position} matches it.")
+            }
             Failure::StreamDeleted { stream, .. } => format!("Event stream '{stream}' is deleted."),
             Failure::SessionTwice(stream) => {
                 format!("Stream '{stream}' is already part of this append session.")

@@ -13,6 +13,9 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 const CODE_TRAILER: &str = "annals-error-code";
 const RETRY_AFTER_TRAILER: &str = "annals-retry-after-ms";
 
+/// The trailer with the position of an event that matches the condition of a rejected append.
+pub const CONFLICT_POSITION_TRAILER: &str = "annals-conflict-position";
+
 macro_rules! error_codes {
     ($($(#[$doc:meta])+ $variant:ident = $text:literal,)+) => {
         /// Identifies an error and its documentation page. Codes from 1001 are startup errors,
@@ -107,6 +110,8 @@ error_codes! {
     KeyNotAllowed = "ANN-2022",
     /// A login through an identity provider did not complete.
     LoginFailed = "ANN-2024",
+    /// An event matches the condition of an append.
+    ConditionFailed = "ANN-2026",
     /// `annals doctor` cannot get the server's status.
     DoctorServer = "ANN-3001",
     /// The cluster has no known leader.

@@ -33,7 +33,7 @@ mod unary;
 
 use prost::bytes::Bytes;
 
-pub use error_code::{ErrorCode, ErrorTrailers};
+pub use error_code::{CONFLICT_POSITION_TRAILER, ErrorCode, ErrorTrailers};
 use event_store::client::streams::append_req::proposed_message::MetadataEntry;
 pub use generated::*;
 

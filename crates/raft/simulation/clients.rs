@@ -131,7 +131,12 @@ fn make_order(
         }
         streams.push((name, ids));
     }
-    let command = Command::Append(Append { targets, events }).encode();
+    let command = Command::Append(Append {
+        targets,
+        events,
+        condition: None,
+    })
+    .encode();
     Order {
         name: format!("append {client}.{number}"),
         command,

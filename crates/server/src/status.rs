@@ -116,6 +116,7 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         Failure::NotLeader { .. } => ErrorCode::NotLeader,
         Failure::ClusterVersionTooLow { .. } => ErrorCode::ClusterVersionTooLow,
         Failure::Conflict(_) | Failure::Inconsistent(_) => ErrorCode::WrongExpectedRevision,
+        Failure::ConditionFailed { .. } => ErrorCode::ConditionFailed,
         Failure::StreamDeleted { .. } => ErrorCode::StreamDeleted,
         Failure::ShuttingDown
         | Failure::TimedOut(_)

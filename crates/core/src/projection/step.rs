@@ -583,6 +583,7 @@ fn place<H: Heads>(
         place.truncate(stream, *before)?;
     }
     let mut written = Append {
+        condition: None,
         targets,
         events: Vec::new(),
     };

@@ -83,6 +83,7 @@ impl<'a> PendingAudit<'a> {
                 | Outcome::Projection(_)
                 | Outcome::Erasure(erasure::Answer::Rejected(_))
                 | Outcome::Denied(_)
+                | Outcome::Unsatisfied(_)
                 | Outcome::TimeConflict(_),
             )
             | Err(_) => {

@@ -275,6 +275,7 @@ impl Service {
         let append = Append {
             targets: draft.targets,
             events: draft.of.into_iter().zip(events).collect(),
+            condition: None,
         };
         let command = Command::Append(append);
         permit.submit(command.encoded_len());

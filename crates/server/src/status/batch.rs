@@ -95,9 +95,10 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
         | Failure::TooManyCalls { .. }
         | Failure::DiskFull { .. }
         | Failure::AnswerTooLarge { .. } => (Code::ResourceExhausted, failure.message(), empty()),
-        Failure::Inconsistent(_) | Failure::ClusterVersionTooLow { .. } | Failure::Erasure(_) => {
-            (Code::FailedPrecondition, failure.message(), empty())
-        }
+        Failure::Inconsistent(_)
+        | Failure::ConditionFailed { .. }
+        | Failure::ClusterVersionTooLow { .. }
+        | Failure::Erasure(_) => (Code::FailedPrecondition, failure.message(), empty()),
         // Cannot happen in a batch, which does not read.
         Failure::Interrupted => (Code::Aborted, failure.message(), empty()),
         // Except for `Broken`, these cannot happen in a batch, which does not concern groups,

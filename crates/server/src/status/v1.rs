@@ -98,6 +98,13 @@ pub(super) fn status(failure: &Failure) -> Status {
             put("actual-version", &last_number(violation.actual).to_string());
             Code::FailedPrecondition
         }
+        Failure::ConditionFailed { position } => {
+            put(
+                annals_proto::CONFLICT_POSITION_TRAILER,
+                &position.to_string(),
+            );
+            Code::FailedPrecondition
+        }
         Failure::Inconsistent(_) | Failure::ClusterVersionTooLow { .. } | Failure::Erasure(_) => {
             Code::FailedPrecondition
         }

@@ -249,6 +249,18 @@ pub(super) fn status(failure: &Failure, recipient: Recipient) -> Status {
             },
         ),
         Failure::KeyNotAllowed => (Code::PermissionDenied, server("ACCESS_DENIED", None)),
+        Failure::ConditionFailed { position } => {
+            trailers.insert(
+                annals_proto::CONFLICT_POSITION_TRAILER,
+                position.get().into(),
+            );
+            let rich = Rich {
+                reason: "APPEND_CONDITION_FAILED",
+                domain: "streams",
+                detail: None,
+            };
+            (Code::FailedPrecondition, rich)
+        }
         // v2 has no calls for groups, accounts or scavenges.
         Failure::UserNotFound(_)
         | Failure::KeyNotFound(_)

@@ -826,6 +826,7 @@ fn any_append() -> impl Strategy<Value = Command> {
             .map(|(index, event)| (u32::try_from(*index.get(&writes)).expect("few"), event))
             .collect();
         Command::Append(Append {
+            condition: None,
             targets: once,
             events,
         })
