@@ -19,7 +19,9 @@ use annals_core::decide::{Heads, decide};
 use annals_core::erasure::{self, Holds};
 use annals_core::origin::Origin;
 use annals_core::projection::Registry;
+use annals_core::query::Indexes;
 use annals_core::scavenge::Facts;
+use annals_core::tag::{self, Tag, TagList};
 use annals_core::{
     Batch, Command, EventId, Head, Housekeeping, Outcome, Position, Registers, Revision,
     StreamName, Timestamp, clock,
@@ -36,6 +38,7 @@ use crate::record::{Author, Marks, Record, WriteMark};
 use crate::resent::{self, Resent};
 use crate::state::State;
 use crate::store::Mark;
+use crate::{IndexName, tags};
 
 /// The state of the single writer that applies entries.
 pub(crate) struct Writer {
@@ -271,7 +274,13 @@ impl Writer {
                 } else {
                     &mut self.arena
                 };
-                let record = Record::encode_with_origin(&placed, created, marks, &origin, memory);
+                let tags = if version >= tag::MIN_CLUSTER_VERSION && !placed.stream.is_system() {
+                    tags::tags_of(&placed.event)
+                } else {
+                    TagList::default()
+                };
+                let record =
+                    Record::encode_with_tags(&placed, created, marks, &origin, &tags, memory);
                 effects.fold_inline(&record)?;
                 effects.add(record, placed.stream)?;
             }
@@ -382,8 +391,44 @@ impl LogHeads<'_, '_> {
     }
 }
 
+impl Indexes<Error> for LogHeads<'_, '_> {
+    fn newest_with_tag(
+        &self,
+        tag: &Tag,
+        after: Position,
+        through: Position,
+    ) -> Result<Option<Position>, Error> {
+        let effects = self.effects.borrow();
+        effects.newest_with_tag(tag.as_str(), after, through)
+    }
+
+    fn newest_of_type(
+        &self,
+        event_type: &str,
+        after: Position,
+        through: Position,
+    ) -> Result<Option<Position>, Error> {
+        let mut effects = self.effects.borrow_mut();
+        effects.newest_of_type(event_type, after, through)
+    }
+
+    fn application_type(&self, at: Position) -> Result<Option<String>, Error> {
+        Ok(tags::application_type(&self.effects.borrow().record(at)?))
+    }
+
+    fn entries(&self, index: &StreamName) -> Result<Option<u64>, Error> {
+        let effects = self.effects.borrow();
+        let index = IndexName::parse(index);
+        index.map(|index| effects.index_len(&index)).transpose()
+    }
+}
+
 impl Heads for LogHeads<'_, '_> {
     type Error = Error;
+
+    fn indexes(&self) -> &dyn Indexes<Error> {
+        self
+    }
 
     fn tail(&self) -> Position {
         self.effects.borrow().tail()

@@ -9,7 +9,7 @@ use annals_core::metadata;
 
 /// The value of `$correlationId`, if it is a non-empty string.
 pub(crate) fn in_struct(bytes: &[u8]) -> Option<String> {
-    let (3, text) = value_in(bytes)? else {
+    let (3, text) = value_in(bytes, metadata::CORRELATION_ID)? else {
         return None;
     };
     let id = std::str::from_utf8(text).ok()?;
@@ -18,14 +18,14 @@ pub(crate) fn in_struct(bytes: &[u8]) -> Option<String> {
 
 /// The value of `$correlationId` as text, if it is a whole number.
 pub(crate) fn number_in_struct(bytes: &[u8]) -> Option<String> {
-    let (2, number) = value_in(bytes)? else {
+    let (2, number) = value_in(bytes, metadata::CORRELATION_ID)? else {
         return None;
     };
     metadata::whole_number(f64::from_le_bytes(number.try_into().ok()?))
 }
 
 /// The value under the key: the number of the member of `Value` that it is, and its bytes.
-fn value_in(bytes: &[u8]) -> Option<(u64, &[u8])> {
+pub(crate) fn value_in<'a>(bytes: &'a [u8], wanted: &str) -> Option<(u64, &'a [u8])> {
     let mut found = None;
     for field in Fields(bytes) {
         let (1, entry) = field? else { continue };
@@ -37,7 +37,7 @@ fn value_in(bytes: &[u8]) -> Option<(u64, &[u8])> {
                 _ => {}
             }
         }
-        if key == metadata::CORRELATION_ID.as_bytes() {
+        if key == wanted.as_bytes() {
             // As protobuf has it: of several entries with one key, the last, and the last
             // member of a oneof that is set.
             found = None;
@@ -50,7 +50,7 @@ fn value_in(bytes: &[u8]) -> Option<(u64, &[u8])> {
 }
 
 /// The fields of a message: number and, where it has a length, the bytes.
-struct Fields<'a>(&'a [u8]);
+pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Iterator for Fields<'a> {
     /// `None` for malformed bytes; nothing follows it.

@@ -5,8 +5,8 @@
 //! the state is that after some entry, and the entries after it are applied again.
 //! `ReadTier::Persisted` shows which entry that would be.
 //!
-//! The `views` column family is created with the first projection, and `view_indexes` with the first
-//! index, because releases that do not know one cannot open a database that has it. That is why column
+//! The `views` column family is created with the first projection, `view_indexes` with the first
+//! index, and `tags` with the first tag, because releases that do not know one cannot open a database that has it. That is why column
 //! families are looked up under a lock.
 
 mod files;
@@ -554,7 +554,8 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
         | Column::Runs
         | Column::Chain
         | Column::Times
-        | Column::ViewIndexes => {}
+        | Column::ViewIndexes
+        | Column::Tags => {}
     }
     let mut out = rocksdb::Options::default();
     if column == Column::Records {
@@ -584,7 +585,8 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
         // Each flush contains runs of most lists. Levelled compaction would rewrite all of them
         // every few flushes, at a cost that grows with the log. Universal compaction merges files
         // of similar size, and a lookup reads one or two more files.
-        Column::Runs => {
+        // The same holds for tags.
+        Column::Runs | Column::Tags => {
             out.set_compaction_style(DBCompactionStyle::Universal);
             out.set_level_zero_file_num_compaction_trigger(6);
         }

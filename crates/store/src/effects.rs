@@ -37,8 +37,11 @@ use crate::list_watch::ListWatches;
 use crate::record::{Record, WriteMark};
 use crate::runs::Run;
 use crate::state::State;
+use crate::tags::AddedTags;
 use crate::view_writes::ViewWrites;
 use crate::{view_index, views};
+
+mod indexes;
 
 /// The maximum bytes of records in one write batch, unless it has only one record. A write batch is
 /// a copy of its records, so those of a larger entry *overflow* and are written in several batches.
@@ -62,6 +65,7 @@ pub(crate) struct Effects<'s> {
     /// The events that were redacted. Lookups find their whole records until the effects are committed.
     redacted: Vec<Position>,
     lists: Lists,
+    tags: AddedTags,
     views: ViewWrites<'s>,
     /// True if the batch changes views.
     folds: bool,
@@ -95,6 +99,7 @@ struct IndexSlot {
 pub(crate) struct Sealed {
     pub(crate) batch: WriteBatch,
     pub(crate) lists: Lists,
+    pub(crate) tags: AddedTags,
     pub(crate) records: Vec<Record>,
     /// The number of records, at the end of `records`, that are not in `batch`.
     pub(crate) overflow: usize,
@@ -126,6 +131,7 @@ impl<'s> Effects<'s> {
             stubs: Vec::new(),
             redacted: Vec::new(),
             lists: Lists::default(),
+            tags: AddedTags::default(),
             views: ViewWrites::new(&state.database, reach),
             folds: false,
             key: Vec::new(),
@@ -371,6 +377,7 @@ impl<'s> Effects<'s> {
             self.apply_system_event(&record, &stream)?;
         }
         self.add_to_indexes(&record, &stream)?;
+        self.add_to_tags(&record)?;
 
         // Index the first event of each second, for point-in-time reads.
         let second = record.created().ticks() / Timestamp::TICKS_PER_SECOND;
@@ -560,6 +567,7 @@ impl<'s> Effects<'s> {
             overflow,
             stubs,
             mut lists,
+            tags,
             folds,
             views,
             ..
@@ -572,6 +580,7 @@ impl<'s> Effects<'s> {
         Sealed {
             batch,
             lists,
+            tags,
             records,
             overflow,
             stubs,

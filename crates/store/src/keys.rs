@@ -16,6 +16,7 @@
 //! | `runs` | list ‖ last number | where a stretch of a list is, see [`crate::runs`] |
 //! | `chain` | position | the chain hash there |
 //! | `times` | second since 1970 | position of the first event created in it |
+//! | `tags` | tag ‖ 0 ‖ position | empty, see [`crate::tags`] |
 //! | `views` | projection ‖ generation ‖ 1 ‖ partition | the view, see [`crate::views`] |
 //! | `views` | projection ‖ generation ‖ 2 ‖ partition | where a failed partition stands, stored like a view |
 //! | `view_indexes` | projection ‖ generation ‖ index ‖ values ‖ partition | empty, see [`crate::view_index`] |
@@ -40,10 +41,11 @@ pub(crate) enum Column {
     Times,
     Views,
     ViewIndexes,
+    Tags,
 }
 
 impl Column {
-    pub(crate) const ALL: [Column; 8] = [
+    pub(crate) const ALL: [Column; 9] = [
         Column::Meta,
         Column::Records,
         Column::Heads,
@@ -52,11 +54,12 @@ impl Column {
         Column::Times,
         Column::Views,
         Column::ViewIndexes,
+        Column::Tags,
     ];
 
     /// True if the column is created only when it is needed, because older releases do not know it.
     pub(crate) fn is_optional(self) -> bool {
-        matches!(self, Column::Views | Column::ViewIndexes)
+        matches!(self, Column::Views | Column::ViewIndexes | Column::Tags)
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -69,6 +72,7 @@ impl Column {
             Column::Times => "times",
             Column::Views => "views",
             Column::ViewIndexes => "view_indexes",
+            Column::Tags => "tags",
         }
     }
 }
@@ -174,6 +178,8 @@ pub enum Key {
     /// An entry of the index with this number, in a generation of a projection. The bytes are the
     /// values and the partition.
     IndexEntry(Id, u32, u8, Bytes),
+    /// The event at this position has this tag.
+    Tagged(Bytes, Position),
 }
 
 /// The kinds of values that belong to a generation.
@@ -182,6 +188,9 @@ const FAILED: u8 = 2;
 
 const PROJECTION: &[u8] = b"projection";
 const IDS: &[u8] = b"ids";
+
+/// Follows a tag, and sorts before every byte that a tag can have.
+const END_OF_TAG: u8 = 0;
 
 impl Key {
     /// The column that it is stored in.
@@ -204,6 +213,7 @@ impl Key {
             Key::Time(_) => Column::Times,
             Key::View(..) | Key::FailedPartition(..) => Column::Views,
             Key::IndexEntry(..) => Column::ViewIndexes,
+            Key::Tagged(..) => Column::Tags,
         }
     }
 
@@ -228,6 +238,7 @@ impl Key {
             }
             Key::Run(list, last) => run(*list, *last).to_vec(),
             Key::Time(second) => number(*second).to_vec(),
+            Key::Tagged(tag, position) => tagged(tag, *position),
             Key::View(projection, generation, partition) => {
                 view(*projection, *generation, partition)
             }
@@ -274,6 +285,12 @@ impl Key {
             }
             Column::Chain => Key::Chain(Position::new(single()?)),
             Column::Times => Key::Time(single()?),
+            Column::Tags => {
+                let (rest, position) = bytes.split_last_chunk()?;
+                let tag = rest.strip_suffix(&[END_OF_TAG])?;
+                let position = Position::new(u64::from_be_bytes(*position));
+                Key::Tagged(Bytes::copy_from_slice(tag), position)
+            }
             Column::Views | Column::ViewIndexes => {
                 let (numbers, rest) = bytes.split_at_checked(GENERATION_PREFIX_LEN)?;
                 let number = |bytes: &[u8]| Some(u32::from_be_bytes(bytes.try_into().ok()?));
@@ -322,6 +339,10 @@ impl fmt::Display for Key {
             }
             Key::Chain(position) => write!(f, "the chain hash at position {position}"),
             Key::Time(second) => write!(f, "the first event of second {second}"),
+            Key::Tagged(tag, position) => {
+                let tag = String::from_utf8_lossy(tag);
+                write!(f, "the entry of tag {tag:?} for position {position}")
+            }
             Key::Projections => f.write_str("the list of projections"),
             Key::Projection(id) => write!(f, "projection {id}"),
             Key::ViewsFrom => f.write_str("the log index from which the views are complete"),
@@ -348,6 +369,11 @@ impl fmt::Display for Key {
 }
 
 // The hot paths encode without making a `Key`.
+
+/// The key that says that the event at a position has a tag.
+pub(crate) fn tagged(tag: &[u8], position: Position) -> Vec<u8> {
+    [tag, &[END_OF_TAG], &number(position.get())].concat()
+}
 
 /// The bytes of a key that is one number.
 pub(crate) fn number(number: u64) -> [u8; 8] {

@@ -105,12 +105,23 @@ impl State {
     /// Returns how many of the first `len` entries of a list are at positions up to `at`. The
     /// caller knows that these entries exist. Reads runs, never a record.
     fn len_at(&self, list: ListId, len: u64, at: Position) -> Result<u64, Error> {
+        self.len_within(list, len, at, Reach::Disk)
+    }
+
+    /// As [`State::len_at`], with lookups limited to this reach.
+    pub(crate) fn len_within(
+        &self,
+        list: ListId,
+        len: u64,
+        at: Position,
+        reach: Reach,
+    ) -> Result<u64, Error> {
         let mut low = 0;
         let mut high = len;
         // Usually all of them are, so probe the last one first.
         let mut asked = len.saturating_sub(1);
         while low < high {
-            let run = self.run_of(list, asked, Reach::Disk)?;
+            let run = self.run_of(list, asked, reach)?;
             let first_position = run.last_position.get() - (run.last - run.first());
             if run.last_position <= at {
                 low = run.last + 1;

@@ -50,6 +50,7 @@ use annals_core::decide::Placed;
 use annals_core::erasure::Redacted;
 use annals_core::origin::Origin;
 use annals_core::scavenge::{Facts, keeps_data};
+use annals_core::tag::{self, TagList};
 use annals_core::{
     Content, EventId, Metadata, Position, Properties, Revision, StreamName, Timestamp, event,
     snapshot,
@@ -223,7 +224,21 @@ impl Record {
         origin: &Origin<'_>,
         out: &mut BytesMut,
     ) -> Record {
-        if origin.created_by.is_none() && origin.seed.is_none() {
+        Record::encode_with_tags(placed, created, marks, origin, &TagList::default(), out)
+    }
+
+    /// As [`Record::encode_with_origin`], with the tags of the event.
+    #[inline]
+    pub fn encode_with_tags(
+        placed: &Placed,
+        created: Timestamp,
+        marks: Marks,
+        origin: &Origin<'_>,
+        tags: &TagList,
+        out: &mut BytesMut,
+    ) -> Record {
+        let tags = tags.encoded().as_bytes();
+        if origin.created_by.is_none() && origin.seed.is_none() && tags.is_empty() {
             return Record::encode_marked(placed, created, marks, out);
         }
         let created_by = origin.created_by.as_deref().map(str::as_bytes);
@@ -231,6 +246,7 @@ impl Record {
         let mut fields = Fields::default();
         fields.set(Field::CreatedBy, created_by);
         fields.set(Field::Salt, salt.as_ref().map(|salt| &salt[..]));
+        fields.set(Field::Tags, Some(tags).filter(|tags| !tags.is_empty()));
 
         let mut header = header_of(placed, created, marks);
         header[0] = VERSION_WITH_FIELDS;
@@ -238,7 +254,7 @@ impl Record {
         header[CHECKSUM_AT..STREAM_LEN_AT].copy_from_slice(&checksum.to_le_bytes());
 
         // Reserve the trailer too, so that a large record is not copied to make room for it.
-        let trailer_bytes_max = 32 + created_by.map_or(0, <[u8]>::len);
+        let trailer_bytes_max = 32 + created_by.map_or(0, <[u8]>::len) + tags.len();
         out.reserve(Self::encoded_len(placed) + trailer_bytes_max);
         put_body(&header, placed, out);
         let body_len = out.len();
@@ -318,6 +334,18 @@ impl Record {
             return None;
         }
         self.fields().get(Field::CreatedBy)
+    }
+
+    /// The tags under which the event is indexed. A stub keeps them.
+    pub fn tags(&self) -> impl Iterator<Item = &str> {
+        let encoded = self.fields().get(Field::Tags).unwrap_or_default();
+        tag::decode(std::str::from_utf8(encoded).expect("checked when the record was made"))
+    }
+
+    /// True if [`Record::tags`] is not empty.
+    #[inline]
+    pub fn has_tags(&self) -> bool {
+        has_fields(&self.0) && fields::trailer_has(&self.0, Field::Tags)
     }
 
     fn fields(&self) -> Fields<'_> {
@@ -754,7 +782,7 @@ fn verify(bytes: &[u8]) -> Result<(), Corruption> {
     }
     let id = id_at(bytes).ok_or(Corruption::Invalid("its id is nil"))?;
     if is_stub(bytes) {
-        return fields_of(bytes).map(|_| ());
+        return verify_tags(&fields_of(bytes)?);
     }
     let rest = &bytes[STREAM_AT + stream.len()..];
     let (event_type, rest) = rest.split_at(usize::from(u16_at(bytes, TYPE_LEN_AT)));
@@ -769,12 +797,20 @@ fn verify(bytes: &[u8]) -> Result<(), Corruption> {
         if std::str::from_utf8(fields.get(Field::CreatedBy).unwrap_or_default()).is_err() {
             return Err(Corruption::Invalid("its author is not UTF-8"));
         }
+        verify_tags(&fields)?;
         checksum = salted(checksum, &fields);
     }
     if checksum != u32_at(bytes, CHECKSUM_AT) {
         return Err(Corruption::Content);
     }
     Ok(())
+}
+
+fn verify_tags(fields: &Fields<'_>) -> Result<(), Corruption> {
+    match fields.get(Field::Tags).map(std::str::from_utf8) {
+        Some(Err(_)) => Err(Corruption::Invalid("its tags are not UTF-8")),
+        Some(Ok(_)) | None => Ok(()),
+    }
 }
 
 #[inline]

@@ -62,6 +62,11 @@ impl Run {
         self.last - (u64::from(self.count) - 1)
     }
 
+    /// The position of its first entry.
+    pub(crate) fn first_position(&self) -> Position {
+        Position::new(self.last_position.get() - (u64::from(self.count) - 1))
+    }
+
     /// Both as one run, if the other continues where this one ends.
     pub(crate) fn joined_with(&self, other: &Run) -> Option<Run> {
         let count = self.count.checked_add(other.count)?;

@@ -40,6 +40,7 @@ use crate::record::{Corruption, Record};
 use crate::runs::{self, Entries, Run, Runs};
 use crate::saved_ids::{self, NewestIds};
 use crate::store::Mark;
+use crate::tags::{self, RecentTags};
 use crate::views;
 
 /// The version of the layout of keys and values described in this crate. Part of it:
@@ -68,6 +69,7 @@ pub(crate) struct State {
     pub(crate) recent: RwLock<RecentRecords>,
     /// For readers. The writer has its own, which may be ahead.
     pub(crate) policies: PoliciesCache,
+    pub(crate) recent_tags: RwLock<RecentTags>,
     newest: RwLock<Newest>,
     /// Held while views change, until the matching registry is published.
     pub(crate) folding: RwLock<()>,
@@ -75,7 +77,7 @@ pub(crate) struct State {
     pub(crate) views_from: AtomicU64,
     /// Operations of inline projections that did nothing, since this state was opened.
     pub(crate) missed: RwLock<BTreeMap<projection::Id, u64>>,
-    watches: Arc<ListWatches>,
+    pub(crate) watches: Arc<ListWatches>,
     /// Bytes that may be written before a flush begins.
     flush_at: usize,
     /// See [`Options`].
@@ -162,6 +164,7 @@ impl State {
             runs: KnownRuns::default(),
             recent: RwLock::new(RecentRecords::new(options.ring_bytes)),
             policies: PoliciesCache::default(),
+            recent_tags: RwLock::new(RecentTags::new(applied.totals.tail)),
             folding: RwLock::new(()),
             views_from: AtomicU64::new(views_from),
             missed: RwLock::default(),
@@ -254,6 +257,7 @@ impl State {
         let Sealed {
             batch,
             lists,
+            tags,
             records,
             overflow,
             stubs,
@@ -286,8 +290,16 @@ impl State {
             recent.push(records);
             recent.replace(stubs);
         }
+        if !tags.is_empty() {
+            self.recent_tags.write().add(&tags, totals.tail);
+        }
         let mut newest = self.newest.write();
         lists.add_to(&mut newest.delta, &self.watches);
+        let mut watch_key = Vec::new();
+        for tag in tags.tags() {
+            tags::watch_key(tag, &mut watch_key);
+            self.watches.wake(&watch_key);
+        }
         newest.applied.totals = totals;
         newest.marked = mark.is_some();
         if mark.is_some() {

@@ -27,7 +27,7 @@ pub(super) enum Field {
     CreatedBy = 0,
     /// Random bytes that the event's checksum covers ([`annals_core::origin::Salt`]).
     Salt = 1,
-    /// Reserved for the tags under which the event is indexed.
+    /// The tags under which the event is indexed ([`annals_core::tag::TagList::encoded`]).
     Tags = 2,
     /// Reserved for the place of the content in an archive.
     Archived = 3,
@@ -124,6 +124,13 @@ impl<'a> Fields<'a> {
         }
         Ok(fields)
     }
+}
+
+/// True if the trailer at the end of a verified record has a field.
+#[inline]
+pub(super) fn trailer_has(record: &[u8], field: Field) -> bool {
+    let flags = record[record.len() - trailer_len(record)];
+    flags & field.bit() != 0
 }
 
 /// Returns the bytes of the trailer at the end of a record, as its last two bytes state them.
