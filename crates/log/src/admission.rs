@@ -18,6 +18,7 @@
 
 mod auditing;
 mod author;
+mod conditions;
 mod content;
 mod credentials;
 mod declared;
@@ -30,6 +31,7 @@ mod wait;
 
 use annals_core::access::Denied;
 use annals_core::erasure::Answer;
+use annals_core::query::Unsatisfied;
 use annals_core::{Command, Outcome, Principal, Proof};
 use annals_raft::{Route, Ticket, WaitLimits};
 
@@ -83,8 +85,8 @@ impl Log {
         .await
     }
 
-    /// Admits a command and commits it. The outcome is never [`Outcome::Denied`] or
-    /// [`Answer::Rejected`].
+    /// Admits a command and commits it. The outcome is never [`Outcome::Denied`],
+    /// [`Outcome::Unsatisfied`] or [`Answer::Rejected`].
     ///
     /// # Errors
     /// After [`Failure::TimedOut`] the command may have been applied. After any other failure it was not:
@@ -108,7 +110,7 @@ impl Log {
     async fn admit_and_commit(
         &self,
         author: Author<'_>,
-        command: Command,
+        mut command: Command,
         route: Route,
         wait: Wait<'_>,
     ) -> Result<Outcome, Failure> {
@@ -123,16 +125,22 @@ impl Log {
 
         loop {
             let admitted = self.admit(author, &command, wait).await?;
+            conditions::advance(self, author, &mut command, wait).await?;
             let audit = PendingAudit::prepare(self, author, &command, wait).await?;
 
-            // Without a principal `apply` cannot deny the command, so no copy is kept for a retry.
-            let Some(principal) = admitted.principal else {
-                let command = origin::vouched(self, author, command);
-                let result = self.replicate(command, route, wait).await;
-                audit.finish(&result);
-                return result;
+            let wrapped = match admitted.principal {
+                Some(principal) => origin::checked(self, principal, command.clone()),
+                None if conditions::has_condition(&command) => {
+                    origin::vouched(self, author, command.clone())
+                }
+                // `apply` cannot ask for this command again, so no copy is kept.
+                None => {
+                    let command = origin::vouched(self, author, command);
+                    let result = self.replicate(command, route, wait).await;
+                    audit.finish(&result);
+                    return result;
+                }
             };
-            let wrapped = origin::checked(self, principal, command.clone());
             let result = self.replicate(wrapped, route, wait).await;
             audit.finish(&result);
 
@@ -157,6 +165,16 @@ impl Log {
                         Some(_) => failure.decided(as_of),
                         None => failure,
                     });
+                }
+                // Too much of the log was left for `apply` to search. Nothing was applied.
+                Outcome::Unsatisfied(Unsatisfied::Undecided { as_of }) => {
+                    self.node.wait_for(as_of, wait.limits.outcome).await?;
+                }
+                Outcome::Unsatisfied(Unsatisfied::Matched { as_of, position }) => {
+                    return Err(Failure::ConditionFailed { position }.decided(as_of));
+                }
+                Outcome::Unsatisfied(Unsatisfied::AheadOfLog { as_of }) => {
+                    return Err(conditions::ahead_of_log(as_of));
                 }
                 outcome => return Ok(outcome),
             }

@@ -160,11 +160,12 @@ mod rows {
     const NOT_AUDITED: bool = false;
     const WORKERS: Writers = Writers::Group(CONNECTOR_WORKERS);
 
-    pub(crate) const TABLE: [SystemStream; 36] = [
+    pub(crate) const TABLE: [SystemStream; 37] = [
         row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(CORRELATION),          StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(TAG),                  StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Exact(STREAMS),               StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(INDEX_FILTER),         StreamKind::Index,                Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(AT),                   StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED),

@@ -29,6 +29,7 @@ pub(super) async fn check(
 ) -> Result<(), Failure> {
     match command {
         Command::Append(append) => {
+            super::conditions::check(log, append, wait).await?;
             let has_system_stream = append
                 .targets
                 .iter()

@@ -91,6 +91,12 @@ fn check_caller(
                     Role::Check => check(&target.stream, Permission::Read)?,
                 }
             }
+            // `apply` checks this too, but the search for the condition comes first, and may be costly.
+            if let (Some(condition), Some(_)) = (&append.condition, &principal) {
+                for index in condition.query.indexes() {
+                    log.permit(caller, Permission::Read, &index)?;
+                }
+            }
         }
         Command::Delete { stream, .. } => {
             check(stream, Permission::Delete)?;

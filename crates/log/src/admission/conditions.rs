@@ -1,0 +1,167 @@
+//! Tags, checks on indexes, and the conditions of appends.
+//!
+//! `apply` decides every condition, but may spend only a few seeks on it. So this node first searches the
+//! part of the log that it has, and moves the condition's start to the end of that part. A long search is
+//! background work.
+
+use std::sync::Arc;
+
+use annals_background::{Kind, Permit, Task};
+use annals_core::query::{Condition, Search, SearchStep};
+use annals_core::system_streams::{StreamKind, kind_of};
+use annals_core::tag::{self, Tag};
+use annals_core::{Append, Command, Position, Role, StreamName};
+use annals_store::{IndexName, tags_of};
+
+use super::author::Author;
+use super::wait::Wait;
+use crate::blocking::blocking;
+use crate::failure::{Failure, broken};
+use crate::handle::Log;
+
+/// The seeks that are tried in memory, without leaving the thread of the request.
+const INLINE_SEEKS: usize = 64;
+
+/// The seeks of one step of a longer search. The first step does not wait for the background budget.
+const STEP_SEEKS: usize = 2_000;
+
+/// Rejects tags that would not be indexed, and checks and conditions that could not be decided.
+///
+/// # Errors
+/// [`Failure::Invalid`] or [`Failure::ClusterVersionTooLow`].
+pub(super) async fn check(log: &Log, append: &Append, wait: Wait<'_>) -> Result<(), Failure> {
+    let mut needs_tags = append.condition.is_some();
+    for target in &append.targets {
+        let is_index = kind_of(target.stream.as_str()) == Some(StreamKind::Index);
+        if target.role == Role::Check && is_index {
+            check_index(&target.stream)?;
+            needs_tags = true;
+        }
+    }
+
+    for (number, (target, event)) in append.events.iter().enumerate() {
+        let tags = tags_of(event);
+        if tags.problem().is_none() && tags.encoded().is_empty() {
+            continue;
+        }
+        // Snapshots and parked events may copy the metadata of an event. No query ever matches them.
+        if append.targets[*target as usize].stream.is_system() {
+            continue;
+        }
+        if let Some(problem) = tags.problem() {
+            let why = format!("event {number} of the append: {problem}");
+            return Err(Failure::invalid("metadata", why));
+        }
+        needs_tags = true;
+    }
+
+    if needs_tags && !has_tags(log) {
+        // This node may not have applied the change of the cluster version yet.
+        Box::pin(log.node.read_barrier(wait.limits.outcome)).await?;
+        if !has_tags(log) {
+            return Err(Failure::ClusterVersionTooLow {
+                what: "tags, append conditions and checks on indexes",
+                needed: tag::MIN_CLUSTER_VERSION,
+            });
+        }
+    }
+    Ok(())
+}
+
+fn has_tags(log: &Log) -> bool {
+    log.store().registers().cluster_version() >= tag::MIN_CLUSTER_VERSION
+}
+
+/// Rejects a check on an index that never has an entry. It would always hold, and protect nothing.
+fn check_index(stream: &StreamName) -> Result<(), Failure> {
+    let is_maintained = Tag::of_stream(stream).is_some()
+        || IndexName::parse(stream).is_some_and(|index| index.is_maintained());
+    if is_maintained {
+        Ok(())
+    } else {
+        let why = format!("{stream} is not an index that can be checked");
+        Err(Failure::invalid("checks", why))
+    }
+}
+
+/// True if the command is an append with a condition.
+pub(super) fn has_condition(command: &Command) -> bool {
+    matches!(command, Command::Append(append) if append.condition.is_some())
+}
+
+/// Returns the failure for a condition whose `after` is above the tail of the log.
+pub(super) fn ahead_of_log(tail: Position) -> Failure {
+    let why = format!(
+        "the log ends at position {tail}, so this position is from another cluster, or from \
+         before a restore"
+    );
+    Failure::invalid("condition.after", why)
+}
+
+/// Searches for a match of the command's condition, if it has one, up to the tail of this node.
+///
+/// # Errors
+/// [`Failure::Overloaded`]: the deadline has passed. Nothing was proposed.
+pub(super) async fn advance(
+    log: &Log,
+    author: Author<'_>,
+    command: &mut Command,
+    wait: Wait<'_>,
+) -> Result<(), Failure> {
+    let Command::Append(Append {
+        condition: Some(condition),
+        ..
+    }) = command
+    else {
+        return Ok(());
+    };
+
+    // The client may have read from a node that is ahead of this one.
+    let tail = log.store().tail();
+    if tail <= condition.after {
+        return Ok(());
+    }
+
+    let mut search = Search::new(condition.after, tail);
+    let step = log
+        .store()
+        .try_search_query(&mut search, &condition.query, INLINE_SEEKS)
+        .map_err(|error| broken(&error))?;
+    let newest_match = match step {
+        SearchStep::Done(found) => found,
+        SearchStep::Paused => {
+            let owner = author.caller().map_or("", |caller| caller.name());
+            let rest = Box::pin(finish(log, owner, condition, search));
+            let finished = tokio::time::timeout_at(wait.limits.outcome.into(), rest).await;
+            finished.map_err(|_elapsed| Failure::Overloaded)??
+        }
+    };
+    condition.advance(tail, newest_match);
+    Ok(())
+}
+
+/// Continues a search in steps, and returns its newest match.
+async fn finish(
+    log: &Log,
+    owner: &str,
+    condition: &Condition,
+    mut search: Search,
+) -> Result<Option<Position>, Failure> {
+    let query = Arc::new(condition.query.clone());
+    let task = Task::new(log.background(), Kind::Scan, owner);
+    let mut permit = Permit::foreground();
+    loop {
+        let store = log.store().clone();
+        let query = query.clone();
+        let run_step = move || {
+            let step = permit.run(|| store.search_query(&mut search, &query, STEP_SEEKS));
+            (search, step)
+        };
+        let (continued, step) = blocking(run_step).await;
+        if let SearchStep::Done(found) = step.map_err(|error| broken(&error))? {
+            return Ok(found);
+        }
+        search = continued;
+        permit = task.admit().await;
+    }
+}
