@@ -89,6 +89,15 @@ impl Query {
         Ok(query)
     }
 
+    /// Returns the query for the events that have a tag.
+    pub fn of_tag(tag: Tag) -> Query {
+        let item = QueryItem {
+            types: Vec::new(),
+            tags: vec![tag],
+        };
+        Query { items: vec![item] }
+    }
+
     /// Returns the items.
     pub fn items(&self) -> &[QueryItem] {
         &self.items
@@ -101,7 +110,7 @@ impl Query {
         })
     }
 
-    /// Returns the indexes that the query is about, possibly with repetitions. A condition reveals
+    /// Returns the indexes that the query is about, each once. A condition reveals
     /// whether they have an entry, so it needs the permission to read each of them. An item that names
     /// nothing is about `$all`.
     pub fn indexes(&self) -> Vec<StreamName> {
@@ -113,6 +122,8 @@ impl Query {
             indexes.extend(item.tags.iter().map(Tag::stream));
             indexes.extend(item.types.iter().filter_map(type_index));
         }
+        indexes.sort_unstable_by(|a, b| a.as_str().cmp(b.as_str()));
+        indexes.dedup();
         indexes
     }
 

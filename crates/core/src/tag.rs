@@ -47,6 +47,9 @@ pub enum TagError {
     /// The metadata has the key, but cannot be parsed.
     #[error("the metadata is not a valid object, so its {KEY} would be ignored")]
     Unparsable,
+    /// Tags cannot be added to the metadata.
+    #[error("to get tags, the metadata must be empty, or a JSON object without {KEY}")]
+    NotExtensible,
     /// The list is too long.
     #[error("an event can have at most {PER_EVENT_MAX} tags")]
     TooMany,
@@ -193,6 +196,37 @@ impl TagList {
     }
 }
 
+/// Returns JSON metadata with these tags as its last field. The other fields keep their bytes.
+///
+/// # Errors
+/// [`TagError::TooMany`], [`TagError::Invalid`] or [`TagError::NotExtensible`].
+pub fn add_to_json(metadata: &[u8], tags: &[String]) -> Result<Vec<u8>, TagError> {
+    if tags.len() > PER_EVENT_MAX {
+        return Err(TagError::TooMany);
+    }
+    tags.iter().try_for_each(|tag| check(tag))?;
+
+    let object = match metadata.trim_ascii() {
+        [] => b"{}",
+        object => object,
+    };
+    let mut has_fields = false;
+    let mut has_tags = false;
+    let parsed = for_each_field(object, |key, _| {
+        has_fields = true;
+        has_tags |= key == KEY;
+    });
+    let Some(before_brace) = object.strip_suffix(b"}") else {
+        return Err(TagError::NotExtensible);
+    };
+    if parsed.is_err() || has_tags {
+        return Err(TagError::NotExtensible);
+    }
+    let separator = if has_fields { "," } else { "" };
+    let field = format!(r#"{separator}"{KEY}":{}}}"#, serde_json::json!(tags));
+    Ok([before_brace, field.as_bytes()].concat())
+}
+
 /// Returns the tags in [`TagList::encoded`].
 pub fn decode(encoded: &str) -> impl Iterator<Item = &str> {
     encoded.split_terminator(SEPARATOR)
@@ -240,6 +274,19 @@ mod tests {
         ] {
             let expected = (vec!["a".to_owned(), "b".to_owned()], None);
             assert_eq!(found(metadata), expected, "{metadata}");
+        }
+    }
+
+    #[test]
+    fn tags_are_added_only_to_an_object_without_tags() {
+        let add = |metadata: &str| add_to_json(metadata.as_bytes(), &["a".to_owned()]);
+        assert_eq!(add(""), Ok(br#"{"$tags":["a"]}"#.to_vec()));
+        assert_eq!(
+            add(r#" {"n": 1.10} "#),
+            Ok(br#"{"n": 1.10,"$tags":["a"]}"#.to_vec())
+        );
+        for metadata in ["[]", "{} {}", "{", r#"{"$tags":null}"#] {
+            assert_eq!(add(metadata), Err(TagError::NotExtensible), "{metadata}");
         }
     }
 

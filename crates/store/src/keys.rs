@@ -375,6 +375,12 @@ pub(crate) fn tagged(tag: &[u8], position: Position) -> Vec<u8> {
     [tag, &[END_OF_TAG], &number(position.get())].concat()
 }
 
+/// Returns the position in a key of this tag, or `None` if it is not such a key.
+pub(crate) fn tagged_position(key: &[u8], tag: &[u8]) -> Option<Position> {
+    let position = key.strip_prefix(tag)?.strip_prefix(&[END_OF_TAG])?;
+    Some(Position::new(u64::from_be_bytes(position.try_into().ok()?)))
+}
+
 /// The bytes of a key that is one number.
 pub(crate) fn number(number: u64) -> [u8; 8] {
     number.to_be_bytes()

@@ -88,5 +88,5 @@ pub use select::{Row, SelectError, SelectPage, SelectSummary, Selection};
 pub use statistics::{ColumnStatistics, Statistics};
 pub use store::{Durable, Mark, Store};
 pub use stream_snapshot::StreamSnapshot;
-pub use tags::tags_of;
+pub use tags::{Candidates, tags_of};
 pub use views::{StoredViews, ViewAt, ViewError, ViewExport, ViewPage};

@@ -16,6 +16,7 @@
 //! - A key is written in the batch of its record, before the tail moves. A lookup is bounded by a tail that
 //!   its caller has seen, so it never finds a part of an entry.
 
+mod candidates;
 mod extract;
 mod recent;
 
@@ -23,6 +24,7 @@ use annals_core::query::{Indexes, Query, Search, SearchStep};
 use annals_core::tag::Tag;
 use annals_core::{Position, StreamName};
 
+pub use self::candidates::Candidates;
 pub use self::extract::tags_of;
 pub(crate) use self::recent::{AddedTags, RecentTags};
 use crate::database::{Reach, reading};

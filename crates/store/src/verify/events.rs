@@ -8,7 +8,7 @@ use annals_core::{Position, Registers, Revision, StreamName, Timestamp};
 use bytes::Bytes;
 
 use super::lists::{Entries, Lists};
-use super::{Audience, END, Problems, count};
+use super::{Audience, END, Problems, count, tags};
 use crate::applied_state::Totals;
 use crate::chain::ChainHash;
 use crate::database::{Database, Reach, reading};
@@ -65,6 +65,8 @@ struct Walk<'d> {
     newest_time: Timestamp,
     /// Seconds in which an event was created.
     seconds: u64,
+    /// The number of tags of all events.
+    tags: u64,
     /// None after something that could not be read, up to the next hash that is
     /// saved.
     chain: Option<ChainHash>,
@@ -87,6 +89,7 @@ pub(super) fn verify(
         entries: Entries::default(),
         newest_time: Timestamp::default(),
         seconds: 0,
+        tags: 0,
         chain: Some(ChainHash::START),
         raised_version: None,
         key: Vec::new(),
@@ -130,9 +133,11 @@ pub(super) fn verify(
     }
     for (column, expected) in [
         (Column::Times, walk.seconds),
+        (Column::Tags, walk.tags),
         (Column::Chain, totals.tail.get() / crate::chain::SAVED_EVERY),
     ] {
-        if let Some(found) = count(database, column, problems)
+        if database.has(column)
+            && let Some(found) = count(database, column, problems)
             && found != expected
         {
             problems.add(format!(
@@ -282,6 +287,7 @@ impl Walk<'_> {
             self.entry(kind, name, at, None, problems);
             Ok(())
         })?;
+        self.tags += tags::verify_keys_of(self.database, &record, problems)?;
         Ok(record)
     }
 
