@@ -25,7 +25,7 @@ use annals_core::system_streams::names::{CONNECTOR_OWNERS, GROUP};
 use annals_core::{Permission, Principal, StreamName};
 use annals_log::{Caller, Failure, Log, broken};
 use annals_reading::{RecordedEvent, ResolvedEvent, link_target, permits, verdict};
-use annals_store::{IndexName, Record, Store};
+use annals_store::{Record, Store};
 
 /// Checks that a caller may consume from a group, according to the state that this node has
 /// applied. The result does not depend on whether the group exists.
@@ -278,7 +278,7 @@ pub(crate) fn required_stream(
     {
         return None;
     }
-    leads_to(event, IndexName::parse(source).is_some())
+    leads_to(event, annals_core::query::is_index(source))
 }
 
 /// Returns the stream, besides the group's own source, whose content a delivery reveals. An entry

@@ -12,12 +12,13 @@ use std::collections::HashMap;
 use annals_background::Kind;
 use annals_core::filter::{Filter, Subject, TooCostly};
 use annals_core::group::{GroupName, Strategy, key};
+use annals_core::tag::Tag;
 use annals_core::{EventId, Position, Revision, StreamName, metadata};
 use annals_log::{Failure, Log, PagePermit, ReadPacer};
 use annals_reading::metadata::custom_metadata;
 use annals_reading::{
     Cursor, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent, SelectedBy, Sink, Start,
-    Wakeup, entry_at, link_target,
+    Wakeup, entry_at, link_target, tagged_at,
 };
 use annals_store::{IndexName, PageLimit, Record, Store};
 use serde::{Deserialize, Serialize};
@@ -240,6 +241,12 @@ pub(crate) fn unpark(
             };
             page.entry(&stream, entry.revision, &entry.record)?;
         }
+        None if let Some(tag) = Tag::of_stream(&stream) => {
+            let Some(record) = tagged_at(store, &tag, revision.get())? else {
+                return Ok(None);
+            };
+            page.entry(&stream, revision.get(), &record)?;
+        }
         None => {
             let Some(record) = store.record_at(&stream, revision)? else {
                 return Ok(None);
@@ -274,10 +281,7 @@ fn reading_source(
     let start = after.map_or(Start::Beginning, |after| {
         Start::At(Revision::saturating(after))
     });
-    Ok(match IndexName::parse(&name) {
-        Some(index) => annals_reading::Source::Index { index, start },
-        None => annals_reading::Source::Stream { name, start },
-    })
+    Ok(annals_reading::Source::named(name, start))
 }
 
 /// Returns the filter of a group on the whole log.
@@ -309,6 +313,11 @@ pub fn end(store: &Store, name: &GroupName) -> Result<Option<u64>, Failure> {
         return Ok(Some(store.tail().get()).filter(|tail| *tail > 0));
     }
     let stream = StreamName::new(name.source.clone())?;
+    if let Some(tag) = Tag::of_stream(&stream) {
+        return Ok(store
+            .newest_with_tag(&tag, store.tail())?
+            .map(Position::get));
+    }
     Ok(match IndexName::parse(&stream) {
         Some(index) => store.index_len(&index)?.checked_sub(1),
         None => store.head(&stream)?.last.map(Revision::get),
@@ -319,6 +328,10 @@ pub fn end(store: &Store, name: &GroupName) -> Result<Option<u64>, Failure> {
 /// at that point in time reads after it. Blocking.
 pub fn last_at(store: &Store, name: &GroupName, at: Position) -> Result<Option<u64>, Failure> {
     let stream = StreamName::new(name.source.clone())?;
+    if let Some(tag) = Tag::of_stream(&stream) {
+        let newest = store.newest_with_tag(&tag, at.min(store.tail()))?;
+        return Ok(newest.map(Position::get));
+    }
     let len = match IndexName::parse(&stream) {
         Some(index) => store.index_len_at(&index, at)?,
         None => store.stream_len_at(&stream, at)?,

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use annals_core::system_streams::names;
+use annals_core::tag::Tag;
 use annals_core::{EventType, Permission, Position, Principal, Revision, StreamName, Timestamp};
 use annals_log::Failure;
 use annals_projector::messages::{Event, EventKind, Partitions, Source};
@@ -93,6 +94,13 @@ impl SourceFilter {
         if let Some(stream) = lists.iter().find(|list| is_off_limits(list)) {
             let reason = format!(
                 "projections may not read {stream}, because it holds credentials or permissions"
+            );
+            return Err(Failure::invalid("query", reason));
+        }
+        if let Some(tag) = lists.iter().find_map(Tag::of_stream) {
+            let reason = format!(
+                "projections cannot read the index of the tag {tag}. Read the events by type or \
+                 category, and look at $tags in their metadata"
             );
             return Err(Failure::invalid("query", reason));
         }

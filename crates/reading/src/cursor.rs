@@ -10,6 +10,7 @@
 
 mod backlog;
 mod begin;
+mod matching;
 mod missing;
 mod scan;
 mod union;
@@ -20,6 +21,7 @@ use annals_store::{
 };
 
 pub use self::backlog::Backlog;
+use self::matching::Matching;
 pub(crate) use self::union::Slice;
 use self::union::Union;
 use crate::event::reported_deletion;
@@ -95,6 +97,8 @@ enum List {
     },
     /// The lists that a scan reads, by position.
     Union(Union),
+    /// The events that match a query, by position.
+    Matching(Matching),
 }
 
 /// The part of the log that a subscription with a selection has examined.
@@ -145,7 +149,9 @@ impl Cursor {
                 ..
             } if !matches!(view.state, State::Live(_)) => Some(name),
             List::Index { name, len: 0, .. } => Some(name),
+            List::Matching(matching) if matching.tail == Position::START => matching.links(),
             List::Stream { .. }
+            | List::Matching(_)
             | List::Index { .. }
             | List::All { .. }
             | List::Merged { .. }
@@ -163,6 +169,9 @@ impl Cursor {
                 State::Empty | State::SoftDeleted(_) | State::Tombstoned => None,
             },
             List::Index { len, .. } => len.checked_sub(1),
+            List::Matching(matching) => matching
+                .links()
+                .and(Some(matching.tail.get()).filter(|last| *last > 0)),
             List::All { .. } | List::Merged { .. } | List::Selected { .. } | List::Union(_) => None,
         }
     }
@@ -185,6 +194,10 @@ impl Cursor {
         store: &Store,
         scope: &crate::ReadScope,
     ) -> Result<Option<u64>, Error> {
+        // The newest event with a tag may be one that the reader cannot see.
+        if matches!(self.list, List::Matching(_)) && scope.is_limited() {
+            return Ok(None);
+        }
         let List::Index { index, len, .. } = &self.list else {
             return Ok(self.last());
         };
@@ -194,7 +207,10 @@ impl Cursor {
     /// True if places of the source are numbers in an index, which also count the entries that a
     /// reader cannot see.
     pub fn is_of_index(&self) -> bool {
-        matches!(self.list, List::Index { .. })
+        match &self.list {
+            List::Matching(matching) => matching.links().is_some(),
+            list => matches!(list, List::Index { .. }),
+        }
     }
 
     /// Returns the number of visible events after the snapshot, or in the whole stream if there is
@@ -227,14 +243,20 @@ impl Cursor {
             None => self
                 .next
                 .and_then(|next| next.checked_sub(1))
-                .filter(|at| *at > 0 || !self.is_of_log()),
+                .filter(|at| *at > 0 || !self.is_numbered_by_position()),
         }
     }
 
     /// True if places of the source are positions in the log.
     pub fn is_of_log(&self) -> bool {
+        self.is_numbered_by_position() && !self.is_of_index()
+    }
+
+    /// True if the number of each entry is the position of its event.
+    fn is_numbered_by_position(&self) -> bool {
         match self.list {
             List::Stream { .. } | List::Index { .. } => false,
+            List::Matching(_) => true,
             List::All { .. } | List::Merged { .. } | List::Selected { .. } | List::Union(_) => true,
         }
     }
@@ -246,7 +268,7 @@ impl Cursor {
             List::Stream { .. } | List::All { .. } | List::Selected { .. } => !resolve_links,
             List::Index { .. } => true,
             // Each part looks for its place.
-            List::Merged { .. } | List::Union(_) => false,
+            List::Merged { .. } | List::Union(_) | List::Matching(_) => false,
         }
     }
 
@@ -282,6 +304,7 @@ impl Cursor {
             }
             List::Index { index, .. } => vec![store.watch_index(index)],
             List::Merged { parts, .. } => parts.iter().map(|part| part.watch(store)).collect(),
+            List::Matching(matching) => matching.watches(store),
             List::All { .. } | List::Selected { .. } | List::Union(_) => Vec::new(),
         }
     }
@@ -315,7 +338,7 @@ impl Cursor {
                 number
             }
             List::Index { .. } => number,
-            List::All { .. } | List::Merged { .. } => position.get(),
+            List::All { .. } | List::Merged { .. } | List::Matching(_) => position.get(),
             List::Selected { index, .. } => number_from(store, index, position)?,
             List::Union(_) => unreachable!("a scan is cloned instead of rewound"),
         });
@@ -425,7 +448,9 @@ impl Cursor {
         // matched.
         if at_end
             && let Some(progress) = &mut self.progress
-            && let List::All { tail, .. } | List::Selected { tail, .. } = &self.list
+            && let List::All { tail, .. }
+            | List::Selected { tail, .. }
+            | List::Matching(Matching { tail, .. }) = &self.list
         {
             progress.examined = progress.examined.max(*tail);
         }
@@ -493,6 +518,7 @@ impl Cursor {
                 *tail = page.tail();
                 *len = store.index_len(index)?;
             }
+            List::Matching(matching) => matching.end_at(store, page.tail())?,
             List::Union(_) => unreachable!("a scan is not a subscription"),
         }
         Ok(false)
@@ -530,7 +556,9 @@ impl Cursor {
                 State::Empty | State::SoftDeleted(_) | State::Tombstoned => false,
             },
             List::Index { len, .. } | List::Selected { len, .. } => next < *len,
-            List::All { tail, .. } | List::Merged { tail, .. } => next > 0 && next <= tail.get(),
+            List::All { tail, .. }
+            | List::Merged { tail, .. }
+            | List::Matching(Matching { tail, .. }) => next > 0 && next <= tail.get(),
             List::Union(union) => union.remaining(next) > 0,
         };
         exists.then_some(next)
@@ -543,7 +571,11 @@ impl Cursor {
 
     /// True if a page mostly takes several ranges.
     fn has_short_ranges(&self) -> bool {
-        self.is_selective() || matches!(self.list, List::Merged { .. } | List::Union(_))
+        self.is_selective()
+            || matches!(
+                self.list,
+                List::Merged { .. } | List::Union(_) | List::Matching(_)
+            )
     }
 
     /// Reads and processes a range of the list. Returns the number of entries in it.
@@ -620,6 +652,7 @@ impl Cursor {
                 Ok((records.len(), taken))
             }
             List::Union(_) => self.read_union(page, from),
+            List::Matching(_) => self.read_matching(page, from, wanted),
         }
     }
 
@@ -685,6 +718,7 @@ impl Cursor {
         match &self.list {
             List::Index { name, .. } => reported_deletion(name, stub).is_some(),
             List::Stream { .. }
+            | List::Matching(_)
             | List::All { .. }
             | List::Merged { .. }
             | List::Selected { .. }
@@ -701,6 +735,7 @@ impl Cursor {
     ) -> Result<bool, S::Error> {
         match &self.list {
             List::Index { name, .. } => return page.entry(name, number, record),
+            List::Matching(matching) => return matching.show(page, record),
             List::Stream { .. } | List::All { by: None, .. } | List::Union(_) => {}
             List::Merged { parts, .. } => {
                 if record.is_of_metastream()

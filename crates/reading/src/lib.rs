@@ -1,7 +1,7 @@
 //! Reading events: one cursor over the store, and the logic that all readers share.
 //!
 //! A [`Cursor`] is a position in a [`Source`]: a stream, an index, the log with an optional filter,
-//! or several streams and indexes merged. A *counted* read has an end and reflects one log
+//! a query, or several streams and indexes merged. A *counted* read has an end and reflects one log
 //! position. A *subscription* has no end and follows the log. A counted read can also be limited to
 //! an earlier point in time or to a range ([`Span`]). Both are read one [`Page`] at a time by the
 //! same loop, and each event goes to a [`Sink`] as soon as it is resolved. The sink converts events
@@ -48,7 +48,7 @@ pub use delegation::acts_for;
 pub use error::Error;
 pub use event::{Entry, RecordedEvent, ResolvedEvent, WITHHELD, link_target};
 pub use index_end::visible_len;
-pub use page::{Page, ReadOptions, Sink, entry_at};
+pub use page::{Page, ReadOptions, Sink, entry_at, tagged_at};
 pub use scan::{Conditions, Plan, Rows, Scan, ScanRange};
 pub use scope::{
     ReadScope, is_projection_reader, may_read_projection, owns_projection, permits, verdict,

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::time::SystemTime;
 
 use annals_core::filter::TooCostly;
+use annals_core::tag::Tag;
 use annals_core::{EventType, Position, Revision, StreamName, Timestamp, access};
 use annals_store::{Direction, IndexName, Link, PageLimit, Record, Store, StreamView};
 
@@ -328,6 +329,9 @@ impl<'a, S: Sink> Page<'a, S> {
             return Ok(None);
         };
         let record = match IndexName::parse(&stream) {
+            None if let Some(tag) = Tag::of_stream(&stream) => {
+                followed(self.store, tagged_at(self.store, &tag, revision.get())?)?
+            }
             None => self.store.record_at(&stream, revision)?,
             // A link to an index entry resolves to the target of that entry.
             Some(index) => indexed(self.store, &index, revision)?,
@@ -339,7 +343,7 @@ impl<'a, S: Sink> Page<'a, S> {
     }
 
     /// True if the target of a link is not for the reader.
-    fn hides(&mut self, stream: &StreamName, record: &Record) -> Result<bool, Error> {
+    pub(crate) fn hides(&mut self, stream: &StreamName, record: &Record) -> Result<bool, Error> {
         let Some(view) = self.target(stream)? else {
             return Ok(true);
         };
@@ -373,7 +377,25 @@ impl<'a, S: Sink> Page<'a, S> {
 
 /// Returns the event that an entry of an index leads to.
 fn indexed(store: &Store, index: &IndexName, number: Revision) -> Result<Option<Record>, Error> {
-    let Some(Link { record, .. }) = entry_at(store, index, number.get())? else {
+    let entry = entry_at(store, index, number.get())?;
+    followed(store, entry.map(|entry| entry.record))
+}
+
+/// Returns the event at a position, if it has this tag and was not reclaimed.
+///
+/// # Errors
+/// [`Error::Store`].
+pub fn tagged_at(store: &Store, tag: &Tag, position: u64) -> Result<Option<Record>, Error> {
+    if !(1..=store.tail().get()).contains(&position) {
+        return Ok(None);
+    }
+    let record = store.record(Position::new(position))?;
+    Ok(record.filter(|record| record.tags().any(|own| own == tag.as_str())))
+}
+
+/// Returns an indexed event, or its target if it is a link.
+fn followed(store: &Store, record: Option<Record>) -> Result<Option<Record>, Error> {
+    let Some(record) = record else {
         return Ok(None);
     };
     if record.is_reclaimed() {

@@ -1,7 +1,11 @@
 //! Sources: what can be read, and the events of the log that are selected.
 
+use std::sync::Arc;
+
 use annals_core::filter::{Filter, TooCostly};
+use annals_core::query::Query;
 use annals_core::system_streams::names;
+use annals_core::tag::Tag;
 use annals_core::{Position, Revision, StreamName};
 use annals_store::{IndexName, Record};
 
@@ -41,6 +45,20 @@ pub enum Source {
         /// The number of an entry.
         start: Start<Revision>,
     },
+    /// The index of a tag, as a stream of virtual links. The revision of each is the position of its event.
+    Tag {
+        /// The tag.
+        tag: Tag,
+        /// A position.
+        start: Start<Revision>,
+    },
+    /// The events that match a query, as far as a read of their streams would return them.
+    Query {
+        /// The query.
+        query: Arc<Query>,
+        /// The place.
+        start: Start<Position>,
+    },
     /// The whole log.
     All {
         /// The place.
@@ -58,12 +76,42 @@ pub enum Source {
 }
 
 impl Source {
+    /// Returns the stream or index that is read under this name.
+    pub fn named(name: StreamName, start: Start<Revision>) -> Source {
+        if !name.is_system() {
+            return Source::Stream { name, start };
+        }
+        if let Some(index) = IndexName::parse(&name) {
+            return Source::Index { index, start };
+        }
+        match Tag::of_stream(&name) {
+            Some(tag) => Source::Tag { tag, start },
+            None => Source::Stream { name, start },
+        }
+    }
+
+    /// Returns the streams on which the reader needs read permission when it starts, besides
+    /// [`Source::guarded`].
+    pub fn also_guarded(&self) -> Vec<StreamName> {
+        match self {
+            Source::Query { query, .. } => query.indexes().split_off(1),
+            Source::Stream { .. }
+            | Source::Loaded { .. }
+            | Source::Index { .. }
+            | Source::Tag { .. }
+            | Source::All { .. }
+            | Source::Merged { .. } => Vec::new(),
+        }
+    }
+
     /// Returns the stream on which the reader needs read permission. For merged streams this is
     /// `$all`; a reader without that permission must be checked for each stream.
     pub fn guarded(&self) -> StreamName {
         match self {
             Source::Stream { name, .. } | Source::Loaded { stream: name, .. } => name.clone(),
             Source::Index { index, .. } => index.name(),
+            Source::Tag { tag, .. } => tag.stream(),
+            Source::Query { query, .. } => query.indexes().swap_remove(0),
             Source::All { .. } | Source::Merged { .. } => {
                 StreamName::new(names::ALL).expect("our own names are valid")
             }
@@ -91,6 +139,8 @@ pub enum SelectedBy {
     NotSystem,
     /// The events of an index, themselves: `$idx-ce-` and `$idx-et-`.
     Index(IndexName),
+    /// The events with a tag: `$idx-tag-`.
+    Tag(Tag),
 }
 
 impl SelectedBy {
@@ -107,7 +157,7 @@ impl SelectedBy {
             SelectedBy::Everything => Ok(true),
             SelectedBy::NotSystem => Ok(!record.stream().starts_with('$')),
             // It is read from the index, which holds nothing else.
-            SelectedBy::Index(_) => Ok(true),
+            SelectedBy::Index(_) | SelectedBy::Tag(_) => Ok(true),
         }
     }
 }

@@ -144,7 +144,13 @@ impl Source {
             (Bound::Position(at), Source::Index { index, .. }) => {
                 number(store.index_len_at(index, at))?
             }
-            (Bound::Position(at), Source::All { .. } | Source::Merged { .. }) => Some(at.get()),
+            (
+                Bound::Position(at),
+                Source::Tag { .. }
+                | Source::Query { .. }
+                | Source::All { .. }
+                | Source::Merged { .. },
+            ) => Some(at.get()),
         };
         // The start of a subscription is exclusive.
         let revision = last.map_or(Start::Beginning, |last| {
@@ -159,6 +165,14 @@ impl Source {
             Source::Index { index, .. } => Source::Index {
                 index,
                 start: revision,
+            },
+            Source::Tag { tag, .. } => Source::Tag {
+                tag,
+                start: revision,
+            },
+            Source::Query { query, .. } => Source::Query {
+                query,
+                start: position,
             },
             Source::All { selection, .. } => Source::All {
                 start: position,

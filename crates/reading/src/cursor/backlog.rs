@@ -3,7 +3,12 @@
 use annals_core::State;
 use annals_store::Direction;
 
-use super::{Cursor, List};
+use super::{Cursor, List, Matching};
+
+/// The number of matches of a query is not known in advance, and is usually small. So it counts as at most
+/// [`FEW_ENTRIES`] until the read has examined this many entries.
+const QUERY_EXAMINED_MAX: u64 = 2_000;
+const FEW_ENTRIES: u64 = 100;
 
 /// What a cursor has yet to read, in entries of its list. A filter may return only few of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +48,12 @@ impl Cursor {
         let entries = match (self.reachable(), self.direction) {
             (None, _) => 0,
             (Some(next), _) if let List::Union(union) = &self.list => union.remaining(next),
+            (Some(_), _)
+                if let List::Matching(matching) = &self.list
+                    && matching.examined < QUERY_EXAMINED_MAX =>
+            {
+                FEW_ENTRIES
+            }
             (Some(next), Direction::Forward) => {
                 let end = self.list_end().unwrap_or(0).min(self.bounds.end);
                 end.saturating_sub(next.max(first))
@@ -68,9 +79,9 @@ impl Cursor {
                 State::Empty | State::SoftDeleted(_) | State::Tombstoned => None,
             },
             List::Index { len, .. } | List::Selected { len, .. } => Some(*len),
-            List::All { tail, .. } | List::Merged { tail, .. } => {
-                Some(tail.get().saturating_add(1))
-            }
+            List::All { tail, .. }
+            | List::Merged { tail, .. }
+            | List::Matching(Matching { tail, .. }) => Some(tail.get().saturating_add(1)),
             List::Union(_) => None,
         }
     }

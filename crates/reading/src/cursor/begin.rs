@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use annals_core::{Position, Revision, State, StreamName, Timestamp};
 use annals_store::{Direction, Store, StreamView};
 
-use super::{Cursor, List, LoadedSnapshot, Progress};
+use super::{Cursor, List, LoadedSnapshot, Matching, Progress};
 use crate::merged::Part;
 use crate::snapshots::{self, Usable};
 use crate::span::{Bounds, Span};
@@ -125,6 +125,26 @@ impl Cursor {
                     bounds,
                 )
             }
+            Source::Tag { tag, start } => {
+                let tail = store.tail();
+                let bounds = span.of_log(tail)?;
+                let mut links = Matching::of_links(tag);
+                links.end_at(store, before(Position::new(bounds.end)))?;
+                let next = first_number(start.number(), Some(links.tail.get()), direction);
+                (tail, List::Matching(links), next, bounds)
+            }
+            Source::Query { query, start } => {
+                let matching = Matching::of_query(query);
+                matching.within(store, span, start, direction)?
+            }
+            Source::All {
+                start,
+                selection:
+                    Some(Selection {
+                        by: SelectedBy::Tag(tag),
+                        ..
+                    }),
+            } => Matching::of_log(tag).within(store, span, start, direction)?,
             Source::All { start, selection } => {
                 let tail = store.tail();
                 let bounds = span.of_log(tail)?;
@@ -303,6 +323,18 @@ impl Cursor {
                     None,
                 )
             }
+            Source::Tag { tag, start } => {
+                let end = || {
+                    let newest = store.newest_with_tag(&tag, store.tail())?;
+                    Ok(newest.unwrap_or(Position::START).next().get())
+                };
+                let next = after(start.number(), end)?.max(1);
+                (List::Matching(Matching::of_links(tag)), next, None)
+            }
+            Source::Query { query, start } => {
+                let next = after_position(store, start)?;
+                (List::Matching(Matching::of_query(query)), next, None)
+            }
             Source::All { start, selection } => {
                 let next = after_position(store, start)?;
                 let tail = Position::START;
@@ -326,6 +358,9 @@ impl Cursor {
                             next,
                             progress,
                         )
+                    }
+                    Some(SelectedBy::Tag(tag)) => {
+                        (List::Matching(Matching::of_log(tag)), next, progress)
                     }
                     by => (List::All { by, tail }, next, progress),
                 }
@@ -356,6 +391,24 @@ impl Cursor {
             snapshot: None,
             known_end: None,
         })
+    }
+}
+
+impl Matching {
+    /// Limits the list to a span. Returns the tail of the log, the list, its first entry and its bounds.
+    fn within(
+        mut self,
+        store: &Store,
+        span: &Span,
+        start: Start<Position>,
+        direction: Direction,
+    ) -> Result<(Position, List, Option<u64>, Bounds), Error> {
+        let tail = store.tail();
+        let bounds = span.of_log(tail)?;
+        let last = before(Position::new(bounds.end));
+        self.end_at(store, last)?;
+        let next = first_position(start, last, direction).map(Position::get);
+        Ok((tail, List::Matching(self), next, bounds))
     }
 }
 

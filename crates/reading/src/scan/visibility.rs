@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use annals_core::access::policies::Policies;
-use annals_core::{Revision, State, StreamName, Timestamp};
-use annals_store::{IndexName, Record, Store, StreamView};
+use annals_core::{Revision, State, StreamName, Timestamp, query};
+use annals_store::{Record, Store, StreamView};
 
 use crate::{Error, ReadScope, shows, view};
 
@@ -175,7 +175,7 @@ impl<'a> Visibility<'a> {
 
     fn readable_view(&self, stream: &StreamName) -> Result<Option<StreamView>, Error> {
         // A read of the name of an index returns the index, whatever is stored under that name.
-        if IndexName::parse(stream).is_some() || !self.scope.includes(self.store, stream)? {
+        if query::is_index(stream) || !self.scope.includes(self.store, stream)? {
             return Ok(None);
         }
         view(self.store, stream, self.now).map(Some)

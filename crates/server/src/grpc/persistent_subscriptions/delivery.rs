@@ -16,7 +16,7 @@ use annals_proto::event_store::client::persistent_subscriptions::read_resp::{
     Content, ReadEvent, SubscriptionConfirmation,
 };
 use annals_reading::{RecordedEvent, ResolvedEvent};
-use annals_store::{IndexName, Record};
+use annals_store::Record;
 use bytes::Bytes;
 use futures::stream;
 use prost::Message as _;
@@ -166,7 +166,7 @@ impl DeliveryPermissions {
         }
         annals_groups::permit_consumer(&self.context.log, &self.caller, &self.name)?;
         let scope = self.context.log.read_scope(&self.caller)?;
-        let leads_to = leads_to(event, IndexName::parse(&self.source).is_some());
+        let leads_to = leads_to(event, annals_core::query::is_index(&self.source));
         let Some(stream) = leads_to else {
             return Ok(true);
         };

@@ -137,6 +137,9 @@ async fn open<T>(
     let guarded = query.source.guarded();
     let stamp = wanted.reach(context).await?;
     context.log.permit(&caller, Permission::Read, &guarded)?;
+    for index in query.source.also_guarded() {
+        context.log.permit(&caller, Permission::Read, &index)?;
+    }
     // Resolve the bounds of the read to positions.
     let mut span = Span::default();
     let mut caveats = Caveats::default();

@@ -5,6 +5,7 @@
 
 use annals_core::filter::{Filter, Subject};
 use annals_core::system_streams::names;
+use annals_core::tag::Tag;
 use annals_core::{Period, Position, Revision, StreamName, snapshot};
 use annals_log::Failure;
 use annals_proto::event_store::client::streams::ReadReq;
@@ -219,10 +220,7 @@ fn stream_source(
             (Some(_), _, _) => rejected("a snapshot read must go forwards from the start"),
         };
     }
-    Ok(match IndexName::parse(&name) {
-        Some(index) => Source::Index { index, start },
-        None => Source::Stream { name, start },
-    })
+    Ok(Source::named(name, start))
 }
 
 /// Returns the bounds that the period in a stream name sets for a read or a subscription.
@@ -346,6 +344,9 @@ fn index_name(expression: &Expression) -> Result<Option<SelectedBy>, Failure> {
         |kind: &str, key: &str| StreamName::new(format!("{kind}{key}")).map_err(|_| unknown());
     let known = match &name[INDEX.len()..] {
         "all" => Some(SelectedBy::NotSystem),
+        rest if let Some(tag) = rest.strip_prefix("tag-") => {
+            Tag::new(tag).ok().map(SelectedBy::Tag)
+        }
         rest => match (rest.strip_prefix("ce-"), rest.strip_prefix("et-")) {
             (Some(category), _) => {
                 IndexName::parse(&stream(names::CATEGORY, category)?).map(SelectedBy::Index)

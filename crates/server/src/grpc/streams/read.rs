@@ -79,7 +79,11 @@ pub(super) async fn open(
     let is_loaded = matches!(source, Source::Loaded { .. });
     let is_of_application_stream = match &source {
         Source::Stream { name, .. } | Source::Loaded { stream: name, .. } => !name.is_system(),
-        Source::Index { .. } | Source::All { .. } | Source::Merged { .. } => false,
+        Source::Index { .. }
+        | Source::Tag { .. }
+        | Source::Query { .. }
+        | Source::All { .. }
+        | Source::Merged { .. } => false,
     };
     // Fast path: read the first page from memory on this thread.
     let in_memory = if span == Span::default() {
@@ -452,7 +456,8 @@ fn not_found(stream: &StreamName) -> Answer {
 pub(super) fn api(source: &Source) -> &'static str {
     match source {
         Source::Stream { .. } | Source::Loaded { .. } => "stream",
-        Source::Index { .. } => "index",
+        Source::Index { .. } | Source::Tag { .. } => "index",
+        Source::Query { .. } => "query",
         Source::All {
             selection: None, ..
         } => "all",
