@@ -90,16 +90,12 @@ impl Client {
 }
 
 fn check(part: &StreamAppend) -> Option<ConsistencyCheck> {
-    let expected = match part.expected {
-        Expected::Any => return None,
-        Expected::NoStream => -1,
-        Expected::Exists => -4,
-        // No stream is that long. `i64::MAX` itself would mean a tombstone.
-        Expected::Exactly(revision) => revision.min(i64::MAX.unsigned_abs() - 1).cast_signed(),
-    };
+    if part.expected == Expected::Any {
+        return None;
+    }
     let check = StreamStateCheck {
         stream: Some(part.stream.clone()),
-        expected_state: Some(expected),
+        expected_state: Some(part.expected.number()),
     };
     Some(ConsistencyCheck {
         r#type: Some(Type::StreamState(check)),

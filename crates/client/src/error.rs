@@ -21,6 +21,13 @@ pub enum Error {
         /// The revision of the stream's last event. `None` if it has no event.
         actual: Option<u64>,
     },
+    /// A concurrency conflict: an event matches the condition of an append. Nothing was written.
+    #[error("the append condition failed: the event at position {position} matches it")]
+    ConditionFailed {
+        /// The position of the newest match that the node knows. Read at least up to there before the next
+        /// attempt.
+        position: u64,
+    },
     /// The stream does not exist, or all its events are deleted.
     #[error("stream \"{0}\" not found")]
     StreamNotFound(String),
@@ -91,7 +98,7 @@ impl Error {
     pub fn kind(&self) -> Kind {
         match self {
             Error::StreamNotFound(_) => Kind::NotFound,
-            Error::WrongExpectedVersion { .. } => Kind::Conflict,
+            Error::WrongExpectedVersion { .. } | Error::ConditionFailed { .. } => Kind::Conflict,
             Error::NoNode(_) | Error::NoLeader { .. } | Error::NotLeader { .. } => {
                 Kind::Unavailable
             }
@@ -138,6 +145,10 @@ impl Error {
 impl From<Status> for Error {
     /// Converts a status according to the protocol's `exception` trailer.
     fn from(status: Status) -> Self {
+        let conflict = trailer(&status, annals_proto::CONFLICT_POSITION_TRAILER);
+        if let Some(position) = conflict.and_then(|position| position.parse().ok()) {
+            return Error::ConditionFailed { position };
+        }
         let stream = || trailer(&status, "stream-name").unwrap_or_default();
         match trailer(&status, "exception").as_deref() {
             Some("not-leader") => match leader(&status) {

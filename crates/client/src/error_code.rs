@@ -19,6 +19,7 @@ impl Error {
     pub fn code(&self) -> Option<ErrorCode> {
         Some(match self {
             Error::WrongExpectedVersion { .. } => ErrorCode::WrongExpectedRevision,
+            Error::ConditionFailed { .. } => ErrorCode::ConditionFailed,
             Error::StreamNotFound(_) => ErrorCode::NotFound,
             Error::StreamDeleted(_) => ErrorCode::StreamDeleted,
             Error::Unauthenticated | Error::PasswordFile { .. } | Error::Token(_) => {

@@ -58,6 +58,19 @@ pub enum Expected {
     Exactly(u64),
 }
 
+impl Expected {
+    /// Returns the number that stands for this state in a check.
+    pub(crate) fn number(self) -> i64 {
+        match self {
+            Expected::Any => -2,
+            Expected::NoStream => -1,
+            Expected::Exists => -4,
+            // No stream is that long. `i64::MAX` itself would mean a tombstone.
+            Expected::Exactly(revision) => revision.min(i64::MAX.unsigned_abs() - 1).cast_signed(),
+        }
+    }
+}
+
 impl fmt::Display for Expected {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

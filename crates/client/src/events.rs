@@ -11,7 +11,7 @@ use crate::client::{Deadline, MESSAGE_BYTES_MAX};
 use crate::read::WINDOW;
 use crate::scan::{ScanQuery, Scanning};
 use crate::subscribe::Wanted;
-use crate::{Client, Direction, Error, Filter, Reading, Subscription};
+use crate::{Client, Direction, Error, EventQuery, Filter, Reading, Subscription};
 
 /// Point-in-time reads, and reads of time ranges.
 #[derive(Clone)]
@@ -37,6 +37,9 @@ pub struct Query {
     pub stream: Option<String>,
     /// Only these events of the whole log.
     pub filter: Option<Filter>,
+    /// In place of a stream and a filter: the events that match, as far as a read of their streams would
+    /// return them.
+    pub matching: Option<EventQuery>,
     /// The point in time to read at: a position or a time. Current truncation, deletion and
     /// permissions still apply.
     pub as_of: Option<Place>,
@@ -64,6 +67,7 @@ impl Default for Query {
         Query {
             stream: None,
             filter: None,
+            matching: None,
             as_of: None,
             after: None,
             until: None,
@@ -212,6 +216,7 @@ impl Query {
         EventsRequest {
             stream: self.stream.clone().unwrap_or_default(),
             filter: self.filter.as_ref().map(|filter| filter.options(WINDOW)),
+            query: self.matching.as_ref().map(EventQuery::message),
             as_of: self.as_of.map(Into::into),
             after: self.after.map(Into::into),
             until: self.until.map(Into::into),

@@ -1,18 +1,21 @@
 //! `annals.v1.Events`: reads that the KurrentDB protocol cannot express. A request becomes the same
-//! query as a KurrentDB read, and is served in the same way. Searches and scans have their own
-//! modules.
+//! query as a KurrentDB read, and is served in the same way. Searches, scans and conditional appends
+//! have their own modules.
 
 mod search;
 
 use std::sync::Arc;
 
-use annals_core::{Permission, PointInTime, Position, Revision, StreamName, Timestamp};
+use annals_core::limits::MESSAGE_BYTES_MAX;
+use annals_core::query::{self as matching, QueryItem};
+use annals_core::tag::Tag;
+use annals_core::{EventType, Permission, PointInTime, Position, Revision, StreamName, Timestamp};
 use annals_log::{Failure, blocking};
 use annals_proto::annals::v1::events_server::{Events, EventsServer};
 use annals_proto::annals::v1::place::At;
 use annals_proto::annals::v1::{
-    EventsRequest, FindReply, FindRequest, LocateReply, LocateRequest, Place, ScanRequest,
-    SearchReply, SearchRequest, locate_reply,
+    self as pb, AppendReply, AppendRequest, EventsRequest, FindReply, FindRequest, LocateReply,
+    LocateRequest, Place, ScanRequest, SearchReply, SearchRequest, locate_reply,
 };
 use annals_reading::{ReadOptions, ReadScope, Source, Start, visible_len};
 use annals_store::{Direction, IndexName, Located};
@@ -25,6 +28,7 @@ use super::streams::open::{self, Messages};
 use super::streams::query::{Amount, Query, loaded, selection};
 use super::streams::scan;
 use super::streams::span::{self, RequestedPlace, RequestedSpan};
+use super::streams_v2;
 use crate::consistency::{self, Freshness, Stamp};
 use crate::context::Context;
 
@@ -32,13 +36,17 @@ use crate::context::Context;
 #[derive(Clone)]
 pub(crate) struct Service {
     context: Arc<Context>,
+    appends: Arc<streams_v2::Service>,
 }
 
 /// The service, with its limits set, and wrapped so that reads can send bytes that are already
 /// encoded.
-pub(crate) fn service(context: Arc<Context>) -> SendsPages<EventsServer<Service>> {
-    let service =
-        EventsServer::new(Service { context }).max_decoding_message_size(super::MESSAGE_BYTES_MAX);
+pub(crate) fn service(
+    context: Arc<Context>,
+    appends: Arc<streams_v2::Service>,
+) -> SendsPages<EventsServer<Service>> {
+    let service = EventsServer::new(Service { context, appends })
+        .max_decoding_message_size(MESSAGE_BYTES_MAX);
     SendsPages(service.max_encoding_message_size(ANSWER_BYTES_MAX))
 }
 
@@ -61,6 +69,13 @@ impl Events for Service {
         request: Request<ScanRequest>,
     ) -> Result<Response<scan::Messages>, Status> {
         scan::answer(&self.context, request).await
+    }
+
+    async fn append(
+        &self,
+        request: Request<AppendRequest>,
+    ) -> Result<Response<AppendReply>, Status> {
+        self.appends.append_if(request).await
     }
 
     async fn locate(
@@ -194,7 +209,16 @@ fn query(
     amount: Amount,
     scope: ReadScope,
 ) -> Result<Query, Failure> {
-    let source = if request.stream.is_empty() {
+    let source = if let Some(query) = request.query {
+        if !request.stream.is_empty() || request.filter.is_some() {
+            let why = "a query cannot be combined with a stream or a filter";
+            return Err(Failure::invalid("query", why));
+        }
+        Source::Query {
+            query: Arc::new(parse_query(query, "query")?),
+            start: start_of(amount),
+        }
+    } else if request.stream.is_empty() {
         let start = start_of(amount);
         let selection = request
             .filter
@@ -209,12 +233,10 @@ fn query(
     } else {
         let name = stream(request.stream)?;
         let start = start_of(amount);
-        if !request.snapshot.is_empty() {
-            loaded(&request.snapshot, name)?
-        } else if let Some(index) = IndexName::parse(&name) {
-            Source::Index { index, start }
+        if request.snapshot.is_empty() {
+            Source::named(name, start)
         } else {
-            Source::Stream { name, start }
+            loaded(&request.snapshot, name)?
         }
     };
     let options = ReadOptions {
@@ -229,6 +251,36 @@ fn query(
         ids: Ids::Structured,
         compatibility: 1,
     })
+}
+
+/// Validates a query by type and tag.
+///
+/// # Errors
+/// [`Failure::Invalid`] for `field`.
+pub(crate) fn parse_query(query: pb::Query, field: &str) -> Result<matching::Query, Failure> {
+    let invalid = |why: &dyn std::error::Error| Failure::invalid(field, why.to_string());
+    if query.items.len() > matching::ITEMS_MAX {
+        return Err(invalid(&matching::QueryError::TooManyItems));
+    }
+    let mut items = Vec::with_capacity(query.items.len());
+    for item in query.items {
+        if item.types.len() > matching::TYPES_MAX || item.tags.len() > matching::TAGS_MAX {
+            return Err(invalid(&matching::QueryError::ItemTooLarge));
+        }
+        let mut parsed = QueryItem::default();
+        for name in item.types {
+            parsed
+                .types
+                .push(EventType::new(name).map_err(|error| invalid(&error))?);
+        }
+        for tag in item.tags {
+            parsed
+                .tags
+                .push(Tag::new(tag).map_err(|error| invalid(&error))?);
+        }
+        items.push(parsed);
+    }
+    matching::Query::new(items).map_err(|error| invalid(&error))
 }
 
 /// Returns the end of the source at which a read starts.
@@ -331,6 +383,11 @@ async fn locate(
                 &index,
                 store.index_len_at(&index, position)?,
             )?,
+            // The revisions of a tag are positions, and its newest event may be hidden from the caller.
+            Some((name, None)) if Tag::of_stream(name).is_some() => match position {
+                Position::START => 0,
+                position => position.next().get(),
+            },
             Some((name, None)) => store.stream_len_at(name, position)?,
         };
         let revision = len.checked_sub(1);

@@ -17,9 +17,10 @@ use crate::tls;
 pub(crate) fn all(context: &Arc<Context>, streams: streams::Server) -> Router {
     // Without the framework's own fallback, because `crate::http` has one.
     let mut routes = RoutesBuilder::from(Router::new());
+    let appends = Arc::new(streams_v2::Service::new(context.clone()));
     routes
         .add_service(streams)
-        .add_service(streams_v2::service(context.clone()))
+        .add_service(streams_v2::service(appends.clone()))
         .add_service(persistent_subscriptions::service(context.clone()))
         .add_service(users::service(context.clone()))
         .add_service(identities::service(context.clone()))
@@ -31,7 +32,7 @@ pub(crate) fn all(context: &Arc<Context>, streams: streams::Server) -> Router {
         .add_service(operations::service(context.clone()))
         .add_service(monitoring::service(context.clone()))
         .add_service(cluster::service(context.clone()))
-        .add_service(events::service(context.clone()))
+        .add_service(events::service(context.clone(), appends))
         .add_service(permissions::service(context.clone()))
         .add_service(erasures::service(context.clone()))
         .add_service(logs::service(context.clone()))

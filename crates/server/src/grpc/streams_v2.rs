@@ -3,10 +3,13 @@
 //! Each call is one atomic command. A session has one request per stream, with its expected
 //! revision. Records name their streams one by one, and come with checks on these or other streams.
 
+mod conditional;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use annals_core::limits::{APPEND_STREAMS_MAX, MESSAGE_BYTES_MAX};
+use annals_core::query::{self, Condition};
 use annals_core::{
     Append, Appended, Command, Content, Event, EventType, Expected, Properties, Rejection,
     Revision, Role, StreamName, Target, metadata,
@@ -38,13 +41,10 @@ use crate::status::v2::Recipient;
 use crate::{consistency, deadline, status};
 
 /// The service, with its limits set.
-pub(crate) fn service(context: Arc<Context>) -> StreamsServiceServer<Service> {
-    StreamsServiceServer::new(Service {
-        budget: Budget::of(&context.config),
-        context,
-    })
-    .max_decoding_message_size(MESSAGE_BYTES_MAX)
-    .max_encoding_message_size(ANSWER_BYTES_MAX)
+pub(crate) fn service(appends: Arc<Service>) -> StreamsServiceServer<Service> {
+    StreamsServiceServer::from_arc(appends)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(ANSWER_BYTES_MAX)
 }
 
 /// Appends to many streams through one node.
@@ -79,6 +79,13 @@ impl StreamsService for Service {
 }
 
 impl Service {
+    pub(crate) fn new(context: Arc<Context>) -> Service {
+        Service {
+            budget: Budget::of(&context.config),
+            context,
+        }
+    }
+
     fn answer<T>(
         &self,
         result: Result<Response<T>, Failure>,
@@ -275,7 +282,7 @@ impl Service {
         let append = Append {
             targets: draft.targets,
             events: draft.of.into_iter().zip(events).collect(),
-            condition: None,
+            condition: draft.condition,
         };
         let command = Command::Append(append);
         permit.submit(command.encoded_len());
@@ -298,6 +305,7 @@ struct Draft {
     index: HashMap<StreamName, u32>,
     /// For each event, the index of its stream in `targets`.
     of: Vec<u32>,
+    condition: Option<Box<Condition>>,
 }
 
 impl Draft {
@@ -376,15 +384,22 @@ fn parse_check(check: ConsistencyCheck, at: usize) -> Result<(StreamName, Expect
         })?,
     };
     let field = format!("checks[{at}].stream");
-    let stream = stream(check.stream.unwrap_or_default(), &field)?;
-    // Checks are decided without indexes, so no stream of this name exists there: "no stream" would
-    // always be true, and everything else false. Nobody appends to `$redactions` either, but it is
-    // stored like any stream, and connectors fence their parked events with a check on it.
-    if convert::is_virtual(&stream) && stream != annals_core::erasure::redactions_stream() {
+    let stream = checkable(check.stream.unwrap_or_default(), &field)?;
+    Ok((stream, expected))
+}
+
+/// Parses the name of a stream or an index whose state `apply` can check.
+fn checkable(name: String, field: &str) -> Result<StreamName, Failure> {
+    let stream = stream(name, field)?;
+    // For `apply`, no other derived stream exists: "no stream" would always be true, and everything
+    // else false. Nobody appends to `$redactions` either, but it is stored like any stream, and
+    // connectors fence their parked events with a check on it.
+    let is_known = query::is_index(&stream) || stream == annals_core::erasure::redactions_stream();
+    if convert::is_virtual(&stream) && !is_known {
         let why = format!("'{stream}' is derived from other streams: its state cannot be checked");
         return Err(Failure::invalid(field, why));
     }
-    Ok((stream, expected))
+    Ok(stream)
 }
 
 fn exactly(number: i64) -> Option<Expected> {

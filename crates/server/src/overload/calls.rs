@@ -33,10 +33,16 @@ pub(crate) enum AppendMethod {
     Append,
     AppendSession,
     AppendRecords,
+    AppendIf,
 }
 
 impl AppendMethod {
-    const ALL: [AppendMethod; 3] = [Self::Append, Self::AppendSession, Self::AppendRecords];
+    const ALL: [AppendMethod; 4] = [
+        Self::Append,
+        Self::AppendSession,
+        Self::AppendRecords,
+        Self::AppendIf,
+    ];
 
     /// Returns the method with this path, if it is one of these.
     pub(crate) fn of(path: &str) -> Option<Self> {
@@ -48,6 +54,7 @@ impl AppendMethod {
             Self::Append => "/event_store.client.streams.Streams/Append",
             Self::AppendSession => "/kurrentdb.protocol.v2.streams.StreamsService/AppendSession",
             Self::AppendRecords => "/kurrentdb.protocol.v2.streams.StreamsService/AppendRecords",
+            Self::AppendIf => "/annals.v1.Events/Append",
         }
     }
 
@@ -57,6 +64,7 @@ impl AppendMethod {
             Self::Append => "append",
             Self::AppendSession => "append_session",
             Self::AppendRecords => "append_records",
+            Self::AppendIf => "append_if",
         }
     }
 }
@@ -150,7 +158,7 @@ fn rejection(context: &Context, method: AppendMethod, request: Parts) -> Respons
     context.metrics.append_rejected(method.api(), &failure);
     let status = match method {
         AppendMethod::Append => consistency::reject_v1(context, &failure),
-        AppendMethod::AppendSession | AppendMethod::AppendRecords => {
+        AppendMethod::AppendSession | AppendMethod::AppendRecords | AppendMethod::AppendIf => {
             let recipient = Recipient::of(&MetadataMap::from_headers(request.headers));
             consistency::reject_v2(context, &failure, recipient)
         }

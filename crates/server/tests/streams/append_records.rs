@@ -440,20 +440,35 @@ async fn properties_that_no_reader_could_get_are_rejected_and_the_largest_others
 }
 
 #[tokio::test]
-async fn the_state_of_an_index_cannot_be_checked() {
+async fn an_index_is_checked_by_the_number_of_its_last_entry() {
     let channel = shared().await;
     let category = word("checked");
     must_append(&channel, &format!("{category}-1"), &events(2)).await;
     let other = fresh("other");
-    for index in [
-        &format!("$ce-{category}"),
-        "$ce-never",
-        "$et-Happened",
-        "$bc-1",
-        "$streams",
-        "$all",
-        "$idx-all",
+    let index = format!("$ce-{category}");
+    for (index, state, holds) in [
+        (index.as_str(), 1, true),
+        (index.as_str(), -4, true),
+        (index.as_str(), 0, false),
+        (index.as_str(), -1, false),
+        ("$ce-never", -1, true),
+        ("$ce-never", 0, false),
+        ("$tag-never", -1, true),
+        ("$tag-never", -4, false),
     ] {
+        let result =
+            append_records(&channel, vec![record(&other)], vec![check(index, state)]).await;
+        let code = result.err().map(|status| status.code());
+        let expected = (!holds).then_some(Code::FailedPrecondition);
+        assert_eq!(code, expected, "{index} {state}");
+    }
+}
+
+#[tokio::test]
+async fn a_derived_stream_that_never_has_a_state_cannot_be_checked() {
+    let channel = shared().await;
+    let other = fresh("other");
+    for index in ["$et-$>", "$all", "$idx-all", "$idx-tag-a"] {
         for state in [-1, -4, -5, -6, 1] {
             let status = append_records(&channel, vec![record(&other)], vec![check(index, state)])
                 .await

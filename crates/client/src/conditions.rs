@@ -1,0 +1,177 @@
+//! Tags, queries, and appends with a condition (dynamic consistency boundaries). Annals only.
+//!
+//! To decide on a command, read the events that match a query ([`crate::Query::matching`]), and append
+//! with a [`Condition`] that has the same query and the position of that read ([`crate::Reading::as_of`]).
+
+use std::collections::BTreeMap;
+
+use annals_proto::annals::v1 as pb;
+use serde_json::{Map, Value};
+use tonic::Status;
+
+use crate::client::Deadline;
+use crate::events::service;
+use crate::{Client, Error, Expected, NewEvent, Recorded};
+
+/// The key of the tags in the metadata of an event.
+const TAGS: &str = "$tags";
+
+/// Matches the events of application streams that match any item. Without items it matches all of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EventQuery {
+    /// At most 64.
+    pub items: Vec<QueryItem>,
+}
+
+/// Matches the events that have any of the types, and all of the tags.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QueryItem {
+    /// At most 64. Empty for every type.
+    pub types: Vec<String>,
+    /// At most 16.
+    pub tags: Vec<String>,
+}
+
+/// An append is rejected if an event after a position matches a query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Condition {
+    /// The events on which the decision depends.
+    pub fail_if_events_match: EventQuery,
+    /// The position of the read on which the decision is based. With 0, no event may match at all.
+    pub after: u64,
+}
+
+/// The request of [`Client::append_if`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ConditionalAppend {
+    /// The events in their order, each with its stream. At least one.
+    pub events: Vec<(String, NewEvent)>,
+    /// The states that streams or indexes must be in. A stream without a check may be in any state.
+    pub checks: Vec<(String, Expected)>,
+    /// The condition on the whole log.
+    pub condition: Option<Condition>,
+}
+
+/// The result of [`Client::append_if`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AppendedIf {
+    /// The revision of the last event of each stream that was written.
+    pub revisions: BTreeMap<String, u64>,
+    /// The position of the last event.
+    pub position: u64,
+    /// True if an earlier request has appended these events.
+    pub repeated: bool,
+}
+
+impl Client {
+    /// Appends events to any streams atomically, if all checks and the condition hold. Durable on return.
+    ///
+    /// # Errors
+    /// [`Error::ConditionFailed`]: nothing was written. Otherwise as for [`Client::append_many`].
+    pub async fn append_if(&self, append: &ConditionalAppend) -> Result<AppendedIf, Error> {
+        let message = append.request();
+        let call = |channel| {
+            let request = self.request(message.clone(), Deadline::Default);
+            async move { service(channel).append(request).await }
+        };
+        let reply = self.call(call).await?;
+        let revisions = reply.revisions.into_iter();
+        Ok(AppendedIf {
+            revisions: revisions.map(|last| (last.stream, last.revision)).collect(),
+            position: reply.position,
+            repeated: reply.repeated,
+        })
+    }
+}
+
+impl ConditionalAppend {
+    fn request(&self) -> pb::AppendRequest {
+        let events = self.events.iter().map(|(stream, event)| pb::NewEvent {
+            id: event.id.to_string(),
+            stream: stream.clone(),
+            r#type: event.event_type.clone(),
+            data: event.data.clone(),
+            is_json: event.json,
+            metadata: event.metadata.clone(),
+            tags: Vec::new(),
+        });
+        let checks = self
+            .checks
+            .iter()
+            .map(|(stream, expected)| pb::StreamCheck {
+                stream: stream.clone(),
+                expected: expected.number(),
+            });
+        let condition = self
+            .condition
+            .as_ref()
+            .map(|condition| pb::AppendCondition {
+                fail_if_events_match: Some(condition.fail_if_events_match.message()),
+                after: condition.after,
+            });
+        pb::AppendRequest {
+            events: events.collect(),
+            checks: checks.collect(),
+            condition,
+        }
+    }
+}
+
+impl EventQuery {
+    pub(crate) fn message(&self) -> pb::Query {
+        let items = self.items.iter().map(|item| pb::QueryItem {
+            types: item.types.clone(),
+            tags: item.tags.clone(),
+        });
+        pb::Query {
+            items: items.collect(),
+        }
+    }
+}
+
+impl NewEvent {
+    /// Adds tags to the metadata, as `$tags`. Tags are never erased, so hash personal identifiers.
+    ///
+    /// # Errors
+    /// The metadata is neither empty nor a JSON object, or has tags already.
+    pub fn with_tags(
+        mut self,
+        tags: impl IntoIterator<Item: Into<String>>,
+    ) -> Result<NewEvent, Error> {
+        let tags: Vec<String> = tags.into_iter().map(Into::into).collect();
+        if tags.is_empty() {
+            return Ok(self);
+        }
+        let invalid = || {
+            let why = format!("to get tags, the metadata must be a JSON object without {TAGS}");
+            Error::from(Status::invalid_argument(why))
+        };
+        let object = match self.metadata.trim_ascii() {
+            [] => b"{}",
+            object => object,
+        };
+        let fields: Map<String, Value> = serde_json::from_slice(object).map_err(|_| invalid())?;
+        if fields.contains_key(TAGS) {
+            return Err(invalid());
+        }
+
+        // Keep the bytes of the other fields, because parsing rounds large numbers.
+        let separator = if fields.is_empty() { "" } else { "," };
+        let field = format!(r#"{separator}"{TAGS}":{}}}"#, Value::from(tags));
+        let before_brace = &object[..object.len() - 1];
+        self.metadata = [before_brace, field.as_bytes()].concat().into();
+        Ok(self)
+    }
+}
+
+impl Recorded {
+    /// Returns the strings in `$tags` of the metadata. Events of system streams have none.
+    pub fn tags(&self) -> Vec<String> {
+        if self.stream.starts_with('$') {
+            return Vec::new();
+        }
+        let metadata: Value = serde_json::from_slice(&self.metadata).unwrap_or_default();
+        let tags = metadata[TAGS].as_array().into_iter().flatten();
+        tags.filter_map(Value::as_str).map(str::to_owned).collect()
+    }
+}
