@@ -666,6 +666,12 @@ impl From<annals_reading::Error> for Failure {
                     .to_string()
                     .replacen('$', names::INDEX_FILTER, 1),
             ),
+            annals_reading::Error::Unreadable => Failure::AccessDenied {
+                operation: annals_core::Permission::Read.operation(),
+                stream: String::new(),
+                who: None,
+                reason: Some(error.to_string()),
+            },
             annals_reading::Error::Undecided(costly) => costly.into(),
             annals_reading::Error::Store(error) => broken(&error),
             annals_reading::Error::Chosen => Failure::broken("reading", &error),

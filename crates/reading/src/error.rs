@@ -23,6 +23,9 @@ pub enum Error {
         /// The log position at which it was seen to be empty.
         as_of: Position,
     },
+    /// An event matches a query that must not omit any, and the reader may not read its stream.
+    #[error("an event matches the query, but is in a stream that the account may not read")]
+    Unreadable,
     /// The filter cannot decide on the next event.
     #[error(transparent)]
     Undecided(#[from] TooCostly),
@@ -39,7 +42,7 @@ impl Error {
     pub fn as_of(&self) -> Option<Position> {
         match self {
             Error::Deleted { as_of, .. } | Error::EmptyIndex { as_of, .. } => Some(*as_of),
-            Error::Undecided(_) | Error::Store(_) | Error::Chosen => None,
+            Error::Unreadable | Error::Undecided(_) | Error::Store(_) | Error::Chosen => None,
         }
     }
 }

@@ -343,7 +343,7 @@ impl<'a, S: Sink> Page<'a, S> {
     }
 
     /// True if the target of a link is not for the reader.
-    pub(crate) fn hides(&mut self, stream: &StreamName, record: &Record) -> Result<bool, Error> {
+    fn hides(&mut self, stream: &StreamName, record: &Record) -> Result<bool, Error> {
         let Some(view) = self.target(stream)? else {
             return Ok(true);
         };
@@ -351,7 +351,7 @@ impl<'a, S: Sink> Page<'a, S> {
     }
 
     /// Returns a stream that links lead to; `None` if the reader may not read it.
-    fn target(&mut self, stream: &StreamName) -> Result<Option<&StreamView>, Error> {
+    pub(crate) fn target(&mut self, stream: &StreamName) -> Result<Option<&StreamView>, Error> {
         if !self.views.contains_key(stream) {
             let is_included = self.options.scope.includes(self.store, stream)?;
             let view = if is_included {

@@ -56,6 +56,8 @@ pub enum Source {
     Query {
         /// The query.
         query: Arc<Query>,
+        /// True if a match that the reader may not read is an error. Otherwise it is omitted.
+        fails_if_unreadable: bool,
         /// The place.
         start: Start<Position>,
     },

@@ -170,8 +170,13 @@ impl Source {
                 tag,
                 start: revision,
             },
-            Source::Query { query, .. } => Source::Query {
+            Source::Query {
                 query,
+                fails_if_unreadable,
+                ..
+            } => Source::Query {
+                query,
+                fails_if_unreadable,
                 start: position,
             },
             Source::All { selection, .. } => Source::All {

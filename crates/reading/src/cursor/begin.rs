@@ -133,8 +133,12 @@ impl Cursor {
                 let next = first_number(start.number(), Some(links.tail.get()), direction);
                 (tail, List::Matching(links), next, bounds)
             }
-            Source::Query { query, start } => {
-                let matching = Matching::of_query(query);
+            Source::Query {
+                query,
+                fails_if_unreadable,
+                start,
+            } => {
+                let matching = Matching::of_query(query, fails_if_unreadable);
                 matching.within(store, span, start, direction)?
             }
             Source::All {
@@ -331,9 +335,17 @@ impl Cursor {
                 let next = after(start.number(), end)?.max(1);
                 (List::Matching(Matching::of_links(tag)), next, None)
             }
-            Source::Query { query, start } => {
+            Source::Query {
+                query,
+                fails_if_unreadable,
+                start,
+            } => {
                 let next = after_position(store, start)?;
-                (List::Matching(Matching::of_query(query)), next, None)
+                (
+                    List::Matching(Matching::of_query(query, fails_if_unreadable)),
+                    next,
+                    None,
+                )
             }
             Source::All { start, selection } => {
                 let next = after_position(store, start)?;

@@ -13,7 +13,7 @@ use annals_core::{Position, StreamName};
 use annals_store::{Direction, IndexName, ListWatch, Record, Store};
 
 use super::{Cursor, List, Taken, up_to_failure};
-use crate::{Error, Page, Sink};
+use crate::{Error, Page, Sink, shows};
 
 /// A subscription to a query with more lists than this is woken by every entry of the log instead.
 const WATCHES_MAX: usize = 64;
@@ -33,7 +33,7 @@ pub(super) struct Matching {
 #[derive(Clone, Debug)]
 enum Form {
     /// As by a read of their streams: only those that are visible and that the reader may read.
-    Visible,
+    Visible { fails_if_unreadable: bool },
     /// As by a read of the log.
     Logged,
     /// As the links of the stream `$tag-X`.
@@ -42,10 +42,12 @@ enum Form {
 
 impl Matching {
     /// Returns the visible events that match a query. The list is empty until [`Matching::end_at`].
-    pub(super) fn of_query(query: Arc<Query>) -> Matching {
+    pub(super) fn of_query(query: Arc<Query>, fails_if_unreadable: bool) -> Matching {
         Matching {
             query,
-            form: Form::Visible,
+            form: Form::Visible {
+                fails_if_unreadable,
+            },
             tail: Position::START,
             examined: 0,
         }
@@ -55,7 +57,7 @@ impl Matching {
     pub(super) fn of_log(tag: Tag) -> Matching {
         Matching {
             form: Form::Logged,
-            ..Matching::of_query(Arc::new(Query::of_tag(tag)))
+            ..Matching::of_query(Arc::new(Query::of_tag(tag)), false)
         }
     }
 
@@ -65,14 +67,14 @@ impl Matching {
         let query = Arc::new(Query::of_tag(tag.clone()));
         Matching {
             form: Form::Links { tag, name },
-            ..Matching::of_query(query)
+            ..Matching::of_query(query, false)
         }
     }
 
     /// Lets the list end with the log at this position. Blocking.
     pub(super) fn end_at(&mut self, store: &Store, tail: Position) -> Result<(), Error> {
         self.tail = match &self.form {
-            Form::Visible | Form::Logged => tail,
+            Form::Visible { .. } | Form::Logged => tail,
             Form::Links { tag, .. } => store.newest_with_tag(tag, tail)?.unwrap_or(Position::START),
         };
         Ok(())
@@ -82,7 +84,7 @@ impl Matching {
     pub(super) fn links(&self) -> Option<&StreamName> {
         match &self.form {
             Form::Links { name, .. } => Some(name),
-            Form::Visible | Form::Logged => None,
+            Form::Visible { .. } | Form::Logged => None,
         }
     }
 
@@ -121,8 +123,14 @@ impl Matching {
         }
         match &self.form {
             Form::Links { name, .. } => page.entry(name, record.position().get(), record),
-            Form::Visible if page.hides(&record.stream_name(), record)? => Ok(false),
-            Form::Visible | Form::Logged => page.event(record).map(|()| true),
+            Form::Logged => page.event(record).map(|()| true),
+            Form::Visible {
+                fails_if_unreadable,
+            } => match page.target(&record.stream_name())? {
+                Some(view) if shows(view, record) => page.event(record).map(|()| true),
+                None if *fails_if_unreadable => Err(Error::Unreadable.into()),
+                Some(_) | None => Ok(false),
+            },
         }
     }
 }
