@@ -65,11 +65,12 @@ pub const NAME_BYTES_MAX: usize = 128;
 ///
 /// This list is separate from the table of system streams, which `apply` must not depend on. The table
 /// still limits what a rule grants.
-pub const SYSTEM_PREFIXES: [&str; 9] = [
+pub const SYSTEM_PREFIXES: [&str; 10] = [
     names::ALL,
     names::CATEGORY,
     names::EVENT_TYPE,
     names::CORRELATION,
+    names::TAG,
     names::STREAMS,
     names::INDEX_FILTER,
     names::GROUP,

@@ -105,6 +105,10 @@ pub fn groups() -> Vec<LimitGroup> {
             limits: selects(),
         },
         LimitGroup {
+            title: "Tags, queries and append conditions",
+            limits: queries(),
+        },
+        LimitGroup {
             title: "Backups and imports",
             limits: backups(&config),
         },
@@ -996,6 +1000,21 @@ fn projections(config: &Config) -> Vec<Limit> {
             "the oldest are parked (dead-lettered) if no consumer of the group may read them; \
              otherwise later events wait",
         ),
+    ]
+}
+
+fn queries() -> Vec<Limit> {
+    use annals_core::{query, tag};
+    let number = |number: usize| count(number as u64);
+    let size = |size: usize| bytes(size as u64);
+    let invalid = |what, value: String| limit(what, value, None, "the request", "INVALID_ARGUMENT");
+    vec![
+        invalid("tags of an event", number(tag::PER_EVENT_MAX)),
+        invalid("length of a tag", size(tag::BYTES_MAX)),
+        invalid("items of a query", number(query::ITEMS_MAX)),
+        invalid("types of an item", number(query::TYPES_MAX)),
+        invalid("tags of an item", number(query::TAGS_MAX)),
+        invalid("all types and tags of a query", size(query::BYTES_MAX)),
     ]
 }
 
