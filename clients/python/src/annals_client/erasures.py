@@ -1,0 +1,46 @@
+"""The report of an erasure. docs/guides/personal-data.md explains its rows."""
+
+from dataclasses import dataclass
+from typing import Literal
+from uuid import UUID
+
+from ._proto import erasure_pb2
+
+CopyState = Literal["done", "pending", "manual"]
+
+_STATES: dict[int, CopyState] = {
+    erasure_pb2.ErasureCopy.DONE: "done",
+    erasure_pb2.ErasureCopy.PENDING: "pending",
+}
+
+
+@dataclass(frozen=True)
+class ErasureCopy:
+    """One copy of the erased content, such as the states of a projection or a backup."""
+
+    kind: str
+    name: str
+    state: CopyState
+    """The cluster will remove a pending copy. For a manual one, `detail` says what you have to do."""
+    detail: str
+
+
+@dataclass(frozen=True)
+class Erasure:
+    """An erasure. Its events are already gone from all reads, and a job removes their copies."""
+
+    id: UUID
+    position: int
+    """The position of the request in the log."""
+    cluster_copies: tuple[ErasureCopy, ...]
+    """The copies inside the cluster, and backups. Only `annals erasure status` also reports on connectors."""
+    job_finished: bool
+    """False while the job may still redact further events."""
+
+
+def from_message(message: erasure_pb2.Erasure) -> Erasure:
+    """Converts a report. A state that a later release adds counts as manual, never as done."""
+    copies = [
+        ErasureCopy(copy.kind, copy.name, _STATES.get(copy.state, "manual"), copy.detail) for copy in message.copies
+    ]
+    return Erasure(UUID(message.id), message.position, tuple(copies), message.job_finished)

@@ -1,0 +1,113 @@
+"""Tags, queries and conditions, and the results of reads and appends."""
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import TypeVar
+
+from kurrentdbclient import NewRecord, RecordedEvent
+
+_T = TypeVar("_T")
+
+
+@dataclass(frozen=True, init=False)
+class QueryItem:
+    """Matches the events that have any of the types and all of the tags. Without types, any type matches."""
+
+    types: tuple[str, ...]
+    tags: tuple[str, ...]
+
+    def __init__(self, *, types: Iterable[str | type] = (), tags: Iterable[str] = ()) -> None:
+        """A type is a name, or the class of an event."""
+        names = [each if isinstance(each, str) else event_type_of(each) for each in as_tuple(types, "types")]
+        object.__setattr__(self, "types", tuple(names))
+        object.__setattr__(self, "tags", as_tuple(tags, "tags"))
+
+    def matches(self, event_type: str, tags: Iterable[str]) -> bool:
+        """Returns whether an event with this type and these tags matches."""
+        has_type = not self.types or event_type in self.types
+        return has_type and set(self.tags).issubset(tags)
+
+
+@dataclass(frozen=True, init=False)
+class Query:
+    """Matches the events that match any item. Without items, it matches all events of application streams."""
+
+    items: tuple[QueryItem, ...]
+
+    def __init__(self, *items: QueryItem) -> None:
+        object.__setattr__(self, "items", items)
+
+    def matches(self, event_type: str, tags: Iterable[str]) -> bool:
+        """Returns whether an event with this type and these tags matches."""
+        all_tags = as_tuple(tags, "tags")
+        return not self.items or any(item.matches(event_type, all_tags) for item in self.items)
+
+
+@dataclass(frozen=True)
+class Condition:
+    """Rejects an append if an event after the position `after` matches the query."""
+
+    fail_if_events_match: Query
+    after: int = 0
+    """`History.as_of` of the read on which the decision is based. With 0, no event may match at all."""
+
+
+@dataclass(frozen=True, eq=False)
+class TaggedRecord(NewRecord):
+    """An event to append, with tags. Tags outlive an erasure, so they must not contain personal data."""
+
+    tags: Iterable[str] = ()
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "tags", as_tuple(self.tags, "tags"))
+
+
+@dataclass(frozen=True)
+class Appended:
+    """The result of an append. Its events are durable."""
+
+    position: int
+    """The position of the last event."""
+    revisions: Mapping[str, int]
+    """The last revision of each stream that was written."""
+    repeated: bool
+    """True if an earlier request has appended events with these ids, and this one wrote nothing."""
+
+
+@dataclass(frozen=True)
+class History:
+    """The result of a read."""
+
+    events: tuple[RecordedEvent, ...]
+    as_of: int
+    """The position of the log that the read reflects."""
+    first_missing: int | None
+    """In a read of a stream, the position of the first event in the range that was truncated, deleted, erased or
+    has expired. The server does not report this for queries."""
+
+
+def tags_of(event: RecordedEvent) -> tuple[str, ...]:
+    """Returns the tags of an event, whether this package or the official client has read it."""
+    try:
+        metadata = json.loads(event.metadata)
+    except ValueError:
+        return ()
+    tags = metadata.get("$tags") if isinstance(metadata, dict) else None
+    if not isinstance(tags, list):
+        return ()
+    return tuple(tag for tag in tags if isinstance(tag, str))
+
+
+def event_type_of(event_class: type) -> str:
+    """Returns the type that events of a class have in the log: its class variable `event_type`, or its name."""
+    # An inherited name is ignored, because two classes must not share one.
+    name = vars(event_class).get("event_type")
+    return name if isinstance(name, str) else event_class.__name__
+
+
+def as_tuple(values: Iterable[_T], what: str) -> tuple[_T, ...]:
+    """Rejects a single string, which type checkers accept and which would be split into its characters."""
+    if isinstance(values, str):
+        raise TypeError(f"{what} must be a list, not the string {values!r}")
+    return tuple(values)
