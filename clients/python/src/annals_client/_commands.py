@@ -1,0 +1,320 @@
+"""The operations that load, decide and append: by stream and by query.
+
+Command ids have the same effect on events as in the Rust toolkit (crates/toolkit/src/repository.rs and
+query_repository.rs), so a program in either language recognises the commands of the other.
+
+Invariants:
+- Events are appended only if nothing that their decision depends on was appended since the read.
+- The read that builds a state also looks for the command's id. So a command is never decided on a state that already
+  has its events.
+- Only events that can be decoded and applied again are appended.
+- No state is kept between attempts or commands, so an erased event is absent from every later decision.
+"""
+
+import json
+import logging
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Any, Generic, TypeVar
+from uuid import NAMESPACE_URL, UUID, uuid4, uuid5
+
+from kurrentdbclient import NewRecord, RecordedEvent, StreamState
+
+from . import _log, _snapshots
+from ._calls import Operation, Sleep, backoff
+from ._snapshots import Folded, Place
+from .codec import Codec
+from .deciders import Decider, Done, Loaded, QueryDecider
+from .errors import AnnalsError, BusyError, ConflictError, IncompleteHistoryError, StaleError
+from .events import Condition, Query, QueryItem, TaggedRecord, tags_of
+
+S = TypeVar("S")
+C = TypeVar("C")
+E = TypeVar("E")
+
+logger = logging.getLogger("annals_client")
+
+# With the backoff, a command that has this many conflicts takes about ten seconds.
+ATTEMPTS_MAX = 32
+
+_COMMAND_TAG_PREFIX = "es.command:"
+
+
+@dataclass(frozen=True)
+class _Entity(Generic[S]):
+    loaded: Loaded[S]
+    folded: Folded[S]
+
+
+@dataclass(frozen=True)
+class _Matches(Generic[S]):
+    state: S
+    as_of: int
+    executed_at: int | None
+    """The position of the event with the command's tag, if it was read."""
+
+
+def load(
+    decider: Decider[S, C, E], entity_id: str, *, as_of: int | datetime | None, min_position: int | None
+) -> Operation[Loaded[S]]:
+    entity = yield from _load_entity(decider, decider.stream(entity_id), as_of, min_position)
+    return entity.loaded
+
+
+def execute(
+    decider: Decider[S, C, E],
+    entity_id: str,
+    command: C,
+    *,
+    command_id: UUID | str | None,
+    if_revision: int | None,
+    metadata: Mapping[str, Any] | None,
+) -> Operation[Done[S, E]]:
+    stream = decider.stream(entity_id)
+    # The id of the last event is derived from the command id, so that a duplicate can find it.
+    last_id = uuid4() if command_id is None else _scoped_id(command_id, stream)
+
+    delays = backoff()
+    for _ in range(ATTEMPTS_MAX):
+        entity = yield from _load_entity(decider, stream)
+        loaded = entity.loaded
+        if place := entity.folded.commands.get(last_id):
+            return Done(loaded.state, (), place.position, place.revision, duplicate=True)
+        if if_revision is not None and if_revision != loaded.revision:
+            raise StaleError(f"{stream} is at revision {loaded.revision}, not {if_revision}")
+
+        # Encode the snapshot now, because `decide` and `evolve` may modify the state.
+        snapshot = _snapshot_if_due(decider, stream, entity)
+        events = tuple(decider.decide(loaded.state, command))
+        if not events:
+            return Done(loaded.state, (), loaded.as_of, loaded.revision, duplicate=False)
+
+        # Apply the events before they are appended: one on which `evolve` fails would break every later load.
+        records = [_record(decider.codec, event, stream, decider.tags(event), metadata) for event in events]
+        records[-1] = replace(records[-1], id=last_id)
+        state = loaded.state
+        for event in events:
+            state = decider.evolve(state, event)
+
+        expected = StreamState.NO_STREAM if loaded.revision is None else loaded.revision
+        try:
+            appended = yield from _log.append(records, checks={stream: expected})
+        except ConflictError:
+            yield Sleep(next(delays))
+            continue
+
+        revision = appended.revisions[stream]
+        if appended.repeated and command_id is not None:
+            # A concurrent command with the same id may have written other events than ours.
+            current = yield from _load_entity(decider, stream)
+            return Done(current.loaded.state, (), appended.position, revision, duplicate=True)
+        if snapshot is not None:
+            yield from _save_snapshot(snapshot)
+        return Done(state, events, appended.position, revision, duplicate=False)
+    raise BusyError(f"a command on {stream} had {ATTEMPTS_MAX} concurrency conflicts")
+
+
+def load_by_query(
+    decider: QueryDecider[S, C, E], query: Query, *, as_of: int | datetime | None, min_position: int | None
+) -> Operation[S]:
+    history = yield from _log.read(decider.codec.with_old_types(query), as_of=as_of, min_position=min_position)
+    state = decider.initial()
+    for event in history.events:
+        state = decider.evolve(state, decider.codec.decode(event))
+    return state
+
+
+def execute_by_query(
+    decider: QueryDecider[S, C, E],
+    command: C,
+    *,
+    command_id: UUID | str | None,
+    metadata: Mapping[str, Any] | None,
+) -> Operation[Done[S, E]]:
+    query = decider.codec.with_old_types(decider.query(command))
+    # The last event has a tag that no other event may have. A command without an id gets one too, because the server
+    # remembers event ids only for a limited number of events.
+    scoped_id = _scoped_id(uuid4() if command_id is None else command_id, decider.name)
+    command_tag = f"{_COMMAND_TAG_PREFIX}{scoped_id}"
+    tag_index = f"$tag-{command_tag}"
+
+    delays = backoff()
+    for _ in range(ATTEMPTS_MAX):
+        # The read is linearizable, so it extends beyond the position of any earlier conflict.
+        matches = yield from _load_matches(decider, query, command_tag)
+        if matches.executed_at is not None:
+            return Done(matches.state, (), matches.executed_at, None, duplicate=True)
+        events = tuple(decider.decide(matches.state, command))
+        if not events:
+            return Done(matches.state, (), matches.as_of, None, duplicate=False)
+
+        records, state = _prepare_by_query(decider, query, matches.state, events, metadata)
+        records[-1] = replace(records[-1], tags=[*records[-1].tags, command_tag])
+        if not decider.allow_incomplete:
+            yield from _require_complete_streams(records)
+
+        try:
+            condition = Condition(query, after=matches.as_of)
+            appended = yield from _log.append(records, checks={tag_index: StreamState.NO_STREAM}, condition=condition)
+        except ConflictError as conflict:
+            if tag_index in conflict.failed_checks:
+                # A concurrent duplicate was faster, or the events of the original can no longer be read.
+                current = yield from _load_matches(decider, query, command_tag)
+                return Done(current.state, (), conflict.failed_checks[tag_index], None, duplicate=True)
+            if conflict.position is None:
+                # One of the streams is tombstoned, which no retry changes.
+                raise
+            yield Sleep(next(delays))
+            continue
+        return Done(state, events, appended.position, None, duplicate=False)
+    raise BusyError(f"a command of {decider.name} had {ATTEMPTS_MAX} concurrency conflicts")
+
+
+def _scoped_id(command_id: UUID | str, scope: str) -> UUID:
+    """Derives an id from a command id. A UUID in its standard form counts the same as a string or as an object."""
+    if isinstance(command_id, UUID):
+        return uuid5(command_id, scope)
+    if not command_id:
+        raise ValueError("a command id must not be empty")
+    try:
+        parsed: UUID | None = UUID(command_id)
+    except ValueError:
+        parsed = None
+    if parsed is not None and str(parsed) == command_id.lower():
+        return uuid5(parsed, scope)
+    return uuid5(uuid5(NAMESPACE_URL, command_id), scope)
+
+
+def _record(
+    codec: Codec[E], event: E, stream: str, tags: Iterable[str], metadata: Mapping[str, Any] | None
+) -> TaggedRecord:
+    event_type, body = codec.encode(event)
+    encoded_metadata = json.dumps(dict(metadata), allow_nan=False).encode() if metadata else b""
+    return TaggedRecord(stream, event_type, body, encoded_metadata, tags=tags)
+
+
+def _load_entity(
+    decider: Decider[S, C, E], stream: str, as_of: int | datetime | None = None, min_position: int | None = None
+) -> Operation[_Entity[S]]:
+    request = _log.read_request(stream, as_of)
+
+    # One read returns the latest snapshot, if there is one, and the events after it.
+    folded: Folded[S] | None = None
+    reply = None
+    if decider.snapshots is not None:
+        request.snapshot = _snapshots.snapshot_name(decider.name, decider.snapshots)
+        reply = yield from _log.send_read(request, min_position)
+        history = _log.history(reply)
+        if history.events and history.events[0].stream_name != stream:
+            try:
+                folded = _snapshots.decode(decider.snapshots, history.events[0])
+            except (ValueError, KeyError, TypeError) as error:
+                logger.warning("ignoring the snapshot of %s; increase its version: %s", stream, type(error).__name__)
+                reply = None
+    if reply is None:
+        # The server reports missing events only in a read with a snapshot name or a bound.
+        request.snapshot = ""
+        request.after.position = 0
+        reply = yield from _log.send_read(request, min_position)
+        history = _log.history(reply)
+
+    events = history.events
+    if folded is None:
+        folded = Folded(decider.initial())
+    else:
+        events = events[1:]
+        # The server ignores snapshots from before a redaction, so this one was computed without the erased event.
+        folded.incomplete |= "annals-redacted-at" in reply.headers
+
+    # The header is sent before the events. Gaps also reveal an event that was removed during the read.
+    revision = _log.last_revision(reply)
+    first_revision = 0 if folded.last is None else folded.last.revision + 1
+    end_revision = 0 if revision is None else revision + 1
+    has_gaps = len(events) != end_revision - first_revision
+    folded.incomplete |= history.first_missing is not None or has_gaps
+    if folded.incomplete and not decider.allow_incomplete:
+        raise _incomplete(stream)
+
+    _fold(decider, folded, events)
+    return _Entity(Loaded(folded.state, revision, history.as_of, len(events), folded.incomplete), folded)
+
+
+def _fold(decider: Decider[S, C, E], folded: Folded[S], events: Sequence[RecordedEvent]) -> None:
+    for event in events:
+        folded.state = decider.evolve(folded.state, decider.codec.decode(event))
+        folded.last = Place(event.stream_position, event.commit_position)
+        # Only event ids that are derived from a command id are version 5 UUIDs.
+        if event.id.version == 5:
+            folded.commands[event.id] = folded.last
+
+
+def _snapshot_if_due(decider: Decider[S, C, E], stream: str, entity: _Entity[S]) -> NewRecord | None:
+    snapshots = decider.snapshots
+    if snapshots is None or entity.folded.last is None or entity.loaded.replayed <= snapshots.every:
+        return None
+    try:
+        return _snapshots.encode(snapshots, _snapshots.snapshot_name(decider.name, snapshots), stream, entity.folded)
+    except ValueError as error:
+        # The message may quote the state, which can contain personal data.
+        logger.warning("the state of %s cannot be saved as JSON and restored: %s", stream, type(error).__name__)
+        return None
+
+
+def _save_snapshot(snapshot: NewRecord) -> Operation[None]:
+    """The command has succeeded, so a failure is only logged. The next command tries again."""
+    try:
+        yield from _log.append([snapshot], is_optional=True)
+    except AnnalsError as error:
+        logger.warning("cannot save %s: %s", snapshot.stream_name, error)
+
+
+def _load_matches(decider: QueryDecider[S, C, E], query: Query, command_tag: str) -> Operation[_Matches[S]]:
+    # A query without items already matches everything, and another item would narrow it.
+    wanted = Query(*query.items, QueryItem(tags=[command_tag])) if query.items else query
+    history = yield from _log.read(wanted)
+
+    state = decider.initial()
+    executed_at = None
+    for event in history.events:
+        tags = tags_of(event)
+        if command_tag in tags:
+            executed_at = event.commit_position
+            # The command's own event was read even if it does not belong to the state.
+            if not query.matches(event.type, tags):
+                continue
+        state = decider.evolve(state, decider.codec.decode(event))
+    return _Matches(state, history.as_of, executed_at)
+
+
+def _prepare_by_query(
+    decider: QueryDecider[S, C, E], query: Query, state: S, events: Sequence[E], metadata: Mapping[str, Any] | None
+) -> tuple[list[TaggedRecord], S]:
+    """Returns the records of some events, and the state as a later read of the query would build it."""
+    records = []
+    for event in events:
+        stream = decider.name if decider.stream is None else decider.stream(event)
+        record = _record(decider.codec, event, stream, decider.tags(event), metadata)
+        records.append(record)
+        if query.matches(record.type, record.tags):
+            state = decider.evolve(state, event)
+    return records, state
+
+
+def _require_complete_streams(records: Sequence[NewRecord]) -> Operation[None]:
+    """Fails if one of the streams to which the records go has lost events.
+
+    A query silently omits events that were removed. These streams are the only ones that are known to contain events
+    of the decider. This runs after the query, so it sees every earlier removal.
+    """
+    for stream in dict.fromkeys(record.stream_name for record in records):
+        history = yield from _log.read(stream, limit=1)
+        if history.first_missing is not None:
+            raise _incomplete(stream)
+
+
+def _incomplete(stream: str) -> IncompleteHistoryError:
+    return IncompleteHistoryError(
+        f"events of {stream} were truncated, deleted, erased or have expired; "
+        "if the rules are correct without them, set allow_incomplete=True in the decider"
+    )
