@@ -1,0 +1,56 @@
+"""What Annals adds to the KurrentDB protocol, on top of the official client `kurrentdbclient`.
+
+Start with `Annals` or `AsyncAnnals`, and with `Decider` or `QueryDecider`. The guide is docs/guides/python.md in the
+Annals repository.
+"""
+
+from .async_client import AsyncAnnals
+from .client import Annals
+from .codec import Codec, Upcast
+from .deciders import Decider, Done, Loaded, QueryDecider, Snapshots
+from .erasures import Erasure, ErasureCopy
+from .errors import (
+    AnnalsError,
+    BusyError,
+    CodecError,
+    ConflictError,
+    IncompleteHistoryError,
+    RequestError,
+    StaleError,
+    UnavailableError,
+)
+from .events import Appended, Condition, History, Query, QueryItem, TaggedRecord, tags_of
+from .states import Row, Selection, Value, Where
+
+__all__ = [
+    "Annals",
+    "AnnalsError",
+    "Appended",
+    "AsyncAnnals",
+    "BusyError",
+    "Codec",
+    "CodecError",
+    "Condition",
+    "ConflictError",
+    "Decider",
+    "Done",
+    "Erasure",
+    "ErasureCopy",
+    "History",
+    "IncompleteHistoryError",
+    "Loaded",
+    "Query",
+    "QueryDecider",
+    "QueryItem",
+    "RequestError",
+    "Row",
+    "Selection",
+    "Snapshots",
+    "StaleError",
+    "TaggedRecord",
+    "UnavailableError",
+    "Upcast",
+    "Value",
+    "Where",
+    "tags_of",
+]

@@ -1,0 +1,257 @@
+"""The client for `asyncio`."""
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from datetime import datetime
+from typing import Any, TypeVar
+from uuid import UUID
+
+import grpc
+from kurrentdbclient import AsyncKurrentDBClient, NewRecord, StreamState
+
+from . import _commands, _log, _select
+from ._calls import Attempts, Call, Nodes, Operation, Reply, Sleep, discovery, text_headers
+from .client import default_url
+from .deciders import Decider, Done, Loaded, QueryDecider
+from .erasures import Erasure
+from .errors import AnnalsError
+from .events import Appended, Condition, History, Query
+from .states import Selection, Where
+
+S = TypeVar("S")
+C = TypeVar("C")
+E = TypeVar("E")
+T = TypeVar("T")
+
+
+class AsyncAnnals:
+    """The same as `Annals`, for one event loop. It connects when it is first used.
+
+    A command whose task is cancelled may have been executed, completely. Retry it with the same command id.
+    """
+
+    def __init__(
+        self,
+        connection: str | AsyncKurrentDBClient | None = None,
+        *,
+        credentials: grpc.CallCredentials | None = None,
+        timeout: float = 30.0,
+    ) -> None:
+        """See `Annals`."""
+        self._owns_official = not isinstance(connection, AsyncKurrentDBClient)
+        if not isinstance(connection, AsyncKurrentDBClient):
+            connection = AsyncKurrentDBClient(default_url() if connection is None else connection)
+        self.official = connection
+        """The official client, for subscriptions, consumer groups and the management of projections."""
+        self._nodes = Nodes(connection, credentials)
+        self._timeout = timeout
+        self._channels: dict[str, grpc.aio.Channel] = {}
+        self._is_closed = False
+
+    async def execute(
+        self,
+        decider: Decider[S, C, E],
+        entity_id: str,
+        command: C,
+        *,
+        command_id: UUID | str | None = None,
+        if_revision: int | None = None,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> Done[S, E]:
+        """See `Annals.execute`."""
+        return await self._run(
+            _commands.execute(
+                decider, entity_id, command, command_id=command_id, if_revision=if_revision, metadata=metadata
+            )
+        )
+
+    async def execute_by_query(
+        self,
+        decider: QueryDecider[S, C, E],
+        command: C,
+        *,
+        command_id: UUID | str | None = None,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> Done[S, E]:
+        """See `Annals.execute_by_query`."""
+        return await self._run(_commands.execute_by_query(decider, command, command_id=command_id, metadata=metadata))
+
+    async def load(
+        self,
+        decider: Decider[S, C, E],
+        entity_id: str,
+        *,
+        as_of: int | datetime | None = None,
+        min_position: int | None = None,
+    ) -> Loaded[S]:
+        """See `Annals.load`."""
+        return await self._run(_commands.load(decider, entity_id, as_of=as_of, min_position=min_position))
+
+    async def load_by_query(
+        self,
+        decider: QueryDecider[S, C, E],
+        query: Query,
+        *,
+        as_of: int | datetime | None = None,
+        min_position: int | None = None,
+    ) -> S:
+        """See `Annals.load_by_query`."""
+        return await self._run(_commands.load_by_query(decider, query, as_of=as_of, min_position=min_position))
+
+    async def read(
+        self,
+        source: str | Query,
+        *,
+        as_of: int | datetime | None = None,
+        after: int | datetime = 0,
+        backwards: bool = False,
+        limit: int | None = None,
+        min_position: int | None = None,
+    ) -> History:
+        """See `Annals.read`."""
+        return await self._run(
+            _log.read(source, as_of=as_of, after=after, backwards=backwards, limit=limit, min_position=min_position)
+        )
+
+    async def append(
+        self,
+        records: Iterable[NewRecord],
+        *,
+        checks: Mapping[str, int | StreamState] | None = None,
+        condition: Condition | None = None,
+    ) -> Appended:
+        """See `Annals.append`."""
+        return await self._run(_log.append(records, checks=checks, condition=condition))
+
+    async def select(
+        self,
+        projection: str,
+        *,
+        where: Iterable[Where] = (),
+        order_by: Iterable[str] = (),
+        limit: int | None = None,
+        after: bytes | None = None,
+        min_position: int | None = None,
+        allow_incomplete: bool = False,
+    ) -> Selection:
+        """See `Annals.select`."""
+        return await self._run(
+            _select.select(
+                projection,
+                where=where,
+                order_by=order_by,
+                limit=limit,
+                after=after,
+                min_position=min_position,
+                allow_incomplete=allow_incomplete,
+            )
+        )
+
+    async def count(
+        self,
+        projection: str,
+        *,
+        where: Iterable[Where] = (),
+        min_position: int | None = None,
+        allow_incomplete: bool = False,
+    ) -> int:
+        """See `Annals.count`."""
+        return await self._run(
+            _select.count(projection, where=where, min_position=min_position, allow_incomplete=allow_incomplete)
+        )
+
+    async def erase_stream(
+        self,
+        stream: str,
+        *,
+        reason: str,
+        erasure_id: UUID | None = None,
+        tombstone: bool = False,
+        rebuild: bool = False,
+    ) -> Erasure:
+        """See `Annals.erase_stream`."""
+        return await self._run(
+            _log.erase_stream(stream, reason=reason, erasure_id=erasure_id, tombstone=tombstone, rebuild=rebuild)
+        )
+
+    async def erasure(self, erasure_id: UUID) -> Erasure:
+        """See `Annals.erasure`."""
+        return await self._run(_log.erasure(erasure_id))
+
+    async def close(self) -> None:
+        """See `Annals.close`."""
+        if self._is_closed:
+            return
+        self._is_closed = True
+        for channel in self._channels.values():
+            await channel.close(None)
+        if self._owns_official:
+            await self.official.close()
+
+    async def __aenter__(self) -> "AsyncAnnals":
+        await self._connect()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def _run(self, operation: Operation[T]) -> T:
+        """Performs the calls and sleeps of an operation, and returns its result."""
+        reply: Reply[Any] | None = None
+        failure: AnnalsError | None = None
+        while True:
+            try:
+                step = operation.send(reply) if failure is None else operation.throw(failure)
+            except StopIteration as end:
+                result: T = end.value
+                return result
+
+            reply = None
+            failure = None
+            if isinstance(step, Sleep):
+                await asyncio.sleep(step.seconds)
+                continue
+            try:
+                reply = await self._call(step)
+            except AnnalsError as error:
+                failure = error
+
+    async def _call(self, call: Call[Any]) -> Reply[Any]:
+        attempts = Attempts(call, self._nodes, self._timeout)
+        while True:
+            await self._connect()
+            node = self._nodes.current()
+            # On the wire, a unary response is a stream of one message.
+            method = self._channel(node).unary_stream(
+                call.method, type(call.request).SerializeToString, call.response_type.FromString
+            )
+            responses = method(
+                call.request,
+                timeout=attempts.remaining_seconds(),
+                metadata=self._nodes.headers + call.headers,
+                credentials=self._nodes.call_credentials,
+            )
+            try:
+                messages = [message async for message in responses]
+                return Reply(messages, text_headers(await responses.initial_metadata()))
+            except grpc.RpcError as error:
+                delay = attempts.delay_after(error, node)
+            finally:
+                # This has an effect only if the task was cancelled.
+                responses.cancel()
+            await asyncio.sleep(delay)
+
+    async def _connect(self) -> None:
+        if self._is_closed:
+            raise RuntimeError("the client is closed")
+        with discovery():
+            await self.official.connect()
+
+    def _channel(self, node: str) -> grpc.aio.Channel:
+        if node not in self._channels:
+            tls = self._nodes.channel_credentials
+            if tls is None:
+                self._channels[node] = grpc.aio.insecure_channel(node, self._nodes.channel_options)
+            else:
+                self._channels[node] = grpc.aio.secure_channel(node, tls, self._nodes.channel_options)
+        return self._channels[node]

@@ -1,0 +1,293 @@
+"""The blocking client."""
+
+import os
+import threading
+import time
+from collections.abc import Iterable, Mapping
+from datetime import datetime
+from typing import Any, TypeVar
+from uuid import UUID
+
+import grpc
+from kurrentdbclient import KurrentDBClient, NewRecord, StreamState
+
+from . import _commands, _log, _select
+from ._calls import Attempts, Call, Nodes, Operation, Reply, Sleep, discovery, text_headers
+from .deciders import Decider, Done, Loaded, QueryDecider
+from .erasures import Erasure
+from .errors import AnnalsError
+from .events import Appended, Condition, History, Query
+from .states import Selection, Where
+
+S = TypeVar("S")
+C = TypeVar("C")
+E = TypeVar("E")
+T = TypeVar("T")
+
+
+def default_url() -> str:
+    """Returns `ANNALS_URL`, or the address of `annals dev`."""
+    return os.environ.get("ANNALS_URL", "kurrentdb://127.0.0.1:2113?tls=false")
+
+
+class Annals:
+    """A client for what Annals adds to the KurrentDB protocol. Threads can share it.
+
+    Reads are linearizable: they reflect every write that completed before them. With `min_position`, a read only
+    reflects the log up to at least that position, and does not involve the leader.
+
+    Every method can raise `UnavailableError` and `RequestError`.
+    """
+
+    def __init__(
+        self,
+        connection: str | KurrentDBClient | None = None,
+        *,
+        credentials: grpc.CallCredentials | None = None,
+        timeout: float = 30.0,
+    ) -> None:
+        """Connects with a connection string, with the settings of an official client, or to `default_url()`.
+
+        `credentials` replaces those of the connection string in the calls of this class, for example with a token.
+        `timeout` is the number of seconds that one request may take, including its retries.
+        """
+        self._owns_official = not isinstance(connection, KurrentDBClient)
+        if not isinstance(connection, KurrentDBClient):
+            with discovery():
+                connection = KurrentDBClient(default_url() if connection is None else connection)
+        self.official = connection
+        """The official client, for subscriptions, consumer groups and the management of projections."""
+        self._nodes = Nodes(connection, credentials)
+        self._timeout = timeout
+        self._channels: dict[str, grpc.Channel] = {}
+        self._channels_lock = threading.Lock()
+        self._is_closed = False
+
+    def execute(
+        self,
+        decider: Decider[S, C, E],
+        entity_id: str,
+        command: C,
+        *,
+        command_id: UUID | str | None = None,
+        if_revision: int | None = None,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> Done[S, E]:
+        """Loads an entity, decides, and appends. After a concurrency conflict, it decides again.
+
+        If a command with this `command_id` has already appended to the entity, nothing is decided. With snapshots,
+        that is guaranteed only for the latest 256 commands. `metadata` is stored with each event.
+
+        Raises whatever `decide` raises, `StaleError` if the entity is not at `if_revision`, `BusyError`,
+        `IncompleteHistoryError` and `CodecError`.
+        """
+        return self._run(
+            _commands.execute(
+                decider, entity_id, command, command_id=command_id, if_revision=if_revision, metadata=metadata
+            )
+        )
+
+    def execute_by_query(
+        self,
+        decider: QueryDecider[S, C, E],
+        command: C,
+        *,
+        command_id: UUID | str | None = None,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> Done[S, E]:
+        """Reads the command's query, decides, and appends. After a concurrency conflict, it decides again.
+
+        A `command_id` appends at most once for each name of a decider. The errors are those of `execute`.
+        """
+        return self._run(_commands.execute_by_query(decider, command, command_id=command_id, metadata=metadata))
+
+    def load(
+        self,
+        decider: Decider[S, C, E],
+        entity_id: str,
+        *,
+        as_of: int | datetime | None = None,
+        min_position: int | None = None,
+    ) -> Loaded[S]:
+        """Loads an entity: now, or as of a position or time. Raises `IncompleteHistoryError` and `CodecError`."""
+        return self._run(_commands.load(decider, entity_id, as_of=as_of, min_position=min_position))
+
+    def load_by_query(
+        self,
+        decider: QueryDecider[S, C, E],
+        query: Query,
+        *,
+        as_of: int | datetime | None = None,
+        min_position: int | None = None,
+    ) -> S:
+        """Returns the state that results from the events of a query. Raises `CodecError`."""
+        return self._run(_commands.load_by_query(decider, query, as_of=as_of, min_position=min_position))
+
+    def read(
+        self,
+        source: str | Query,
+        *,
+        as_of: int | datetime | None = None,
+        after: int | datetime = 0,
+        backwards: bool = False,
+        limit: int | None = None,
+        min_position: int | None = None,
+    ) -> History:
+        """Reads a stream or a query into memory. A stream that does not exist has no events.
+
+        `as_of` (inclusive) and `after` (exclusive) are positions in the log, or times with a time zone. A query
+        raises `RequestError` if it matches an event in a stream that the caller may not read.
+        """
+        return self._run(
+            _log.read(source, as_of=as_of, after=after, backwards=backwards, limit=limit, min_position=min_position)
+        )
+
+    def append(
+        self,
+        records: Iterable[NewRecord],
+        *,
+        checks: Mapping[str, int | StreamState] | None = None,
+        condition: Condition | None = None,
+    ) -> Appended:
+        """Appends to any streams atomically. Use `TaggedRecord` for events with tags.
+
+        Raises `ConflictError` unless each stream in `checks` has the given last revision or state, and the condition
+        holds.
+        """
+        return self._run(_log.append(records, checks=checks, condition=condition))
+
+    def select(
+        self,
+        projection: str,
+        *,
+        where: Iterable[Where] = (),
+        order_by: Iterable[str] = (),
+        limit: int | None = None,
+        after: bytes | None = None,
+        min_position: int | None = None,
+        allow_incomplete: bool = False,
+    ) -> Selection:
+        """Returns the states of a projection that satisfy all conditions. `-column` sorts in descending order.
+
+        It waits until the projection has caught up, or has reached `min_position`, and fails if the projection is
+        stalled before that. Raises `IncompleteHistoryError` if the states lack events.
+        """
+        return self._run(
+            _select.select(
+                projection,
+                where=where,
+                order_by=order_by,
+                limit=limit,
+                after=after,
+                min_position=min_position,
+                allow_incomplete=allow_incomplete,
+            )
+        )
+
+    def count(
+        self,
+        projection: str,
+        *,
+        where: Iterable[Where] = (),
+        min_position: int | None = None,
+        allow_incomplete: bool = False,
+    ) -> int:
+        """Returns the number of states that `select` would return."""
+        return self._run(
+            _select.count(projection, where=where, min_position=min_position, allow_incomplete=allow_incomplete)
+        )
+
+    def erase_stream(
+        self,
+        stream: str,
+        *,
+        reason: str,
+        erasure_id: UUID | None = None,
+        tombstone: bool = False,
+        rebuild: bool = False,
+    ) -> Erasure:
+        """Deletes a stream, erases its events irreversibly, and starts the job that removes their copies.
+
+        It needs an administrator. `reason` is kept permanently, so it must not contain personal data. A second
+        request with the same `erasure_id` has no further effect. `tombstone` closes the stream permanently, and
+        `rebuild` rebuilds the projections that cannot be corrected otherwise.
+        """
+        return self._run(
+            _log.erase_stream(stream, reason=reason, erasure_id=erasure_id, tombstone=tombstone, rebuild=rebuild)
+        )
+
+    def erasure(self, erasure_id: UUID) -> Erasure:
+        """Returns the current report of an erasure."""
+        return self._run(_log.erasure(erasure_id))
+
+    def close(self) -> None:
+        """Closes the connections, including those of the official client if this object has created it."""
+        with self._channels_lock:
+            self._is_closed = True
+        for channel in self._channels.values():
+            channel.close()
+        if self._owns_official:
+            self.official.close()
+
+    def __enter__(self) -> "Annals":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _run(self, operation: Operation[T]) -> T:
+        """Performs the calls and sleeps of an operation, and returns its result."""
+        reply: Reply[Any] | None = None
+        failure: AnnalsError | None = None
+        while True:
+            try:
+                step = operation.send(reply) if failure is None else operation.throw(failure)
+            except StopIteration as end:
+                result: T = end.value
+                return result
+
+            reply = None
+            failure = None
+            if isinstance(step, Sleep):
+                time.sleep(step.seconds)
+                continue
+            try:
+                reply = self._call(step)
+            except AnnalsError as error:
+                failure = error
+
+    def _call(self, call: Call[Any]) -> Reply[Any]:
+        attempts = Attempts(call, self._nodes, self._timeout)
+        while True:
+            node = self._nodes.current()
+            # On the wire, a unary response is a stream of one message.
+            method = self._channel(node).unary_stream(
+                call.method, type(call.request).SerializeToString, call.response_type.FromString
+            )
+            responses = method(
+                call.request,
+                timeout=attempts.remaining_seconds(),
+                metadata=self._nodes.headers + call.headers,
+                credentials=self._nodes.call_credentials,
+            )
+            try:
+                messages = list(responses)
+                return Reply(messages, text_headers(responses.initial_metadata()))
+            except grpc.RpcError as error:
+                delay = attempts.delay_after(error, node)
+            finally:
+                # This has an effect only if the thread was interrupted.
+                responses.cancel()
+            time.sleep(delay)
+
+    def _channel(self, node: str) -> grpc.Channel:
+        with self._channels_lock:
+            if self._is_closed:
+                raise RuntimeError("the client is closed")
+            if node not in self._channels:
+                tls = self._nodes.channel_credentials
+                if tls is None:
+                    self._channels[node] = grpc.insecure_channel(node, self._nodes.channel_options)
+                else:
+                    self._channels[node] = grpc.secure_channel(node, tls, self._nodes.channel_options)
+            return self._channels[node]
