@@ -1,0 +1,120 @@
+"""Tests of commands by query, and of plain reads and appends."""
+
+from dataclasses import replace
+from uuid import uuid4, uuid5
+
+import pytest
+from annals_client import (
+    Annals,
+    Codec,
+    Condition,
+    ConflictError,
+    IncompleteHistoryError,
+    Query,
+    QueryItem,
+    RequestError,
+    TaggedRecord,
+    Upcast,
+    tags_of,
+)
+from annals_client.testing import TemporaryServer
+from kurrentdbclient import NewRecord, StreamState
+from support import Account, Booked, Overdrawn, interrupted, redact, tagged_account
+
+
+def test_an_append_reports_whether_a_check_or_the_condition_failed(annals: Annals, name: str) -> None:
+    query = Query(QueryItem(tags=[name]))
+    record = TaggedRecord(name, "T", b"{}", tags=[name])
+    first = annals.append([record], condition=Condition(query))
+    assert annals.append([record], condition=Condition(query)) == replace(first, repeated=True)
+
+    other = NewRecord(name, "T", b"{}")
+    with pytest.raises(ConflictError) as conflict:
+        annals.append([other], condition=Condition(query, after=first.position - 1))
+    assert (conflict.value.position, conflict.value.failed_checks) == (first.position, {})
+    with pytest.raises(ConflictError) as conflict:
+        annals.append([other], checks={name: StreamState.NO_STREAM})
+    assert (conflict.value.position, conflict.value.failed_checks) == (None, {name: 0})
+
+    history = annals.read(query)
+    assert [event.id for event in history.events] == [record.id]
+    assert annals.append([other], checks={name: 0}, condition=Condition(query, history.as_of)).revisions == {name: 1}
+
+
+def test_a_read_has_bounds_and_a_direction(annals: Annals, name: str) -> None:
+    positions = [annals.append([TaggedRecord(name, "T", b"{}", tags=[name])]).position for _ in range(4)]
+    for source in (name, Query(QueryItem(tags=[name]))):
+        history = annals.read(source, after=positions[0], as_of=positions[2], backwards=True)
+        assert [event.commit_position for event in history.events] == [positions[2], positions[1]]
+        assert len(annals.read(source, limit=3, min_position=positions[3]).events) == 3
+
+
+def test_only_a_matching_event_causes_another_decision(annals: Annals, name: str) -> None:
+    decider = tagged_account(name)
+    annals.execute_by_query(decider, 10)
+
+    unrelated: list[object] = []
+    decide = interrupted(lambda: unrelated.append(annals.append([TaggedRecord(name, "T", b"{}", tags=[name])])), 2)
+    assert annals.execute_by_query(replace(decider, decide=decide), -1).state == Account(9)
+    assert len(unrelated) == 1
+
+    decide = interrupted(lambda: annals.execute_by_query(decider, -5))
+    with pytest.raises(Overdrawn):
+        annals.execute_by_query(replace(decider, decide=decide), -5)
+
+
+def test_a_command_is_tagged_as_in_the_rust_toolkit(annals: Annals, name: str) -> None:
+    command_id = uuid4()
+    decider = replace(tagged_account(name), decide=lambda _state, amount: [Booked(amount), Booked(amount)])
+    first = annals.execute_by_query(decider, 1, command_id=command_id)
+    tags = [tags_of(event) for event in annals.read(name).events]
+    assert tags == [(name,), (name, f"es.command:{uuid5(command_id, name)}")]
+
+    again = annals.execute_by_query(decider, 1, command_id=command_id)
+    assert (again.duplicate, again.position, again.state) == (True, first.position, Account(2))
+
+
+def test_a_duplicate_is_found_although_its_events_do_not_match_its_query(annals: Annals, name: str) -> None:
+    decider = replace(tagged_account(name), tags=lambda _event: [])
+    assert annals.execute_by_query(decider, 1, command_id="once").state == Account(0)
+    again = annals.execute_by_query(decider, 1, command_id="once")
+    assert (again.duplicate, again.state) == (True, Account(0))
+
+
+def test_a_concurrent_duplicate_appends_nothing(annals: Annals, name: str) -> None:
+    decider = tagged_account(name)
+    decide = interrupted(lambda: annals.execute_by_query(decider, 1, command_id="same"))
+    done = annals.execute_by_query(replace(decider, decide=decide), 2, command_id="same")
+    [stored] = annals.read(name).events
+    assert (done.duplicate, done.position, done.state) == (True, stored.commit_position, Account(1))
+
+
+def test_an_erased_event_is_reported_and_its_command_is_not_repeated(
+    annals: Annals, annals_server: TemporaryServer, name: str
+) -> None:
+    decider = tagged_account(name)
+    annals.execute_by_query(decider, 10)
+    withdrawal = annals.execute_by_query(decider, -10, command_id="withdrawal")
+    redact(annals_server, name, 1)
+    with pytest.raises(IncompleteHistoryError):
+        annals.execute_by_query(decider, -10)
+
+    lenient = replace(decider, allow_incomplete=True)
+    again = annals.execute_by_query(lenient, -10, command_id="withdrawal")
+    assert (again.duplicate, again.position) == (True, withdrawal.position)
+    assert annals.execute_by_query(lenient, -3).state == Account(7)
+
+
+@pytest.mark.parametrize("allow_incomplete", [False, True])
+def test_a_tombstoned_stream_is_not_retried(annals: Annals, name: str, allow_incomplete: bool) -> None:
+    annals.official.tombstone_stream(name, current_version=StreamState.ANY)
+    with pytest.raises(RequestError):
+        annals.execute_by_query(replace(tagged_account(name), allow_incomplete=allow_incomplete), 1)
+
+
+def test_a_query_includes_old_types_and_can_be_loaded_as_of_a_position(annals: Annals, name: str) -> None:
+    old = annals.append([TaggedRecord(name, "Deposited", b'{"sum":7}', tags=[name])])
+    upcast = Upcast("Deposited", "Booked", lambda body: {"amount": body["sum"]})
+    decider = replace(tagged_account(name), codec=Codec(Booked, upcasts=[upcast]))
+    assert annals.execute_by_query(decider, -2).state == Account(5)
+    assert annals.load_by_query(decider, decider.query(0), as_of=old.position) == Account(7)
