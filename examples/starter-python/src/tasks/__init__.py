@@ -1,0 +1,1 @@
+"""A task list with an HTTP API."""

@@ -1,0 +1,31 @@
+"""Tests of the whole application. The fixture `annals_server` starts a temporary server."""
+
+from collections.abc import Iterator
+
+import pytest
+from annals_client.testing import TemporaryServer
+from fastapi.testclient import TestClient
+from tasks.api import app
+
+
+@pytest.fixture
+def http(annals_server: TemporaryServer, monkeypatch: pytest.MonkeyPatch) -> Iterator[TestClient]:
+    monkeypatch.setenv("ANNALS_URL", annals_server.url)
+    with TestClient(app) as client:
+        yield client
+
+
+def test_a_completed_task_is_not_open(http: TestClient) -> None:
+    http.post("/tasks/1", json={"title": "Water the plants"})
+    http.post("/tasks/2", json={"title": "Feed the cat"})
+    completed = http.post("/tasks/1/completion")
+    position = {"annals-position": completed.headers["annals-position"]}
+    assert http.get("/tasks", headers=position).json() == {"2": "Feed the cat"}
+
+
+def test_only_a_retry_can_add_a_task_again(http: TestClient) -> None:
+    body = {"title": "Water the plants"}
+    key = {"idempotency-key": "request-1"}
+    assert http.post("/tasks/1", json=body, headers=key).status_code == 204
+    assert http.post("/tasks/1", json=body, headers=key).status_code == 204
+    assert http.post("/tasks/1", json=body).status_code == 409
