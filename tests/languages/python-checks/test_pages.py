@@ -1,0 +1,105 @@
+"""Runs the code blocks of the Python guide and tutorial, and the project from `annals new`."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+import time
+import urllib.request
+from pathlib import Path
+
+import launcher
+import pytest
+
+ROOT = Path(__file__).resolve().parents[3]
+EXAMPLE = ROOT / "examples/enrolment/python"
+TUTORIAL = "tutorials/first-application-python.md"
+GUIDE = "guides/python.md"
+
+# tests/languages/python does the equivalent of these commands, without the network.
+TUTORIAL_SETUP = """\
+python3 -m venv .venv && . .venv/bin/activate
+pip install ./clients/python pytest
+cd examples/enrolment/python
+annals dev    # in another terminal
+"""
+
+
+def blocks(page, *languages):
+    """Returns the code blocks of a page that are in one of these languages, or all if none is given."""
+    found = re.findall(r"^```(\w*)\n(.*?)^```$", (ROOT / "docs" / page).read_text(), re.MULTILINE | re.DOTALL)
+    return [code for language, code in found if not languages or language in languages]
+
+
+@pytest.fixture
+def environment(annals_server, tmp_path):
+    """The environment of a reader who has started a server and has `annals` on the PATH."""
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/annals").symlink_to(os.environ["ANNALS_BINARY"])
+    path = f"{tmp_path / 'bin'}:{os.environ['PATH']}"
+    return {**launcher.clean_environment(), "PATH": path, "ANNALS_URL": annals_server.url}
+
+
+def run(command, directory, environment):
+    result = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, timeout=300)
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
+
+
+def test_the_code_of_the_tutorial_is_that_of_the_example():
+    sources = [file.read_text() for file in [*EXAMPLE.glob("*.py"), *EXAMPLE.glob("*.js")]]
+    code = blocks(TUTORIAL, "python", "js")
+    assert len(code) >= 10
+    for block in code:
+        assert any(block in source for source in sources), f"not in {EXAMPLE}:\n{block}"
+    assert blocks(TUTORIAL) == blocks(TUTORIAL, "python", "js", "sh", "text")
+
+
+def test_the_commands_of_the_tutorial_print_what_it_shows(environment):
+    setup, *commands = blocks(TUTORIAL, "sh")
+    assert setup == TUTORIAL_SETUP
+    output = run(["bash", "-euc", "".join(commands)], EXAMPLE, environment)
+    [expected] = blocks(TUTORIAL, "text")
+    assert expected in output
+    assert "2 passed" in output
+
+
+def test_the_code_of_the_guide_runs_and_has_correct_types(environment, tmp_path):
+    code = blocks(GUIDE, "python")
+    assert len(code) >= 10
+    (tmp_path / "test_guide.py").write_text("\n\n".join(code))
+
+    # Importing the file runs the blocks in order. The last one is a test.
+    assert "1 passed" in run([sys.executable, "-m", "pytest", "test_guide.py"], tmp_path, environment)
+    run([sys.executable, "-m", "mypy", "--strict", "test_guide.py"], tmp_path, environment)
+
+
+def test_the_new_project_serves_requests_also_after_a_restart(environment):
+    [port] = launcher.free_ports(1)
+    url = f"http://127.0.0.1:{port}/tasks"
+    http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    command = [sys.executable, "-m", "uvicorn", "tasks.api:app", "--port", str(port)]
+
+    expected = {}
+    for task in ["1", "2"]:
+        with subprocess.Popen(command, cwd=os.environ["PROJECT"], env=environment) as app:
+            try:
+                wait_for_response(http, url, app)
+                body = json.dumps({"title": "Water the plants"}).encode()
+                http.open(urllib.request.Request(f"{url}/{task}", body, {"content-type": "application/json"}))
+                expected[task] = "Water the plants"
+                assert json.load(http.open(url)) == expected
+            finally:
+                app.terminate()
+
+
+def wait_for_response(http, url, process):
+    deadline = time.monotonic() + launcher.READY_TIMEOUT
+    while True:
+        try:
+            return http.open(url)
+        except OSError:
+            if process.poll() is not None or time.monotonic() > deadline:
+                raise
+            time.sleep(launcher.POLL_INTERVAL)
