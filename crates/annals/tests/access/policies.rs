@@ -124,7 +124,7 @@ fn the_example_of_the_guide_gives_each_caller_its_streams_and_names_the_cause_of
     let default = r#"the default policy "closed" does not grant"#;
 
     // The application owns its streams and nothing else.
-    let retention = r#"stream meta set order-1 {"$maxCount":9}"#;
+    let retention = r#"stream meta set order-1 {"$maxCount":9} --yes"#;
     cluster.run("shop", retention).exits(0);
     cluster.denies("shop", &append("invoice-1"), default);
     cluster.denies("shop", "all read", r#"the rule for "$all""#);
@@ -233,7 +233,7 @@ fn a_write_that_would_not_change_permissions_as_it_seems_to_is_rejected() {
         r#""streamRules":["#,
         r#""streamRules":[{"startsWith":"o","policy":"orders"},"#,
     );
-    let imported = json!({"stream": "$policies", "type": "$policy-updated", "data": {}});
+    let imported = json!({"id": "6f1c1f0e-3c1b-4a52-9d53-0b7c1d2e4a10", "stream": "$policies", "type": "$policy-updated", "data": {}});
     let run = |command: &str| cluster.run("admin", command);
     for (rejected, cause) in [
         (
@@ -242,12 +242,16 @@ fn a_write_that_would_not_change_permissions_as_it_seems_to_is_rejected() {
         ),
         (run(&append("$policies")), "$policy-updated"),
         (
-            cluster.feed("admin", "import -", &format!("{imported}\n")),
+            cluster.feed(
+                "admin",
+                "import --system --file -",
+                &format!("{imported}\n"),
+            ),
             "missing field `streamPolicies`",
         ),
         (run("stream delete $policies --yes"), "policy clear"),
         (
-            run(r#"stream meta set $policies {"$tb":9}"#),
+            run(r#"stream meta set $policies {"$tb":9} --yes"#),
             "policy clear",
         ),
         (run(&old_acl.replace("bob", "eve")), "would have no effect"),
