@@ -130,3 +130,23 @@ fn the_metric_table_names_what_alerts_need() {
         assert!(table.contains(&format!("`{name}`")), "{name}");
     }
 }
+
+#[test]
+fn a_closed_standard_error_does_not_change_the_exit_code() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let certificates = directory.path().to_str().expect("UTF-8");
+    let with_unknown_option = "kurrentdb://127.0.0.1:1?tls=false&unknownOption=1";
+    for arguments in [
+        // An error, a warning before an error, and the messages of a command that succeeds.
+        &["policy", "apply", "/no/such/file"][..],
+        &["user", "revoke", "ann", "--server", with_unknown_option],
+        &["certs", "--nodes", "127.0.0.1", "--out", certificates],
+    ] {
+        let (reader, writer) = std::io::pipe().expect("a pipe");
+        drop(reader);
+        let ran = annals().args(arguments).stderr(writer).output();
+        let expected = if arguments[0] == "certs" { 0 } else { 2 };
+        let code = ran.expect("the binary runs").status.code();
+        assert_eq!(code, Some(expected), "{arguments:?}");
+    }
+}

@@ -16,9 +16,9 @@ pub fn patient(settings: Settings) -> Client {
 /// Prints a warning if the connection string has options that this client does not know.
 pub fn warn_of_ignored_options(settings: &Settings) {
     if !settings.ignored.is_empty() {
-        eprintln!(
-            "warning: ignoring unsupported options in the connection string: {}",
+        crate::stderr::write(&format!(
+            "warning: ignoring unsupported options in the connection string: {}\n",
             printable::lines(&settings.ignored.join(", "))
-        );
+        ));
     }
 }

@@ -3,7 +3,7 @@
 use annals_client::{ErrorCode, Kind, printable};
 use serde::{Deserialize, Serialize};
 
-use crate::colour;
+use crate::{colour, stderr};
 
 /// The exit codes, the same for every command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,10 +38,11 @@ impl Code {
 pub fn print_error(code: Option<ErrorCode>, message: &str) {
     let label = colour::paint(&std::io::stderr(), colour::BAD, "error");
     let message = printable::lines(message);
-    match code {
-        Some(code) => eprintln!("{label}[{code}]: {message}\n  what to do: annals explain {code}"),
-        None => eprintln!("{label}: {message}"),
-    }
+    let text = match code {
+        Some(code) => format!("{label}[{code}]: {message}\n  what to do: annals explain {code}\n"),
+        None => format!("{label}: {message}\n"),
+    };
+    stderr::write(&text);
 }
 
 /// Aborts the process when any of its threads panics, in every profile. A failed assertion must

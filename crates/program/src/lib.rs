@@ -9,6 +9,7 @@ pub mod connect;
 mod connection;
 pub mod exit;
 pub mod logging;
+pub mod stderr;
 mod stop;
 pub mod token_command;
 
