@@ -35,7 +35,10 @@ pub enum Error {
     #[error("stream \"{0}\" is deleted")]
     StreamDeleted(String),
     /// The credentials are missing or invalid.
-    #[error("missing or invalid credentials: use kurrentdb://user:password@host")]
+    #[error(
+        "missing or invalid credentials: the password, API key or token is missing, wrong, expired \
+         or revoked; an administrator can find the cause in $audit"
+    )]
     Unauthenticated,
     /// The account lacks a permission. The message names the account and the permission.
     #[error("access denied: {0}")]
