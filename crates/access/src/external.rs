@@ -14,9 +14,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use annals_core::access::external::{Assertion, ExternalName};
+use annals_core::access::external::{Assertion, ExternalName, NameError};
 use annals_core::{Principal, Proof, Revision, StreamName};
+use annals_identity::Provider;
 use annals_identity::definition::MappingError;
+use annals_identity::ldap::Dn;
 use annals_log::{Caller, ExternalIdentity, Failure, Identity, IdentityKind, Log, broken};
 use annals_store::Store;
 use serde::{Deserialize, Serialize};
@@ -51,6 +53,15 @@ pub enum RevocationChange {
     Enable,
     /// Rejects the credentials that were issued so far. The identity can log in again.
     SignOut,
+}
+
+/// The result of [`Access::principal_to_explain`].
+#[derive(Debug)]
+pub enum Explained {
+    /// The user would have this principal.
+    Principal(Arc<Principal>),
+    /// The user would be rejected, for this reason.
+    CannotLogIn(String),
 }
 
 /// The reason why an assertion does not give a principal.
@@ -251,16 +262,14 @@ impl Access {
     /// permissions. It must never authorize a request. `provider_groups` are as the provider names them.
     ///
     /// # Errors
-    /// [`Failure::UserNotFound`], [`Failure::ProviderNotFound`], or [`Failure::Invalid`] with the reason why
-    /// the user could not log in.
+    /// [`Failure::UserNotFound`], [`Failure::ProviderNotFound`], or [`Failure::Invalid`] if the name or the
+    /// groups do not describe a user.
     pub fn principal_to_explain(
         &self,
         user: &str,
         provider_groups: &[String],
-    ) -> Result<Arc<Principal>, Failure> {
-        let cannot_log_in = |why: &dyn std::fmt::Display| {
-            Failure::invalid("user", format!("{user} has no permissions: {why}"))
-        };
+    ) -> Result<Explained, Failure> {
+        let invalid_name = |error: NameError| Failure::invalid("user", error.to_string());
         let store = self.log.store();
         if !user.contains(':') {
             if !provider_groups.is_empty() {
@@ -270,13 +279,13 @@ impl Access {
             return match self.directory.accounts.find(store, user)? {
                 None => Err(Failure::UserNotFound(user.to_owned())),
                 Some(stored) if stored.account.disabled => {
-                    Err(cannot_log_in(&"the account is disabled"))
+                    Ok(Explained::CannotLogIn("the account is disabled".to_owned()))
                 }
-                Some(stored) => Ok(stored.principal),
+                Some(stored) => Ok(Explained::Principal(stored.principal)),
             };
         }
 
-        let given = ExternalName::parse(user).map_err(|error| cannot_log_in(&error))?;
+        let given = ExternalName::parse(user).map_err(invalid_name)?;
         let providers = self.providers()?;
         let (Some(provider), Some(revision)) =
             (providers.named(given.provider()), providers.revision)
@@ -287,27 +296,36 @@ impl Access {
         // The subjects of a directory are in lower case.
         let name = if provider.definition.ldap.is_some() {
             ExternalName::new(given.provider(), &given.subject().to_lowercase())
-                .map_err(|error| cannot_log_in(&error))?
+                .map_err(invalid_name)?
         } else {
             given
         };
         let stream = name.revocation_stream();
         let revocation = store.head(&stream).map_err(|error| broken(&error))?.last;
         if Revocation::read(store, &stream, revocation)?.disabled {
-            return Err(cannot_log_in(&Rejection::Disabled));
+            return Ok(Explained::CannotLogIn(Rejection::Disabled.to_string()));
         }
-        let groups = provider
-            .definition
-            .map_groups(name.subject(), provider_groups)
-            .map_err(|error| cannot_log_in(&error))?;
-        Ok(Arc::new(Principal {
+
+        let keys = mapping_keys(&provider.definition, provider_groups)?;
+        let groups = match provider.definition.map_groups(name.subject(), &keys) {
+            Ok(groups) => groups,
+            // A denial would be a guess, because the user may well be in a mapped group.
+            Err(MappingError::NoGroup) if provider_groups.is_empty() => {
+                let why = format!(
+                    "the groups of {user} are not stored, so name them with --provider-group"
+                );
+                return Err(Failure::invalid("provider_groups", why));
+            }
+            Err(error) => return Ok(Explained::CannotLogIn(error.to_string())),
+        };
+        Ok(Explained::Principal(Arc::new(Principal {
             name: name.as_str().to_owned(),
             groups,
             proof: Proof::External {
                 providers: revision,
                 revocation,
             },
-        }))
+        })))
     }
 
     /// Changes the state of an external identity, which need not have logged in yet. Returns its name as
@@ -327,9 +345,7 @@ impl Access {
             RevocationChange::SignOut => "identities:signOut",
         };
         self.log.permit_admin(caller, action)?;
-        let invalid = |error: annals_core::access::external::NameError| {
-            Failure::invalid("name", error.to_string())
-        };
+        let invalid = |error: NameError| Failure::invalid("name", error.to_string());
         let given = ExternalName::parse(name).map_err(invalid)?;
 
         for _ in 0..ATTEMPTS_MAX {
@@ -367,6 +383,24 @@ impl Access {
         }
         Err(Failure::Overloaded)
     }
+}
+
+/// Returns groups as the provider's table `[groups]` spells them. DNs are compared as in a login.
+fn mapping_keys(provider: &Provider, provider_groups: &[String]) -> Result<Vec<String>, Failure> {
+    if provider.ldap.is_none() {
+        return Ok(provider_groups.to_vec());
+    }
+    let mut given = Vec::new();
+    for group in provider_groups {
+        let Some(dn) = Dn::parse(group.as_bytes()) else {
+            let why =
+                "name an LDAP group by its full DN, such as cn=sales,ou=groups,dc=example,dc=com";
+            return Err(Failure::invalid("provider_groups", why));
+        };
+        given.push(dn);
+    }
+    let is_given = |key: &&String| Dn::parse(key.as_bytes()).is_some_and(|dn| given.contains(&dn));
+    Ok(provider.groups.keys().filter(is_given).cloned().collect())
 }
 
 #[cfg(test)]

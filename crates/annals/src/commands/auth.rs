@@ -36,7 +36,8 @@ Examples:
         /// The consumer group, which `consume` requires.
         #[arg(long)]
         group: Option<String>,
-        /// A group that the identity provider reports for the user. Can be repeated.
+        /// A group that the identity provider reports for the user. For LDAP, its full DN. Can be
+        /// repeated.
         #[arg(long = "provider-group", value_name = "GROUP")]
         provider_groups: Vec<String>,
     },

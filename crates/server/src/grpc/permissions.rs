@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use annals_access::external::Explained;
 use annals_core::access::policies::{self, Privilege};
 use annals_core::access::{Source, Verdict};
 use annals_core::group::GroupName;
@@ -79,7 +80,18 @@ impl Service {
             });
         };
 
-        let principal = self.subject(&caller, own, &request)?;
+        let principal = match self.subject(&caller, own, &request)? {
+            Explained::Principal(principal) => principal,
+            Explained::CannotLogIn(why) => {
+                return Ok(v1::CheckPermissionReply {
+                    allowed: false,
+                    explanation: format!("{} could not log in: {why}", request.user),
+                    user: request.user,
+                    groups: Vec::new(),
+                    source: "login".to_owned(),
+                });
+            }
+        };
         let store = self.context.log.store().clone();
         blocking(move || {
             let verdict = question.decide(&store, &principal)?;
@@ -100,10 +112,10 @@ impl Service {
         caller: &Caller,
         own: Arc<Principal>,
         request: &v1::CheckPermissionRequest,
-    ) -> Result<Arc<Principal>, Failure> {
+    ) -> Result<Explained, Failure> {
         let is_about_caller = request.user.is_empty() || request.user == own.name;
         if is_about_caller && request.provider_groups.is_empty() {
-            return Ok(own);
+            return Ok(Explained::Principal(own));
         }
         self.context.log.permit_admin(caller, CHECK)?;
         self.context
