@@ -259,6 +259,18 @@ def test_wrong_settings_are_reported(company, directory):
         assert log_in(company, "bob", directory.passwords["bob"]) == UNAVAILABLE
 
 
+def test_a_mapped_group_that_does_not_exist_is_reported(company, directory):
+    def apply(mapping):
+        [applied] = company.annals("provider", "apply", "/dev/stdin", stdin=directory.definition(mapping))
+        return applied["problem"]
+
+    assert apply({"shop-team": ["orders"]}) is None
+    reported = apply({"shop-team": ["orders"], "shop-taem": ["orders"]})
+    assert Directory.group_dn("shop-taem") in reported
+    assert Directory.group_dn("shop-team") not in reported
+    assert problem(company) is None
+
+
 def test_a_directory_that_hangs_affects_only_new_logins(company, directory):
     [node] = company.nodes
     assert log_in(company, "ann", directory.passwords["ann"]) == ACCEPTED

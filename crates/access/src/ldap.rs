@@ -174,6 +174,28 @@ impl Access {
         result.err().map(|error| error.to_string())
     }
 
+    /// Returns a warning if an LDAP provider maps a group that the directory does not show.
+    ///
+    /// This is not part of [`Access::ldap_problem`], because logins still work, and a service account
+    /// that reads `memberOf` need not see any group.
+    pub async fn ldap_mapping_warning(&self, provider: &StoredProvider) -> Option<String> {
+        let settings = provider.definition.ldap.as_ref()?;
+        let search = async {
+            let mut client = Client::connect(&provider.definition, settings, &self.secrets).await?;
+            let missing = client.missing_groups().await?;
+            client.close().await;
+            Ok(missing)
+        };
+        match within_timeout(search).await {
+            Ok(missing) if missing.is_empty() => None,
+            Ok(missing) => Some(format!(
+                "these mapped groups do not exist, or the service account cannot see them: {}",
+                missing.join("; ")
+            )),
+            Err(error) => Some(format!("the mapped groups were not checked: {error}")),
+        }
+    }
+
     /// Returns the counts since the previous call, and resets them.
     pub fn take_ldap_statistics(&self) -> Statistics {
         std::mem::take(&mut *self.ldap.statistics.lock())

@@ -579,7 +579,7 @@ fn providers(commands: &mut Commands, server: &str, directory: &Path) {
     fs::write(&file, definition).expect("written");
 
     let applied = commands.at(server, "provider apply", &[text(&file)]);
-    assert!(applied.err.contains("cannot use it"), "{applied:#?}");
+    assert!(applied.err.contains("reports a problem"), "{applied:#?}");
     commands.at(server, "provider ls", &[]);
     commands.at(server, "provider show", &["corp"]);
     commands.at(server, "user revoke", &["corp:ann"]);

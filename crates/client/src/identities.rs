@@ -99,7 +99,8 @@ pub struct AppliedProvider {
     pub name: String,
     /// What has changed.
     pub effect: Effect,
-    /// As [`Provider::problem`]. The definition is stored despite it.
+    /// As [`Provider::problem`], or the mapped LDAP groups that the node cannot find. The definition is
+    /// stored despite it.
     pub problem: Option<String>,
 }
 

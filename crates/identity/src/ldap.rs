@@ -229,6 +229,29 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
+    /// Returns the keys of the provider's table `[groups]` that name no entry that the service account
+    /// can see.
+    pub async fn missing_groups(&mut self) -> Result<Vec<String>, Error> {
+        let mut missing = Vec::new();
+        for group in self.provider.groups.keys() {
+            let search = Search {
+                base: group,
+                scope: Scope::Base,
+                filter: filter::any_entry(),
+                attributes: &[NO_ATTRIBUTES],
+                entries_max: 1,
+            };
+            let (entries, code) = self.connection.search(&search).await?;
+            if code != ResultCode::NO_SUCH_OBJECT {
+                require_success("the search for a mapped group", code)?;
+            }
+            if entries.is_empty() {
+                missing.push(group.clone());
+            }
+        }
+        Ok(missing)
+    }
+
     /// Ends the connection in an orderly way, so that the server logs no error.
     pub async fn close(self) {
         self.connection.close().await;

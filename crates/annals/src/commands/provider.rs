@@ -95,7 +95,8 @@ pub(crate) struct ChangedProvider {
     /// What was done.
     #[schemars(extend("enum" = ["created", "updated", "unchanged", "deleted"]))]
     change: &'static str,
-    /// Why the node cannot use the provider now; null if it can, and after a deletion.
+    /// Why the node cannot use the provider now, or the mapped LDAP groups that it cannot find; null
+    /// if there is no problem, and after a deletion.
     problem: Option<String>,
 }
 
@@ -154,8 +155,8 @@ fn print_change(changed: &ChangedProvider, format: Format) -> io::Result<()> {
     let name = &changed.name;
     if let Some(problem) = &changed.problem {
         eprintln!(
-            "warning: the provider {name} is stored, but the node cannot use it: {problem}\n  \
-             Logins through it may fail until this is fixed. Check again with: annals provider ls"
+            "warning: the provider {name} is stored, but the node reports a problem: {problem}\n  \
+             Logins through it may fail until this is fixed. To check again, apply it again."
         );
     }
     match format {

@@ -76,6 +76,7 @@ impl Reply {
 impl ResultCode {
     pub(super) const SUCCESS: ResultCode = ResultCode(0);
     pub(super) const SIZE_LIMIT_EXCEEDED: ResultCode = ResultCode(4);
+    pub(super) const NO_SUCH_OBJECT: ResultCode = ResultCode(32);
 
     fn parse(operation: &[u8]) -> Result<ResultCode, Malformed> {
         let mut fields = Reader(operation);

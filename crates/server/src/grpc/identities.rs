@@ -59,7 +59,11 @@ impl Service {
                 "not checked, because this node has not applied the change yet".to_owned(),
             );
         };
-        access.provider_problem(providers.named(name)?).await
+        let provider = providers.named(name)?;
+        match access.provider_problem(provider).await {
+            Some(problem) => Some(problem),
+            None => access.ldap_mapping_warning(provider).await,
+        }
     }
 
     async fn describe(&self, provider: &StoredProvider) -> v1::IdentityProvider {
