@@ -8,6 +8,8 @@ mod declared;
 mod keys;
 #[path = "access/lifetimes.rs"]
 mod lifetimes;
+#[path = "access/mistakes.rs"]
+mod mistakes;
 #[path = "access/policies.rs"]
 mod policies;
 #[allow(dead_code, reason = "the hostile tests use the rest")]

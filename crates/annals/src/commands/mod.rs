@@ -17,6 +17,7 @@ pub(crate) mod explain;
 pub(crate) mod export;
 pub(crate) mod hold;
 pub(crate) mod import;
+mod known_names;
 pub(crate) mod log;
 pub(crate) mod login;
 pub(crate) mod logs;
@@ -40,7 +41,7 @@ pub(crate) mod whoami;
 use std::io::IsTerminal as _;
 
 use annals_client::{
-    Client, Cursor, Direction, Host, Item, ReadOptions, Reading, Source, Subscription,
+    Client, Cursor, Direction, Host, Item, ReadOptions, Reading, Recorded, Source, Subscription,
 };
 pub(crate) use annals_program::patient;
 
@@ -200,4 +201,27 @@ async fn follow(mut subscription: Subscription, mut events: Events) -> Result<()
         }
     }
     Ok(())
+}
+
+/// Returns the last event of a stream that is not after `at`, if there is one.
+async fn event_at(
+    client: &Client,
+    stream: &str,
+    at: Cursor,
+) -> Result<Option<Recorded>, annals_client::Error> {
+    let options = ReadOptions {
+        source: Source::Stream {
+            name: stream.to_owned(),
+            from: at,
+            resolve_links: false,
+        },
+        direction: Direction::Backwards,
+        count: 1,
+    };
+    let read = async { client.read(options).await?.collect().await };
+    match read.await {
+        Ok(mut events) => Ok(events.pop()),
+        Err(annals_client::Error::StreamNotFound(_)) => Ok(None),
+        Err(error) => Err(error),
+    }
 }

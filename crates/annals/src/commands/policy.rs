@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::commands::At;
+use crate::commands::{At, known_names};
 use crate::consent::Consent;
 use crate::failure::Failure;
 use crate::output::{self, Format};
@@ -69,7 +69,8 @@ pub(crate) struct ShownPolicies {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let permissions = arguments.connection.client()?.permissions();
+    let client = arguments.connection.client()?;
+    let permissions = client.permissions();
     let format = arguments.connection.format();
     match arguments.command {
         Command::Apply {
@@ -80,7 +81,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 Failure::usage(format!("cannot read {}: {error}", file.display()))
             })?;
             let expected = expected_revision.map_or(Expected::Any, Expected::Exactly);
-            print_applied(permissions.apply(&document, expected).await?, format)
+            let applied = permissions.apply(&document, expected).await?;
+            known_names::check_policies(&client, &document).await;
+            print_applied(applied, format)
         }
         Command::Show => print_policies(&permissions.policies().await?, format),
         Command::Clear { consent } => {

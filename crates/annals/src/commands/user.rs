@@ -12,7 +12,7 @@ use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::At;
+use crate::commands::{At, known_names};
 use crate::consent::Consent;
 use crate::failure::Failure;
 use crate::output::{self, Format, Output};
@@ -23,19 +23,19 @@ pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
-    /// List accounts.
+    /// List accounts, and the external identities that are disabled.
     #[command(after_help = "\
 Examples:
   annals user ls --server 'kurrentdb://admin:…@127.0.0.1:2113?tls=false'
   annals user ls -o json")]
     Ls,
-    /// Show an account.
+    /// Show an account, or an external identity that was revoked.
     #[command(after_help = "\
 Examples:
   annals user show ann
-  annals user show ann -o json")]
+  annals user show corp:ann -o json")]
     Show {
-        /// Login name of the account.
+        /// Login name of the account, or PROVIDER:SUBJECT of an external identity.
         #[arg(add = ArgValueCandidates::new(complete::accounts))]
         login: String,
     },
@@ -148,11 +148,12 @@ Examples:
     },
 }
 
-/// An account.
+/// An account, or an external identity that was revoked.
 #[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Account {
-    /// Login name.
+    /// Login name, or PROVIDER:SUBJECT. The full name and the groups of an external identity are not
+    /// stored, and are empty.
     login: String,
     /// Full name of the person; may be empty.
     full_name: String,
@@ -180,7 +181,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let format = arguments.connection.format();
     let output = arguments.connection.output;
     match arguments.command {
-        Command::Ls => list(&users.list(None).await?, output)?,
+        Command::Ls => {
+            let mut listed = users.list(None).await?;
+            listed.extend(external::disabled(&client).await?);
+            list(&listed, output)?;
+        }
+        Command::Show { login } if external::is_external(&login) => {
+            list(&[external::find(&client, &login).await?], output)?;
+        }
         Command::Show { login } => list(&users.list(Some(&login)).await?, output)?,
         Command::Create {
             login,
@@ -199,6 +207,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 users.create(&login, &password, &full_name, &groups).await?;
             }
             print_change(&login, "created", format)?;
+            known_names::check_new_login(&client, &login).await;
         }
         Command::Update {
             login,

@@ -1,20 +1,33 @@
 //! The commands of `annals user` for external identities, whose names are `<provider>:<subject>`.
 
-use annals_client::Client;
+use std::time::Duration;
+
 use annals_client::identities::{Change, IdentityState};
+use annals_client::scan::ScanQuery;
+use annals_client::system_streams::names;
+use annals_client::{Client, Cursor, Direction, Error, User};
+use anyhow::anyhow;
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde_json::Value;
 
 use super::ChangedUser;
-use crate::failure::Failure;
+use crate::commands::event_at;
+use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Time};
+
+/// How long the log is searched for an event of an identity. Authors have no index.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The number of streams that one request lists.
+const LIST_PAGE: u32 = 100;
 
 /// Flags of `annals user revoke`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 The identity is disabled until `annals user enable`. Its open calls and console sessions end.
 The server cannot know whether the subject exists, so copy the name from `annals whoami`, from
-an event's author or from the audit trail.
+an event's author or from the audit trail. `annals user ls` lists the disabled identities.
 
 Examples:
   annals user revoke corp:ann
@@ -57,6 +70,7 @@ pub(super) async fn revoke(client: &Client, flags: Revoke, format: Format) -> Re
         Change::Disable
     };
     let state = client.identities().change(&flags.name, change).await?;
+    let name = state.name.clone();
     match format {
         Format::Table => output::line(&describe(&state, change))?,
         Format::Json => output::json(&RevokedIdentity {
@@ -65,6 +79,7 @@ pub(super) async fn revoke(client: &Client, flags: Revoke, format: Format) -> Re
             not_before: state.not_before.map(Time::from),
         })?,
     }
+    warn_unless_author(client, &name).await;
     Ok(())
 }
 
@@ -78,9 +93,102 @@ pub(super) async fn change(
     let state = client.identities().change(name, change).await?;
     match format {
         Format::Table => output::line(&describe(&state, change))?,
-        Format::Json => output::json(&ChangedUser { login: state.name })?,
+        Format::Json => output::json(&ChangedUser {
+            login: state.name.clone(),
+        })?,
+    }
+    if change != Change::Enable {
+        warn_unless_author(client, &state.name).await;
+    } else if state.not_before.is_none() {
+        eprintln!(
+            "warning: {} was never revoked; `annals user ls` lists the disabled identities",
+            state.name
+        );
     }
     Ok(())
+}
+
+/// Warns that a name may be misspelt, unless the log has an event of that author.
+async fn warn_unless_author(client: &Client, name: &str) {
+    let finding = match tokio::time::timeout(SEARCH_TIMEOUT, is_author(client, name)).await {
+        Ok(Ok(true)) => return,
+        Ok(Ok(false)) => format!("no event in the log was written by {name}"),
+        Ok(Err(error)) => format!("the log could not be searched for {name}: {error}"),
+        Err(_) => format!("no recent event was written by {name}"),
+    };
+    eprintln!(
+        "warning: {finding}\n  \
+         The provider exists, but the server cannot check the subject, and reads leave no trace. If the \
+         name is misspelt, the user still has access."
+    );
+}
+
+async fn is_author(client: &Client, name: &str) -> Result<bool, Error> {
+    for system in [false, true] {
+        let query = ScanQuery {
+            created_by: vec![name.to_owned()],
+            direction: Direction::Backwards,
+            limit: Some(1),
+            system,
+            ..ScanQuery::default()
+        };
+        let events = client.events().scan(&query).await?.collect().await?;
+        if !events.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the external identities that are disabled, ordered by name.
+pub(super) async fn disabled(client: &Client) -> Result<Vec<User>, Error> {
+    let cluster = client.cluster();
+    let mut identities = Vec::new();
+    let mut after = String::new();
+    loop {
+        let streams = cluster
+            .list_streams(names::IDENTITY, &after, LIST_PAGE, true)
+            .await?;
+        let Some(last) = streams.last() else {
+            return Ok(identities);
+        };
+        after.clone_from(&last.name);
+        for stream in &streams {
+            if let Some(name) = stream.name.strip_prefix(names::IDENTITY)
+                && let Some(identity) = stored(client, name).await?
+                && identity.disabled
+            {
+                identities.push(identity);
+            }
+        }
+    }
+}
+
+/// Returns an external identity that was revoked at some time.
+pub(super) async fn find(client: &Client, name: &str) -> Result<User, Failure> {
+    stored(client, name).await?.ok_or_else(|| {
+        let error = anyhow!(
+            "no revocation of {name} was found, and nothing else is stored about an external \
+             identity; `annals user ls` lists the disabled ones"
+        );
+        Failure::new(Code::NotFound, error)
+    })
+}
+
+/// Reads the state of an identity from the latest event of its stream.
+async fn stored(client: &Client, name: &str) -> Result<Option<User>, Error> {
+    let stream = format!("{}{name}", names::IDENTITY);
+    let Some(event) = event_at(client, &stream, Cursor::End).await? else {
+        return Ok(None);
+    };
+    // The server also treats an event that it cannot read as a revocation.
+    let state: Value = serde_json::from_slice(&event.data).unwrap_or_default();
+    Ok(Some(User {
+        login: name.to_owned(),
+        full_name: String::new(),
+        groups: Vec::new(),
+        disabled: state["disabled"].as_bool().unwrap_or(true),
+    }))
 }
 
 fn describe(state: &IdentityState, change: Change) -> String {

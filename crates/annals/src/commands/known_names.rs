@@ -1,0 +1,158 @@
+//! Warnings about names that are probably mistakes.
+//!
+//! Logins and groups share one namespace in ACLs and rules, and a group exists only by being used. So
+//! the server cannot reject a misspelt name. These checks run after a change, and never fail it.
+
+use std::collections::BTreeSet;
+
+use annals_client::system_streams::{CONNECTOR_WORKERS, names};
+use annals_client::{Client, Cursor, Error, User};
+use annals_identity::Provider;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::commands::event_at;
+
+/// The groups that have a meaning even if they have no members.
+const BUILT_IN_GROUPS: [&str; 6] = [
+    "$all",
+    "$admins",
+    "$ops",
+    "$deployers",
+    "$snapshots",
+    CONNECTOR_WORKERS,
+];
+
+/// The maximum number of names in one warning.
+const LISTED_MAX: usize = 20;
+
+/// The accounts and identity providers of a cluster.
+struct KnownNames {
+    accounts: Vec<User>,
+    providers: Vec<Provider>,
+}
+
+/// The data of an event in `$providers`.
+#[derive(Deserialize)]
+struct StoredProviders {
+    providers: Vec<StoredProvider>,
+}
+
+#[derive(Deserialize)]
+struct StoredProvider {
+    definition: Provider,
+}
+
+impl KnownNames {
+    /// Requires an administrator. It reads the stream of providers, because listing them would wait for
+    /// each to respond.
+    async fn fetch(client: &Client) -> Result<KnownNames, Error> {
+        let accounts = client.users().list(None).await?;
+        let mut providers = Vec::new();
+        if let Some(event) = event_at(client, names::PROVIDERS, Cursor::End).await? {
+            let stored: StoredProviders = serde_json::from_slice(&event.data)
+                .map_err(|_| Error::Protocol("the identity providers cannot be read"))?;
+            providers.extend(stored.providers.into_iter().map(|one| one.definition));
+        }
+        Ok(KnownNames {
+            accounts,
+            providers,
+        })
+    }
+
+    /// Returns the groups that an account is in, or that a provider's mapping grants.
+    fn groups(&self) -> BTreeSet<&str> {
+        let mut groups = BTreeSet::new();
+        for account in &self.accounts {
+            groups.extend(account.groups.iter().map(String::as_str));
+        }
+        for provider in &self.providers {
+            let targets = provider.groups.values().chain(provider.subjects.values());
+            groups.extend(targets.flatten().map(String::as_str));
+        }
+        groups
+    }
+
+    /// Returns true for `<provider>:<subject>` with an existing provider. Subjects cannot be checked.
+    fn may_be_identity(&self, name: &str) -> bool {
+        name.split_once(':')
+            .is_some_and(|(provider, _)| self.providers.iter().any(|known| known.name == provider))
+    }
+}
+
+/// Warns about the names in a valid document of policies that stand for nobody.
+pub(super) async fn check_policies(client: &Client, document: &str) {
+    let document: Value = serde_json::from_str(document).unwrap_or_default();
+    let mut unknown = names_in_policies(&document);
+    unknown.retain(|name| !BUILT_IN_GROUPS.contains(name));
+    if unknown.is_empty() {
+        return;
+    }
+    let known = match KnownNames::fetch(client).await {
+        Ok(known) => known,
+        Err(error) => {
+            return eprintln!("warning: the names in the policies were not checked: {error}");
+        }
+    };
+
+    let mut existing = known.groups();
+    existing.extend(known.accounts.iter().map(|account| account.login.as_str()));
+    unknown.retain(|name| !existing.contains(name) && !known.may_be_identity(name));
+    if unknown.is_empty() {
+        return;
+    }
+
+    let listed: Vec<&str> = unknown.iter().copied().take(LISTED_MAX).collect();
+    let more = match unknown.len() - listed.len() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    eprintln!(
+        "warning: no account, group of an account or mapping of a provider has these names: {}{more}\n  \
+         They grant nothing until one does. Check their spelling.",
+        listed.join(", ")
+    );
+}
+
+/// Returns the logins and groups in the lists of all policies.
+fn names_in_policies(document: &Value) -> BTreeSet<&str> {
+    let mut names = BTreeSet::new();
+    let Some(policies) = document["streamPolicies"].as_object() else {
+        return names;
+    };
+    for policy in policies.values().filter_map(Value::as_object) {
+        for list in policy.values().filter_map(Value::as_array) {
+            names.extend(list.iter().filter_map(Value::as_str));
+        }
+    }
+    names
+}
+
+/// Warns if the login of a new account already has another meaning.
+pub(super) async fn check_new_login(client: &Client, login: &str) {
+    let known = match KnownNames::fetch(client).await {
+        Ok(known) => known,
+        Err(error) => {
+            return eprintln!("warning: {login} was not compared with the names in use: {error}");
+        }
+    };
+
+    // An account that is in the group of its own name was meant to have its permissions.
+    let own_group = login.to_owned();
+    let is_member = |account: &User| account.login == login && account.groups.contains(&own_group);
+    if !known.accounts.iter().any(is_member) && known.groups().contains(login) {
+        eprintln!(
+            "warning: {login} is also the name of a group. ACLs and rules do not distinguish the two, so \
+             the account gets what they grant to that group, and the reverse."
+        );
+    }
+
+    let is_directory = |provider: &&Provider| provider.ldap.is_some();
+    if let Some(directory) = known.providers.iter().find(is_directory) {
+        eprintln!(
+            "warning: if the LDAP provider {} has a user {login}, that user can no longer log in with this \
+             name, because a local account takes precedence. The directory was not searched.",
+            directory.name
+        );
+    }
+}
