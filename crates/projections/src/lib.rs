@@ -47,6 +47,7 @@ mod stats;
 mod step;
 mod supervisor;
 mod turns;
+pub mod unreadable;
 pub mod waiting;
 
 pub use definition::Definition;

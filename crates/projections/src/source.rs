@@ -206,6 +206,17 @@ impl SourceFilter {
         })
     }
 
+    /// Returns the categories that the script reads, with `fromCategory()` or through their indexes.
+    pub(crate) fn categories(&self) -> impl Iterator<Item = &str> {
+        let streams = self.source.streams.iter();
+        let indexed = streams.filter_map(|stream| stream.strip_prefix(names::CATEGORY));
+        self.source
+            .categories
+            .iter()
+            .map(String::as_str)
+            .chain(indexed)
+    }
+
     /// Returns true if the script would have received this event, or its target if it is a link. Uses
     /// only the stream and the type, which remain after an event is scavenged.
     pub(crate) fn would_select(&self, record: &Record) -> bool {

@@ -11,6 +11,7 @@ mod readers;
 mod rebuild;
 mod selection;
 mod states;
+mod versions;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -33,10 +34,11 @@ use self::flags::Command;
 pub(crate) use self::readers::ProjectionReaders;
 use self::readers::ReaderChange;
 pub(crate) use self::states::ListedState;
+pub(crate) use self::versions::ScriptVersion;
 use crate::commands::At;
 use crate::csv;
 use crate::failure::{Code, Failure};
-use crate::output::{self, Format, Output, Time};
+use crate::output::{self, Format, Output};
 
 /// How long a command waits for a projection to catch up or fail.
 const SETTLED_WITHIN: Duration = Duration::from_secs(5);
@@ -88,6 +90,12 @@ pub(crate) struct DescribedProjection {
     /// The script. Only `projection show` prints it, and only to accounts that may read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     script: Option<String>,
+    /// Account that it runs as. Printed together with the script, unless there is no authentication.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<String>,
+    /// Account or external identity that stored the script. Printed together with it, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    author: Option<String>,
     /// Id of the node that runs it, if one does. Only `projection show` prints it.
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<u64>,
@@ -111,22 +119,6 @@ struct DeclaredColumn {
     r#type: &'static str,
     /// JSON pointer to its value in a state.
     pointer: String,
-}
-
-/// A version of a projection's script.
-#[derive(Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ScriptVersion {
-    /// Version number, starting at 0.
-    revision: u64,
-    /// Time at which this version was stored.
-    created: Time,
-    /// Account that stored it; empty without authentication.
-    user: String,
-    /// True for the version whose states are currently served.
-    current: bool,
-    /// The script.
-    script: String,
 }
 
 /// A state or result, as the script produced it; an empty object if there is none.
@@ -180,8 +172,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 show(info, None, None, format)?;
             } else {
                 let details = projections.describe(&name).await?;
-                let script = script(&client, &name).await?;
-                show(info, Some(details), script, format)?;
+                let current = versions::current(&client, &name).await?;
+                show(info, Some(details), current, format)?;
             }
         }
         Command::State {
@@ -212,7 +204,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Skip { part, consent } => {
             failed::skip(&projections, part, consent, format).await?
         }
-        Command::Versions { name } => versions(&projections, &name, format).await?,
+        Command::Versions { name } => versions::list(&client, &name, format).await?,
         Command::Grant(flags) => readers::run(&client, flags, ReaderChange::Grant, format).await?,
         Command::Revoke(flags) => {
             readers::run(&client, flags, ReaderChange::Revoke, format).await?
@@ -333,9 +325,9 @@ async fn create_one_time(
     for info in projections.list(Lifetimes::OneTime).await? {
         let is_new = !before.iter().any(|known| known.name == info.name);
         if is_new
-            && self::script(client, &info.name)
+            && versions::current(client, &info.name)
                 .await?
-                .is_none_or(|stored| stored == script)
+                .is_none_or(|stored| stored.script == script)
         {
             return Ok(info.name);
         }
@@ -466,47 +458,6 @@ fn print_changed(
     }
 }
 
-/// Returns the script of a projection; none if this account may not read it.
-async fn script(client: &Client, name: &str) -> Result<Option<String>, Error> {
-    match client.projections().versions(name).await {
-        Ok(versions) => Ok(versions
-            .into_iter()
-            .find(|version| version.current)
-            .map(|version| version.script)),
-        Err(Error::AccessDenied(_)) => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-async fn versions(projections: &Projections, name: &str, format: Format) -> Result<(), Failure> {
-    for version in projections.versions(name).await? {
-        let revision = version.revision;
-        let created = Time::of_ticks(version.created);
-        let current = version.current;
-        if format == Format::Json {
-            output::json(&ScriptVersion {
-                revision,
-                created,
-                user: version.user,
-                current,
-                script: version.script,
-            })?;
-            continue;
-        }
-        let by = if version.user.is_empty() {
-            String::new()
-        } else {
-            format!(" by {}", version.user)
-        };
-        let mark = if current { " (current)" } else { "" };
-        output::lines(&format!(
-            "// {revision}: {created}{by}{mark}\n{}\n",
-            version.script.trim_end()
-        ))?;
-    }
-    Ok(())
-}
-
 /// Returns a bar for progress through the log. It is drawn only on a terminal and cleared on drop.
 fn progress_bar() -> ProgressBar {
     let style = ProgressStyle::with_template("{wide_bar} {percent:>3} %, {eta} left")
@@ -577,9 +528,14 @@ fn progress(info: &ProjectionInfo) -> String {
 fn show(
     info: ProjectionInfo,
     details: Option<DescribeReply>,
-    script: Option<String>,
+    current: Option<ScriptVersion>,
     format: Format,
 ) -> std::io::Result<()> {
+    let (script, owner, author) = match current {
+        Some(version) => (Some(version.script), Some(version.user), version.author),
+        None => (None, None, None),
+    };
+    let owner = owner.filter(|owner| !owner.is_empty());
     let DescribeReply {
         node,
         inline,
@@ -603,6 +559,8 @@ fn show(
         .filter(|fault| !fault.is_empty());
     if format == Format::Json {
         return output::json(&DescribedProjection {
+            owner,
+            author,
             node,
             rebuild_fault,
             columns: columns.collect(),
@@ -620,6 +578,12 @@ fn show(
         info.position
     ))?;
     output::line(&format!("checkpoint  {}", info.checkpoint))?;
+    if let Some(owner) = owner {
+        output::line(&format!("runs as     {owner}"))?;
+    }
+    if let Some(author) = author {
+        output::line(&format!("author      {author}"))?;
+    }
     if inline {
         output::line("runs        inline: on every node, together with each append")?;
     } else {
@@ -677,6 +641,8 @@ fn described(info: ProjectionInfo, script: Option<String>) -> DescribedProjectio
         version: info.version,
         epoch: info.epoch,
         script,
+        owner: None,
+        author: None,
         node: None,
         rebuild_fault: None,
         columns: Vec::new(),

@@ -182,6 +182,81 @@ fn delegates_share_a_projection_which_outlives_their_access() {
 }
 
 #[test]
+fn the_author_and_the_owner_of_a_script_are_shown() {
+    let company = Company::start();
+    let script = company.counter("order-1");
+    let create = [
+        "projection",
+        "create",
+        "totals",
+        "--file",
+        &script,
+        "--run-as",
+        "reports",
+    ];
+    company.run("ann", "analysts", &create).exits(0);
+    let as_bob = |arguments: &[&str]| company.run("bob", "analysts", arguments).exits(0);
+    as_bob(&["projection", "edit", "totals", "--file", &script]);
+
+    let versions = as_bob(&["projection", "versions", "totals"]).out;
+    assert!(
+        versions.contains("by corp:ann, runs as reports\n"),
+        "{versions}"
+    );
+    assert!(
+        versions.contains("by corp:bob, runs as reports (current)"),
+        "{versions}"
+    );
+    let shown = as_bob(&["projection", "show", "totals", "-o", "json"]).json();
+    assert_eq!(shown["author"], "corp:bob");
+    assert_eq!(shown["owner"], "reports");
+}
+
+#[test]
+fn a_category_that_the_owner_cannot_read_causes_a_warning() {
+    const WARNING: &str = "no events of the category order";
+    let company = Company::start();
+    let nodes = &company.nodes;
+    let closed = r#"{
+        "streamPolicies": {"closed": {"$r": [], "$w": [], "$d": [], "$mr": [], "$mw": []}},
+        "streamRules": [{"startsWith": "order-", "policy": "closed", "allowStreamAcl": true}]
+    }"#;
+    nodes.admin(&["policy", "apply", &company.write("policies.json", closed)]);
+    let create = |name: &str, source: &str| {
+        let script = company.write("script.js", &format!("{source}.when({{T: (s) => s}})"));
+        let arguments = [
+            "projection",
+            "create",
+            name,
+            "--file",
+            &script,
+            "--run-as",
+            "reports",
+        ];
+        company.run("ann", "analysts", &arguments)
+    };
+
+    assert_rejected(&create("named", "fromStream('order-1')"), "denied");
+    assert_rejected(&create("log", "fromAll()"), "denied");
+    for (name, source) in [
+        ("category", "fromCategory('order')"),
+        ("index", "fromStream('$ce-order')"),
+    ] {
+        let created = create(name, source).exits(0);
+        assert!(created.err.contains(WARNING), "{created:#?}");
+    }
+    let open = create("open", "fromCategory('invoice')").exits(0);
+    assert!(!open.err.contains("no events"), "{open:#?}");
+
+    // One readable stream ends the warning.
+    let show = ["projection", "show", "category"];
+    assert!(nodes.admin(&show).out.contains(WARNING));
+    let acl = r#"{"$acl":{"$r":"reports"}}"#;
+    nodes.admin(&["stream", "meta", "set", "order-1", acl, "--yes"]);
+    assert!(!nodes.admin(&show).out.contains(WARNING));
+}
+
+#[test]
 fn a_query_of_an_external_caller_has_only_its_own_permissions() {
     let company = Company::start();
     company.apply_provider("run_as = 'reports'");

@@ -239,7 +239,7 @@ async fn scripts(context: &RequestContext, name: &str) -> Result<Markup> {
         }
         @if versions.len() > 1 {
             h2 { "Versions" }
-            (table("Versions", &["#Version", "Saved", "By", "Actions"], &rows))
+            (table("Versions", &["#Version", "Saved", "Runs as", "Actions"], &rows))
         }
     })
 }

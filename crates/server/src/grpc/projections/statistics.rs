@@ -7,6 +7,7 @@ use annals_core::{Position, Principal};
 use annals_log::{Failure, blocking};
 use annals_projections::permissions::{self, Visibility};
 use annals_projections::progress::{is_building, progress};
+use annals_projections::unreadable;
 use annals_projections::waiting::named;
 use annals_proto::HISTORY_WARNING;
 use annals_proto::event_store::client::projections::statistics_req::options::Mode as Requested;
@@ -99,11 +100,21 @@ fn visible_details(
         .map(|name| of_built_in(context, name))
         .collect();
     for projection in projections {
-        let reason = match permissions::visibility(store, principal, &projection)? {
+        let visibility = permissions::visibility(store, principal, &projection)?;
+        let reason = match visibility {
             Visibility::Nothing => continue,
             Visibility::Status => reason_without_contents(&projection),
             Visibility::Contents => reason(context, &projection),
         };
+
+        // This warning reveals a part of the script, and is too costly for a list.
+        let is_single = matches!(requested, Requested::Name(_));
+        let source_warning = if is_single && visibility == Visibility::Contents {
+            unreadable::warning(&context.projections, &projection)?
+        } else {
+            None
+        };
+        let reason = with_warnings(reason, &projection, source_warning);
         details.push(details_of(context, &projection, reason)?);
     }
     Ok(details)
@@ -140,7 +151,7 @@ fn details_of(
         effective_name: projection.name.to_string(),
         mode: mode_name(projection.mode).to_owned(),
         status: status.to_owned(),
-        state_reason: with_warnings(reason, projection),
+        state_reason: reason,
         version: projection.version.into(),
         epoch: projection.epoch.into(),
         position: place(through),
@@ -153,10 +164,14 @@ fn details_of(
 
 /// Appends the warnings about the history of a projection to its reason, on a line that starts with
 /// [`HISTORY_WARNING`]. Official clients have no other field for them.
-fn with_warnings(reason: String, projection: &Projection) -> String {
+fn with_warnings(
+    reason: String,
+    projection: &Projection,
+    source_warning: Option<String>,
+) -> String {
     // The reason may quote an event, which must not be able to pass for a warning.
     let reason = reason.replace(HISTORY_WARNING, "history warning - ");
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(source_warning);
     if let Some(through) = projection.live.recomputed_through {
         warnings.push(format!(
             "its states were recomputed by a restore to position {through}, and may differ from those of the old cluster"
