@@ -177,7 +177,7 @@ auth:
   #     disabled: false
   #     existingSecret: shop-password   # default: the generated Secret FULLNAME-user-LOGIN
   #     passwordKey: password
-  #     delegates: [shop-team]          # groups of a provider that may run projections as this account
+  #     delegates: [analysts]           # groups in Annals that may run projections as this account
   # A service account has API keys in place of a password. `apiKeys` names the keys of its Secret that
   # hold them. To rotate, add a name, move the application to that key, and remove the old name.
   #   - login: billing

@@ -103,7 +103,7 @@ fn owned_by(login: &str) -> String {
 /// Starts a node with the document and the accounts of the guide, and one order.
 fn cluster_of_the_guide() -> Cluster {
     let accounts = [
-        ("shop", "shop-team"),
+        ("shop", "orders"),
         ("billing", "billing-team"),
         ("report", "readers"),
         ("worker", "$connectors"),
@@ -120,7 +120,7 @@ fn cluster_of_the_guide() -> Cluster {
 #[test]
 fn the_example_of_the_guide_gives_each_caller_its_streams_and_names_the_cause_of_a_denial() {
     let cluster = cluster_of_the_guide();
-    let rule = r#"the rule for "order-" (policy "orders") does not grant"#;
+    let rule = r#"the rule for "order-" (policy "order-streams") does not grant"#;
     let default = r#"the default policy "closed" does not grant"#;
 
     // The application owns its streams and nothing else.
