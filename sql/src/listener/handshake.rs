@@ -19,6 +19,10 @@ use crate::protocol::backend::Output;
 use crate::protocol::frontend::{PASSWORD_BYTES_MAX, STARTUP_BYTES_MAX, Startup};
 use crate::protocol::{Reader, violation};
 
+/// The longest user name that a rejected login shows in the log and in its error. API keys, tickets and
+/// tokens are longer, and are sometimes sent as the user name by mistake.
+const SHOWN_USER_BYTES_MAX: usize = 63;
+
 /// The result of a handshake.
 pub(super) enum Greeting {
     LoggedIn(ClientStream, Login),
@@ -223,12 +227,17 @@ impl Handshake<'_> {
     async fn check_password(&mut self, user: &str, password: &str) -> Result<WhoAmI, Ending> {
         let listener = self.listener;
         let peer = self.peer;
+        let shown = if user.len() > SHOWN_USER_BYTES_MAX {
+            "(not shown)"
+        } else {
+            user
+        };
         let attempt = match listener.throttle.begin(peer.ip(), user).await {
             Ok(attempt) => attempt,
             Err(remaining) => {
                 listener.metrics.login(LoginOutcome::Throttled);
                 let message =
-                    format!("too many wrong passwords for user \"{user}\" from this address");
+                    format!("too many wrong passwords for user \"{shown}\" from this address");
                 let hint = format!("Try again in {} seconds.", remaining.as_secs() + 1);
                 return Err(Error::new("28000", message).with_hint(hint).into());
             }
@@ -248,10 +257,10 @@ impl Handshake<'_> {
                 Err(error.with_hint(hint).into())
             }
             Ok(Verdict::Rejected) => {
-                tracing::warn!(%peer, user, "rejected a wrong password");
+                tracing::warn!(%peer, user = shown, "rejected a wrong password");
                 listener.metrics.login(LoginOutcome::WrongPassword);
                 attempt.failed(password).await;
-                let message = format!("password authentication failed for user \"{user}\"");
+                let message = format!("password authentication failed for user \"{shown}\"");
                 Err(Error::new("28P01", message).into())
             }
             Err(error) => Err(self.unavailable(&error)),
