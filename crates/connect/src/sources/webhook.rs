@@ -137,6 +137,14 @@ impl Webhooks {
             Err(error) if super::is_rejection(&error) => {
                 Err(rejected(super::append_rejection(&error)))
             }
+            // The reason names accounts and rules, so the sender does not get it.
+            Err(error) if error.code() == Some(ErrorCode::AccessDenied) => {
+                tracing::warn!(connector = name, %error, "the worker may not append a delivery");
+                Err(WebhookError::new(
+                    StatusCode::FORBIDDEN,
+                    "this webhook may not write to the stream of the delivery",
+                ))
+            }
             Err(error) if error.code() == Some(ErrorCode::LimitExceeded) => Err(WebhookError::new(
                 StatusCode::TOO_MANY_REQUESTS,
                 "rate limit or quota exceeded; retry later",
