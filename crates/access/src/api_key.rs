@@ -34,7 +34,8 @@ pub const KEYS_MAX: usize = 16;
 /// The maximum length of the description of a key, in bytes.
 pub const DESCRIPTION_BYTES_MAX: usize = 256;
 
-const PREFIX: &str = "annals_";
+/// The beginning of every key.
+pub(crate) const PREFIX: &str = "annals_";
 const ID_BYTES: usize = 8;
 const SECRET_BYTES: usize = 32;
 const KEY_CHARS: usize = PREFIX.len() + 2 * ID_BYTES + 1 + 2 * SECRET_BYTES;
@@ -94,6 +95,14 @@ pub(crate) fn id_of(key: &str) -> Option<&str> {
 /// Returns true if a string has the form of the id of a key.
 pub(crate) fn is_id(text: &str) -> bool {
     is_hex(text, ID_BYTES)
+}
+
+/// Returns true if a string contains the beginning of a key, up to its secret.
+pub(crate) fn contains_key(text: &str) -> bool {
+    text.match_indices(PREFIX).any(|(start, _)| {
+        let rest = &text[start + PREFIX.len()..];
+        rest.split_once('_').is_some_and(|(id, _)| is_id(id))
+    })
 }
 
 /// Returns true if a password has the form of a key.

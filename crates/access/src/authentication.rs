@@ -103,8 +103,9 @@ impl Access {
 
         // Some services take a key as the user name, so this mistake is common. That name must reach
         // neither the audit trail nor the LDAP directory.
-        if api_key::is_key(&given.login) {
-            let why = "an API key was sent as the login name; it belongs in the password";
+        if credentials::contains_secret(&given.login) {
+            let why =
+                "an API key or a token was sent as the login name; it belongs in the password";
             let nameless = known(String::new(), None, address);
             self.log.audit().denied(&nameless, "authenticate", "", why);
             return Err(Failure::Unauthenticated);

@@ -8,6 +8,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 
+use crate::{api_key, session_ticket};
+
 /// The maximum length of a password, in bytes.
 pub const PASSWORD_BYTES_MAX: usize = 1024;
 
@@ -43,9 +45,36 @@ pub(crate) fn parse(header: &[u8]) -> Result<Credentials, Failure> {
     })
 }
 
+/// Returns true if a string seems to contain an API key, a ticket or a token, also if it was pasted
+/// together with spaces or quotes.
+pub(crate) fn contains_secret(text: &str) -> bool {
+    // The header of a JWT is a JSON object in base64.
+    let has_token = text.split_once("eyJ").is_some_and(|(before, rest)| {
+        !before.ends_with(char::is_alphanumeric) && rest.matches('.').count() == 2
+    });
+    has_token || api_key::contains_key(text) || text.contains(session_ticket::PREFIX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_secret_is_recognized_with_other_characters_around_it() {
+        let key = api_key::generate();
+        for secret in [key.as_str(), &key[..60], "annals-ticket.AA", "eyJh.e30.AA"] {
+            for text in [
+                secret.to_owned(),
+                format!("{secret} "),
+                format!(" '{secret}'"),
+            ] {
+                assert!(contains_secret(&text), "{text}");
+            }
+        }
+        for login in ["ann", "annals_backup_job", "HarveyJones@mail.example.com"] {
+            assert!(!contains_secret(login), "{login}");
+        }
+    }
 
     fn encoded(scheme: &str, text: &str) -> String {
         format!("{scheme} {}", STANDARD.encode(text))

@@ -28,20 +28,17 @@ use self::attempts::{Attempt, Attempts};
 pub use self::attempts::{CACHE_TTL, CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX};
 use self::recheck::LiveIdentities;
 pub use self::recheck::{OUTAGE_MAX, RECHECK_INTERVAL, keep};
-use crate::Access;
 use crate::authentication::known;
-use crate::credentials::Credentials;
+use crate::credentials::{self, Credentials};
 use crate::external::Rejection;
 use crate::proofs::Secret;
 use crate::providers::{ProviderSet, StoredProvider};
 use crate::session_token::unix_seconds;
 use crate::throttle::Throttle;
+use crate::{Access, api_key};
 
 /// The time that the directory has for one login. A login waits at most as long for its turn.
 pub const TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The beginnings of API keys and of tickets.
-const OWN_SECRET_PREFIXES: [&str; 2] = ["annals_", "annals-ticket."];
 
 /// What has happened since [`Access::take_ldap_statistics`] was last called.
 #[derive(Clone, Copy, Debug, Default)]
@@ -118,11 +115,7 @@ impl Access {
         let Some(provider) = self.ldap_provider()? else {
             return Ok(None);
         };
-        // The leader may not have created a declared account yet.
-        let is_declared = self
-            .users_file()
-            .is_some_and(|file| file.declares(&given.login));
-        if is_declared || !may_send_to_directory(&given.password) {
+        if self.resembles_account(&given.login)? || !may_send_to_directory(&given.password) {
             return Ok(None);
         }
 
@@ -151,6 +144,21 @@ impl Access {
         let rejected = known(name, None, address);
         self.log.audit().denied(&rejected, "authenticate", "", &why);
         Err(Failure::Unauthenticated)
+    }
+
+    /// Returns true if a login name is that of a local account, or becomes it in lower case and without
+    /// surrounding spaces. The password is then probably that account's.
+    fn resembles_account(&self, login: &str) -> Result<bool, Failure> {
+        let trimmed = login.trim();
+        for name in [login, trimmed, &trimmed.to_lowercase()] {
+            // The leader may not have created a declared account yet.
+            let is_declared = self.users_file().is_some_and(|file| file.declares(name));
+            let stored = self.directory.accounts.find(self.log.store(), name)?;
+            if is_declared || stored.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the name of the identity for credentials that the directory has accepted recently.
@@ -317,12 +325,8 @@ async fn within_timeout<T>(work: impl Future<Output = Result<T, Error>>) -> Resu
 /// Returns false for a secret that is valid elsewhere. A mistyped login name must not reveal it to the
 /// directory.
 fn may_send_to_directory(password: &str) -> bool {
-    let is_own_secret = OWN_SECRET_PREFIXES
-        .iter()
-        .any(|prefix| password.starts_with(prefix));
-    // The header of a JWT is a JSON object in base64.
-    let is_token = password.starts_with("eyJ") && password.matches('.').count() == 2;
-    ldap::is_possible_password(password) && !is_own_secret && !is_token
+    let is_secret = password.starts_with(api_key::PREFIX) || credentials::contains_secret(password);
+    ldap::is_possible_password(password) && !is_secret
 }
 
 #[cfg(test)]

@@ -26,7 +26,8 @@ use crate::Access;
 use crate::credentials::Credentials;
 use crate::session_token::{id_of, unix_seconds};
 
-const PREFIX: &str = "annals-ticket.";
+/// The beginning of every ticket.
+pub(crate) const PREFIX: &str = "annals-ticket.";
 
 /// Longer than a statement of the console may run, with a margin for the clocks of the nodes.
 const LIFETIME: Duration = Duration::from_secs(5 * 60);
