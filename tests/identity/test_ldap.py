@@ -10,6 +10,7 @@ import itertools
 import json
 import signal
 import ssl
+import subprocess
 import time
 from http import HTTPStatus
 from pathlib import Path
@@ -216,9 +217,11 @@ def test_local_accounts_and_their_secrets_never_reach_the_directory(company, dir
 
     assert log_in(company, local, "the local password") == ACCEPTED
     assert log_in(company, local, directory.passwords[local]) == REJECTED
+    for spelling in [local.upper(), f"{local} "]:
+        assert log_in(company, spelling, "the local password") == REJECTED
     company.annals("user", "disable", local)
     assert log_in(company, local, directory.passwords[local]) == REJECTED
-    for secret in [key, "annals-ticket.AAAA", "eyJhbGciOiJub25lIn0.e30.AAAA"]:
+    for secret in [key, f" {key}", "annals-ticket.AAAA", "eyJhbGciOiJub25lIn0.e30.AAAA"]:
         assert log_in(company, "ann", secret) == REJECTED
 
     assert log_in(company, "bob", directory.passwords["bob"]) == ACCEPTED
@@ -411,3 +414,31 @@ def test_open_calls_outlast_the_cache_and_an_outage_but_not_a_change_of_the_entr
     assert node.metric("annals_ldap_identities_withdrawn_total") >= 2
     for client in clients.values():
         client.close()
+
+
+# --- Consumer groups ---
+
+
+def test_a_group_parks_no_event_that_an_absent_external_consumer_may_read(company, directory):
+    category = f"parcel{uuid4().hex}"
+    source = f"$ce-{category}"
+    login = f"consumer-{uuid4().hex}"
+    key = company.create_service(login)
+    company.annals("psub", "create", source, "g", "--resolve-links")
+    company.annals("psub", "consumers", source, "g", "--set", f"{login},orders")
+
+    # Only the directory has members of `orders`. Their events are the oldest, so they would be parked first.
+    for name, reader, thousands in [("shop", "orders", 1), ("private", "nobody", 11)]:
+        stream = f"{category}-{name}"
+        company.annals("stream", "meta", "set", stream, json.dumps({"$acl": {"$r": [reader]}}), "--yes")
+        for _ in range(thousands):
+            company.annals("stream", "append", stream, stdin='{"type":"Placed"}\n' * 1000)
+
+    consume = [company.binary, "psub", "consume", source, "g", "--server", company.url_for(login, key)]
+    with subprocess.Popen(consume, stdout=subprocess.DEVNULL) as consumer:
+        try:
+            wait_until("events are parked", lambda: company.annals("psub", "parked", source, "g"))
+        finally:
+            consumer.kill()
+    parked = company.annals("psub", "parked", source, "g")
+    assert {entry["stream"] for entry in parked} == {f"{category}-private"}

@@ -134,7 +134,11 @@ impl Revocation {
     }
 
     /// Returns the state at a revision of an identity's stream.
-    fn read(store: &Store, stream: &StreamName, at: Option<Revision>) -> Result<Self, Failure> {
+    pub(crate) fn read(
+        store: &Store,
+        stream: &StreamName,
+        at: Option<Revision>,
+    ) -> Result<Self, Failure> {
         let Some(revision) = at else {
             return Ok(Revocation::default());
         };

@@ -33,6 +33,7 @@ pub mod ldap;
 pub mod local_token;
 mod password_file;
 mod passwords;
+mod possible_identities;
 mod probe;
 mod proofs;
 pub mod providers;
@@ -71,6 +72,7 @@ pub use self::directory::Directory;
 use self::ldap::LdapLogins;
 use self::local_token::LocalToken;
 use self::passwords::Passwords;
+pub use self::possible_identities::possible_identities;
 use self::tokens::Tokens;
 use self::users_file::UsersFile;
 

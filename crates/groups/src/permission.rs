@@ -15,8 +15,9 @@
 //! Operators manage all groups. Another account needs `$r` on the source, and `$manage` in its rule.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
-use annals_access::register;
+use annals_access::{possible_identities, register};
 use annals_core::access::policies::Privilege;
 use annals_core::access::{self, OPS, Source, Verdict};
 use annals_core::group::GroupName;
@@ -136,8 +137,8 @@ pub fn may_consume(log: &Log, caller: &Caller, group: &GroupName) -> Result<bool
     Ok(consumer_verdict(log.store(), &principal, group)?.is_allowed)
 }
 
-/// Returns the subset of `streams` that neither a connected consumer nor any enabled account that
-/// may consume from the group has permission to read. Blocking.
+/// Returns the subset of `streams` that neither a connected consumer nor any enabled account or
+/// external identity that may consume from the group has permission to read. Blocking.
 ///
 /// Administrators may read everything, so they count only if they are connected or on the group's list.
 pub(crate) fn unreadable_for_group(
@@ -148,17 +149,31 @@ pub(crate) fn unreadable_for_group(
 ) -> Result<HashSet<StreamName>, Failure> {
     let store = log.store();
     let list = consumers_stream(group);
-    // Collect the accounts that could connect as consumers.
-    let mut consumers = Vec::new();
+
+    // Collect the principals that could connect.
+    let mut candidates = Vec::new();
     for stored in register::list(store)? {
-        let principal: &Principal = &stored.principal;
+        if !stored.account.disabled {
+            candidates.push(stored.principal);
+        }
+    }
+    let named = match names_in(store, &list)? {
+        Some(names) => names,
+        None => names_in(store, &default_consumers_stream())?.unwrap_or_default(),
+    };
+    let external = possible_identities(store, &named)?;
+    candidates.extend(external.into_iter().map(Arc::new));
+
+    // Keep those that may consume.
+    let mut consumers = Vec::new();
+    for principal in candidates {
         let counts = if principal.is_admin() {
-            is_listed(store, principal, &list)? == Some(true)
+            is_listed(store, &principal, &list)? == Some(true)
         } else {
-            consumer_verdict(store, principal, group)?.is_allowed
+            consumer_verdict(store, &principal, group)?.is_allowed
         };
-        if counts && !stored.account.disabled {
-            consumers.push(stored.principal);
+        if counts {
+            consumers.push(principal);
         }
     }
 
@@ -218,7 +233,7 @@ pub fn consumer_verdict(
     if principal.is_in(OPS) {
         return decided(true, Source::Group(OPS));
     }
-    if is_listed(store, principal, &format!("{GROUP}default-consumers"))? == Some(true) {
+    if is_listed(store, principal, &default_consumers_stream())? == Some(true) {
         return decided(true, Source::ConsumerList);
     }
     let policies = store.policies().map_err(|error| broken(&error))?;
@@ -250,18 +265,27 @@ fn consumers_stream(group: &GroupName) -> String {
     format!("{GROUP}{}::{escaped}-consumers", group.source)
 }
 
+/// Returns the name of the stream with the list for all groups.
+fn default_consumers_stream() -> String {
+    format!("{GROUP}default-consumers")
+}
+
 /// Looks a principal up in the list of a stream. Returns `None` if it has no list: the defaults in
 /// `$settings` are about reading, and never make anybody a consumer.
 fn is_listed(store: &Store, principal: &Principal, stream: &str) -> Result<Option<bool>, Failure> {
+    let names = names_in(store, stream)?;
+    Ok(names.map(|names| principal.is_among(&names)))
+}
+
+/// Returns the list of a stream, if it has one.
+fn names_in(store: &Store, stream: &str) -> Result<Option<Vec<String>>, Failure> {
     // A name that is too long for a stream cannot have been given a list.
     let Ok(stream) = StreamName::new(stream.to_owned()) else {
         return Ok(None);
     };
     let acl = store.head(&stream)?.metadata.acl;
-    Ok(acl
-        .as_deref()
-        .and_then(|acl| acl.names(Permission::Read))
-        .map(|names| principal.is_among(names)))
+    let names = acl.as_deref().and_then(|acl| acl.names(Permission::Read));
+    Ok(names.map(<[String]>::to_vec))
 }
 
 /// Returns the stream, besides the source, that a consumer must be allowed to read to receive an event.
