@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use annals_core::access::{ADMINS, Principal, Proof, account_stream};
-use annals_core::{Revision, State, StreamName, Timestamp, rfc3339};
+use annals_core::{Position, Revision, State, StreamName, Timestamp, rfc3339};
 use annals_log::{Failure, broken};
 use annals_store::{Record, Store};
 use bytes::Bytes;
@@ -118,9 +118,27 @@ impl StoredAccount {
     }
 }
 
-/// A cache of accounts.
+/// A cache of accounts. An entry is used only while [`load`] would return the same.
 #[derive(Default)]
-pub(crate) struct Accounts(Mutex<HashMap<String, StoredAccount>>);
+pub(crate) struct Accounts(Mutex<HashMap<String, (Removals, StoredAccount)>>);
+
+/// A value that changes whenever the content of an event is removed, which moves no stream's revision.
+/// A leader of an earlier release can scavenge the latest event of an account.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Removals {
+    reclaim_commands: u64,
+    last_redaction: Option<Position>,
+}
+
+impl Removals {
+    fn of(store: &Store) -> Removals {
+        let registers = store.registers();
+        Removals {
+            reclaim_commands: registers.scavenge.map_or(0, |scavenge| scavenge.commands),
+            last_redaction: registers.last_redaction,
+        }
+    }
+}
 
 impl Accounts {
     /// Returns the account of this name, according to the state that this node has applied.
@@ -136,8 +154,11 @@ impl Accounts {
         let State::Live(revision) = head.state() else {
             return Ok(None);
         };
-        if let Some(cached) = self.0.lock().get(login)
+        // Taken before the event is read, so that a removal in between invalidates the new entry.
+        let removals = Removals::of(store);
+        if let Some((cached_at, cached)) = self.0.lock().get(login)
             && cached.revision == revision
+            && *cached_at == removals
         {
             return Ok(Some(cached.clone()));
         }
@@ -148,7 +169,7 @@ impl Accounts {
             if cache.len() >= CACHED_MAX {
                 cache.clear();
             }
-            cache.insert(login.to_owned(), found.clone());
+            cache.insert(login.to_owned(), (removals, found.clone()));
         }
         Ok(found)
     }
@@ -188,7 +209,8 @@ fn changed_at(record: &Record, metadata: &serde_json::Value) -> Timestamp {
         .unwrap_or_else(|| record.created())
 }
 
-fn read(
+/// Returns the account in an event, or `None` if the event is gone or is not one. Blocking.
+pub(crate) fn read(
     store: &Store,
     stream: &StreamName,
     revision: Revision,

@@ -1,15 +1,15 @@
 //! Creates, updates and deletes accounts. Creating or updating one is a single atomic append that
 //! includes its audit event and, for a new account, its entry in the list of all accounts.
 
-use annals_core::access::{account_stream, check_login};
+use annals_core::access::{ACCOUNT_PREFIX, account_stream, check_login};
 use annals_core::{
-    Actual, Append, Command, Content, Event, EventId, EventType, Expected, Properties, Role,
+    Actual, Append, Command, Content, Event, EventId, EventType, Expected, Properties, Role, State,
     StreamName, Target,
 };
 use annals_log::audit::{self, Decision};
-use annals_log::{Author, Caller, Component, Deadline, Failure, Log, broken};
+use annals_log::{Author, Caller, Component, Deadline, Failure, Log};
 use annals_raft::Route;
-use annals_store::{Direction, PageLimit, Store};
+use annals_store::Store;
 use bytes::Bytes;
 
 use crate::account::load;
@@ -18,6 +18,9 @@ use crate::api_key::{self, ApiKey, DESCRIPTION_BYTES_MAX, KEYS_MAX};
 
 /// The stream with the name of every account that was ever created.
 pub const USERS: &str = annals_core::system_streams::names::ACCOUNTS;
+
+/// The number of streams that [`list`] requests at a time.
+const LIST_PAGE_STREAMS: usize = 1_000;
 
 /// The limits on the groups of one account: their number, and the total bytes of their names.
 const GROUPS_MAX: usize = 100;
@@ -109,7 +112,24 @@ pub(crate) fn check_keys_supported(log: &Log) -> Result<(), Failure> {
 /// [`Failure::UserConflict`] if the account already exists, [`Failure::Invalid`], or a failure to
 /// write it.
 pub async fn create(log: &Log, caller: &Caller, account: &Account) -> Result<(), Failure> {
-    create_expecting(log, caller, Expected::NoStream, account).await
+    check(account)?;
+    let store = log.store().clone();
+    let login = account.login_name.clone();
+    let expected = annals_log::blocking(move || expected_for_new(&store, &login)).await?;
+    create_expecting(log, caller, expected, account).await
+}
+
+/// Returns the state that the stream of a new account must have. A latest event that is not an account,
+/// or that was scavenged, does not occupy the login. Blocking.
+fn expected_for_new(store: &Store, login: &str) -> Result<Expected, Failure> {
+    // The state is read first. If the stream changes afterwards, the write conflicts.
+    let state = store.head(&stream_of(login)?)?.state();
+    if let State::Live(revision) = state
+        && account::read(store, &stream_of(login)?, revision)?.is_none()
+    {
+        return Ok(Expected::Exactly(revision));
+    }
+    Ok(Expected::NoStream)
 }
 
 /// As [`create`], for a stream that may hold events that are not an account.
@@ -278,32 +298,23 @@ fn event(content: Content, metadata: Bytes, data: Bytes) -> Event {
 }
 
 /// Returns all accounts, ordered by name. Blocking.
+///
+/// They are found by the names of their streams, as in authentication. [`USERS`] lacks an account that was
+/// appended or imported directly, and its events may be hidden.
 pub fn list(store: &Store) -> Result<Vec<StoredAccount>, Failure> {
-    let mut names = Vec::new();
-    let view = annals_reading::view(store, &users(), annals_core::Timestamp::default())?;
-    let mut next = Some(view.first_visible);
-    while let Some(from) = next {
-        let limit = PageLimit {
-            records: 1_000,
-            bytes: 1 << 20,
-        };
-        let page = store
-            .read_stream(&view, from, Direction::Forward, limit)
-            .map_err(|error| broken(&error))?;
-        names.extend(
-            page.records
-                .iter()
-                .map(|record| String::from_utf8_lossy(&record.data()).into_owned()),
-        );
-        next = page.next;
-    }
-    names.sort();
-    names.dedup();
     let mut stored = Vec::new();
-    for name in &names {
-        stored.extend(load(store, name)?);
+    let mut after = String::new();
+    loop {
+        let page = store.list_streams(ACCOUNT_PREFIX, &after, LIST_PAGE_STREAMS, true)?;
+        for (stream, _) in &page {
+            let login = &stream.as_str()[ACCOUNT_PREFIX.len()..];
+            stored.extend(load(store, login)?);
+        }
+        match page.last() {
+            Some((last, _)) if page.len() == LIST_PAGE_STREAMS => after = last.as_str().to_owned(),
+            Some(_) | None => return Ok(stored),
+        }
     }
-    Ok(stored)
 }
 
 /// Returns the account of this name, according to the state that this node has applied. Blocking.

@@ -16,6 +16,7 @@ use std::collections::HashMap;
 
 use annals_core::erasure::{self, Holds};
 use annals_core::scavenge::{EVENTS_MAX, Facts, Parent, Reclaim, is_gone};
+use annals_core::system_streams::{self, StreamKind};
 use annals_core::{Head, Position, Scavenge, StreamName, snapshot};
 use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
@@ -109,6 +110,14 @@ impl Mark {
     }
 }
 
+/// True for the current event of an account, of the identity providers or of a revocation. It is in force
+/// even if metadata from an import or from an earlier release hides it, so it is never proposed.
+fn authenticates(event: &Facts, head: &Head) -> bool {
+    let kind = system_streams::kind_of(event.stream.as_str());
+    matches!(kind, Some(StreamKind::Account | StreamKind::Provider))
+        && head.state() == annals_core::State::Live(event.revision)
+}
+
 impl State {
     /// See [`crate::Store::find_gone`].
     pub(crate) fn find_gone(&self, scavenge: &Scavenge, limit: ScanLimit) -> Result<Gone, Error> {
@@ -171,6 +180,7 @@ impl State {
                 // `apply` would keep held events too, but only after a command for every 64 of them.
                 if is_gone(at, &facts, head, parent.as_ref(), started)
                     && holds.covering(stream.as_str()).is_none()
+                    && !authenticates(&facts, head)
                 {
                     if step.positions.len() == EVENTS_MAX {
                         break;
