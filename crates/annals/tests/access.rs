@@ -2,6 +2,8 @@
 
 mod support;
 
+#[path = "access/account_streams.rs"]
+mod account_streams;
 #[path = "access/declared.rs"]
 mod declared;
 #[path = "access/keys.rs"]

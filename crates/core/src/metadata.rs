@@ -68,6 +68,11 @@ impl Metadata {
         }
     }
 
+    /// True if this metadata hides events now or later.
+    pub fn has_retention(&self) -> bool {
+        self.max_count.is_some() || self.max_age_seconds.is_some() || self.truncate_before.is_some()
+    }
+
     /// True if this metadata soft-deletes the stream.
     pub fn hides_everything(&self) -> bool {
         self.truncate_before == Some(Revision::TOMBSTONE)

@@ -16,6 +16,7 @@
 //! Membership, the maintenance lease and the cluster version belong to `annals_raft`, which proposes their
 //! commands itself.
 
+mod accounts;
 mod auditing;
 mod author;
 mod conditions;
@@ -190,8 +191,9 @@ impl Log {
         wait: Wait<'_>,
     ) -> Result<Admitted, Failure> {
         let principal = permissions::check(self, author, command)?;
-        credentials::check(self, author, command)?;
+        credentials::check(self, author, command, wait).await?;
         declared::check(self, author, command)?;
+        accounts::check(author, command)?;
         content::check(self, author, command, wait).await?;
         if let Some(principal) = &principal {
             links::check(self, author, principal, command, wait).await?;

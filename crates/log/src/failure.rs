@@ -419,8 +419,8 @@ impl Failure {
             Failure::ProviderNotFound(name) => format!("Identity provider '{name}' is not found."),
             Failure::UserNotFound(login) => format!("User '{login}' is not found."),
             Failure::KeyNotFound(id) => format!("API key '{id}' is not found."),
-            Failure::KeyNotAllowed => "Access Denied: an API key cannot change accounts, keys or \
-                 identity providers. Authenticate in another way."
+            Failure::KeyNotAllowed => "Access Denied: an API key cannot change accounts, keys, \
+                 identity providers or the audit trail. Authenticate in another way."
                 .to_owned(),
             Failure::UserConflict(login) => {
                 format!("User '{login}' already exists or was modified concurrently.")

@@ -318,3 +318,17 @@ fn a_cached_token_expires_although_open_calls_have_a_grace_period() {
     std::thread::sleep(Duration::from_secs(2));
     assert_eq!(cluster.code_for(&token), Code::Unauthenticated);
 }
+
+#[test]
+fn earlier_providers_and_revocations_cannot_be_redacted() {
+    let (cluster, issuer) = cluster_with_provider(1);
+    let changed = issuer.definition("corp", "[groups]\nshop = ['sales']");
+    assert_eq!(cluster.apply(&changed), None);
+    cluster.admin(&["user", "revoke", "corp:ann"]);
+    cluster.admin(&["user", "enable", "corp:ann"]);
+
+    for event in ["$providers@0", "$identity-corp:ann@0"] {
+        let ran = cluster.try_admin(&["event", "redact", event, "--reason", "test", "--yes"]);
+        assert!(ran.err.contains("the server depends on it"), "{ran:#?}");
+    }
+}

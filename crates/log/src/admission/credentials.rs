@@ -1,14 +1,18 @@
-//! Keeps API keys from creating credentials.
+//! Keeps API keys from creating credentials, and from hiding what they have done.
 //!
 //! A key that could create an account, set a password, add a key or define an identity provider would
 //! give access that outlives its own expiry and revocation. So a caller with a key changes none of the
-//! streams that determine who can authenticate, even as an administrator. The rule is in the gate
-//! because an administrator can also append to these streams directly, or import them.
+//! streams that determine who can authenticate, even as an administrator. Neither does it change the
+//! audit trail, which shows what a leaked key was used for. The rule is in the gate because an
+//! administrator can also append to these streams directly, import them, or redact their events.
 
+use annals_core::erasure::{Change, EVENTS_MAX, Rejection, Subject};
 use annals_core::system_streams::{self, StreamKind};
-use annals_core::{Command, Role, StreamName};
+use annals_core::{Command, Housekeeping, Position, Role, StreamName};
 
 use super::author::Author;
+use super::wait::Wait;
+use crate::blocking::blocking;
 use crate::caller::Caller;
 use crate::failure::Failure;
 use crate::handle::Log;
@@ -28,17 +32,23 @@ impl Log {
         if !caller.used_key() {
             return Ok(());
         }
-        let why = "an API key cannot change accounts or identity providers";
+        let why = "an API key cannot change accounts, identity providers or the audit trail";
         self.audit.denied(caller, operation, object, why);
         Err(Failure::KeyNotAllowed)
     }
 }
 
-/// Checks that the command of a caller with an API key changes no account and no identity provider.
+/// Checks that the command of a caller with an API key changes no account, no identity provider, no
+/// session and no audit entry.
 ///
 /// # Errors
-/// [`Failure::KeyNotAllowed`].
-pub(super) fn check(log: &Log, author: Author<'_>, command: &Command) -> Result<(), Failure> {
+/// [`Failure::KeyNotAllowed`], or a failure to find the events of a redaction.
+pub(super) async fn check(
+    log: &Log,
+    author: Author<'_>,
+    command: &Command,
+    wait: Wait<'_>,
+) -> Result<(), Failure> {
     let Some(caller) = author.caller().filter(|caller| caller.used_key()) else {
         return Ok(());
     };
@@ -60,9 +70,63 @@ pub(super) fn check(log: &Log, author: Author<'_>, command: &Command) -> Result<
             }
             Ok(())
         }
-        // A projection writes no system stream, and the other commands name no stream.
-        Command::Project(_) | Command::For { .. } | Command::Housekeeping(_) => Ok(()),
+        Command::Housekeeping(housekeeping) => match housekeeping {
+            // Rare, and boxed so that it does not enlarge the future of every append.
+            Housekeeping::Erasure(change) => {
+                Box::pin(check_erasure(log, caller, change, wait)).await
+            }
+            // A scavenge removes only events that are already deleted or expired.
+            Housekeeping::StartScavenge { .. }
+            | Housekeeping::Reclaim(_)
+            | Housekeeping::StopScavenge { .. } => Ok(()),
+            // These change none of the protected streams.
+            Housekeeping::ChangeProjection(_)
+            | Housekeeping::AllocateNode { .. }
+            | Housekeeping::AcquireLease(_)
+            | Housekeeping::ReleaseLease { .. }
+            | Housekeeping::RaiseClusterVersion { .. } => Ok(()),
+        },
+        // The check of permissions has rejected these for every author with a caller.
+        Command::Project(_) | Command::For { .. } => Ok(()),
     }
+}
+
+async fn check_erasure(
+    log: &Log,
+    caller: &Caller,
+    change: &Change,
+    wait: Wait<'_>,
+) -> Result<(), Failure> {
+    let positions = match change {
+        Change::Start(request) => match &request.subject {
+            Subject::Events(positions) => positions,
+            Subject::Stream { stream, .. } => return check_stream(log, caller, stream),
+        },
+        Change::Redact { positions, .. } => positions,
+        // A hold removes nothing.
+        Change::PlaceHold(_) | Change::LiftHold(_) => return Ok(()),
+    };
+
+    // The check of the content rejects a longer list.
+    let positions: Vec<Position> = positions.iter().take(EVENTS_MAX).copied().collect();
+    // This node may lack events that the caller has seen.
+    log.node.read_barrier(wait.limits.outcome).await?;
+    let store = log.store().clone();
+    let streams = blocking(move || {
+        let mut streams = Vec::new();
+        for at in positions {
+            let Some(record) = store.stored_record(at)? else {
+                return Err(Failure::from(Rejection::NoEvent { position: at.get() }));
+            };
+            streams.push(record.stream_name());
+        }
+        Ok(streams)
+    })
+    .await?;
+    for stream in &streams {
+        check_stream(log, caller, stream)?;
+    }
+    Ok(())
 }
 
 fn check_stream(log: &Log, caller: &Caller, stream: &StreamName) -> Result<(), Failure> {
@@ -73,7 +137,10 @@ fn check_stream(log: &Log, caller: &Caller, stream: &StreamName) -> Result<(), F
     let described = stream.described();
     let subject = described.as_ref().unwrap_or(stream);
     let kind = system_streams::kind_of(subject.as_str());
-    if matches!(kind, Some(StreamKind::Account | StreamKind::Provider)) {
+    if matches!(
+        kind,
+        Some(StreamKind::Account | StreamKind::Provider | StreamKind::Session | StreamKind::Audit)
+    ) {
         log.reject_key(caller, "streams:write", stream.as_str())?;
     }
     Ok(())

@@ -10,6 +10,7 @@ use annals_core::erasure::{
 use annals_core::{Event, Metadata, Position, StreamName, Timestamp};
 use annals_store::{Record, Store};
 
+use super::accounts;
 use super::wait::Wait;
 use crate::blocking::blocking;
 use crate::failure::Failure;
@@ -66,7 +67,7 @@ pub fn check_request(store: &Store, request: &Request) -> Result<(), Failure> {
                 let Some(record) = store.stored_record(at)? else {
                     return Err(Rejection::NoEvent { position }.into());
                 };
-                if is_in_use(store, &record)? {
+                if accounts::forbids_redaction(record.stream()) || is_in_use(store, &record)? {
                     let why = Protection::InUse;
                     return Err(Rejection::Protected { position, why }.into());
                 }
@@ -96,11 +97,7 @@ pub(super) fn check_metadata(metastream: &StreamName, event: &Event) -> Result<(
     if metastream.described() != Some(erasure::redactions_stream()) {
         return Ok(());
     }
-    let metadata = Metadata::parse(event.data());
-    let has_retention = metadata.max_count.is_some()
-        || metadata.max_age_seconds.is_some()
-        || metadata.truncate_before.is_some();
-    if has_retention {
+    if Metadata::parse(event.data()).has_retention() {
         let why = "the list of redactions is permanent, and cannot have a retention policy";
         return Err(Failure::invalid("data", why));
     }

@@ -1,0 +1,142 @@
+//! Generic operations on the streams of accounts, of identity providers and of the audit trail.
+
+use serde_json::json;
+
+use super::*;
+
+/// Creates a service account, and returns its key.
+fn create_service(nodes: &Nodes, login: &str, group: &str) -> String {
+    nodes.admin(&["user", "create", login, "--service", "--group", group]);
+    let created = nodes.admin(&["user", "key", "create", login, "-o", "json"]);
+    let secret = &created.json()["secret"];
+    secret.as_str().expect("a string").to_owned()
+}
+
+fn assert_rejected(ran: &CommandOutput, message: &str) {
+    assert!(ran.code != 0 && ran.err.contains(message), "{ran:#?}");
+}
+
+fn is_listed(nodes: &Nodes, login: &str) -> bool {
+    let table = nodes.admin(&["user", "ls"]).out;
+    let mut logins = table.lines().map(|row| row.split_whitespace().next());
+    logins.any(|listed| listed == Some(login))
+}
+
+#[test]
+fn metadata_and_deletions_neither_hide_nor_revive_an_account() {
+    let nodes = Nodes::start(1, true);
+    let live = create_service(&nodes, "live", "shop");
+    let deleted = create_service(&nodes, "deleted", "shop");
+    nodes.admin(&["user", "delete", "deleted", "--yes"]);
+
+    for (stream, metadata, message) in [
+        ("$user-deleted", "{}", "cannot have metadata"),
+        ("$user-live", r#"{"$maxAge":1}"#, "cannot have metadata"),
+        ("$users", r#"{"$maxCount":1}"#, "cannot be deleted"),
+    ] {
+        let set = ["stream", "meta", "set", stream, metadata, "--yes"];
+        assert_rejected(&nodes.run(Some(ADMIN), &set), message);
+    }
+    for stream in ["$users", "$user-admin"] {
+        let ran = nodes.run(Some(ADMIN), &["stream", "delete", stream, "--yes"]);
+        assert_rejected(&ran, "annals user delete");
+    }
+    let acl = r#"{"$acl":{"$r":["shop"]}}"#;
+    nodes.admin(&["stream", "meta", "set", "$users", acl, "--yes"]);
+
+    nodes.append(("live", &live), "s").exits(0);
+    assert_rejected(&nodes.append(("deleted", &deleted), "s"), "credentials");
+}
+
+#[test]
+fn accounts_survive_imported_retention_and_a_scavenge() {
+    let nodes = Nodes::start(1, true);
+    let key = create_service(&nodes, "shop", "orders");
+    nodes.append(("shop", &key), "s").exits(0);
+
+    // Release 0.2 accepted such metadata from any administrator. The account was written while the
+    // clock of the log was held, so its events are decades old.
+    let source = Running::dev(1, &[]);
+    for stream in ["a", "b"] {
+        let set = ["stream", "meta", "set", stream, r#"{"$maxAge":1}"#, "--yes"];
+        source.run(&set).exits(0);
+    }
+    let exported = source.run(&["export"]).exits(0).out;
+    let renamed = exported
+        .replace(r#""$$a""#, r#""$$$user-shop""#)
+        .replace(r#""$$b""#, r#""$$$users""#);
+    let file = nodes.directory.path().join("metadata.ndjson");
+    fs::write(&file, renamed).expect("written");
+    let file = file.to_str().expect("UTF-8");
+    nodes.admin(&["import", "--system", "--allow-new-times", "--file", file]);
+    let metadata = nodes.admin(&["stream", "meta", "get", "$user-shop"]);
+    assert!(metadata.out.contains("$maxAge"), "{metadata:#?}");
+    nodes.admin(&["scavenge", "start", "--wait"]);
+
+    assert!(is_listed(&nodes, "shop"));
+    nodes.append(("shop", &key), "s").exits(0);
+    nodes.admin(&["user", "delete", "shop", "--yes"]);
+    assert_rejected(&nodes.append(("shop", &key), "s"), "credentials");
+}
+
+#[test]
+fn an_appended_account_is_listed_and_another_event_does_not_occupy_a_login() {
+    let nodes = Nodes::start(1, true);
+    let account = json!({
+        "loginName": "eve", "fullName": "", "groups": [], "disabled": false, "hash": "",
+    });
+    for (stream, data) in [("$user-eve", account), ("$user-bob", json!({}))] {
+        let data = data.to_string();
+        nodes.admin(&[
+            "stream", "append", stream, "--type", "$User", "--data", &data,
+        ]);
+    }
+    assert!(is_listed(&nodes, "eve"));
+    assert!(!is_listed(&nodes, "bob"));
+
+    nodes.admin(&["user", "create", "bob", "--service"]);
+    assert!(is_listed(&nodes, "bob"));
+    let again = nodes.run(Some(ADMIN), &["user", "create", "eve", "--service"]);
+    assert_rejected(&again, "already exists");
+}
+
+#[test]
+fn a_key_redacts_no_account_and_changes_no_audit_entry() {
+    let nodes = Nodes::start(1, true);
+    let key = create_service(&nodes, "root", "$admins");
+    let root = ("root", key.as_str());
+    let redact = |who: (&str, &str), event: &str| {
+        nodes.run(
+            Some(who),
+            &["event", "redact", event, "--reason", "test", "--yes"],
+        )
+    };
+
+    for event in ["$user-root@0", "$audit@0"] {
+        assert_rejected(&redact(root, event), "an API key cannot change");
+    }
+    for arguments in [
+        &["stream", "delete", "$audit", "--yes"][..],
+        &[
+            "stream",
+            "meta",
+            "set",
+            "$audit",
+            r#"{"$maxCount":1}"#,
+            "--yes",
+        ],
+        &["stream", "append", "$audit", "--type", "T", "--data", "{}"],
+    ] {
+        assert_rejected(
+            &nodes.run(Some(root), arguments),
+            "an API key cannot change",
+        );
+    }
+    nodes.append(root, "order-1").exits(0);
+    redact(root, "order-1@0").exits(0);
+
+    // An administrator with a password can erase an earlier state of an account, but not the list.
+    assert_rejected(&redact(ADMIN, "$users@0"), "the server depends on it");
+    redact(ADMIN, "$user-root@0").exits(0);
+    nodes.append(root, "order-2").exits(0);
+}
