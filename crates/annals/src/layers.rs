@@ -13,9 +13,12 @@ use crate::failure::{Code, Failure};
 /// Read if it exists and no `--config` is given.
 const DEFAULT_FILE: &str = "/etc/annals/annals.toml";
 
-/// Variables that start with `ANNALS_` but are not node options. The last three are used at build
-/// time, and `scripts/start` passes them on to the node that it has built.
-const NOT_OPTIONS: &[&str] = &["url", "context", "config", "cache", "commit", "rocksdb"];
+/// Variables that start with `ANNALS_` but are not node options. The test helpers of the client packages
+/// read `ANNALS_BINARY`. The last three are used at build time, and `scripts/start` passes them on to the node
+/// that it has built.
+const NOT_OPTIONS: &[&str] = &[
+    "url", "binary", "context", "config", "cache", "commit", "rocksdb",
+];
 
 /// Options with a flag of their own; the others are set with `--set`.
 const FLAGS: &[&str] = &[
