@@ -19,6 +19,7 @@ use annals_proto::annals::v1::{
 };
 use annals_reading::{ReadOptions, ReadScope, Source, Start, visible_len};
 use annals_store::{Direction, IndexName, Located};
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
 use super::streams::ANSWER_BYTES_MAX;
@@ -31,6 +32,9 @@ use super::streams::span::{self, RequestedPlace, RequestedSpan};
 use super::streams_v2;
 use crate::consistency::{self, Freshness, Stamp};
 use crate::context::Context;
+
+/// Confirms that a response is that of a query. Release 0.2 ignores the field, and returns the whole log.
+const QUERY_HEADER: &str = "annals-query";
 
 /// Serves point-in-time reads and searches.
 #[derive(Clone)]
@@ -57,11 +61,11 @@ impl Events for Service {
     type ScanStream = scan::Messages;
 
     async fn read(&self, request: Request<EventsRequest>) -> Result<Response<Messages>, Status> {
-        open::answer(&self.context, request, read).await
+        self.open(request, read).await
     }
 
     async fn watch(&self, request: Request<EventsRequest>) -> Result<Response<Messages>, Status> {
-        open::answer(&self.context, request, watch).await
+        self.open(request, watch).await
     }
 
     async fn scan(
@@ -102,6 +106,21 @@ impl Events for Service {
 }
 
 impl Service {
+    /// Starts a read or a subscription.
+    async fn open(
+        &self,
+        request: Request<EventsRequest>,
+        parse: fn(EventsRequest, ReadScope) -> Result<Query, Failure>,
+    ) -> Result<Response<Messages>, Status> {
+        let has_query = request.get_ref().query.is_some();
+        let mut response = open::answer(&self.context, request, parse).await?;
+        if has_query {
+            let applied = MetadataValue::from_static("applied");
+            response.metadata_mut().insert(QUERY_HEADER, applied);
+        }
+        Ok(response)
+    }
+
     async fn searching<T: Sync, R, F: Future<Output = Result<R, Failure>>>(
         &self,
         request: Request<T>,
