@@ -1,0 +1,250 @@
+// Calls to Annals' own gRPC services, on the channel of the official client. This is the only module that
+// uses that client's protected members.
+//
+// Invariants:
+// - Every request that passes through here is idempotent, so it can be retried.
+// - Once an attempt of a write has had an unknown outcome, only a conflict is reported as a rejection. A
+//   conflict proves that no attempt was applied, because the server would have recognised the retry.
+
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import type { DescMessage, DescMethod, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import { anyUnpack } from "@bufbuild/protobuf/wkt";
+import { Client, Metadata, connectivityState, credentials, status } from "@grpc/grpc-js";
+import type { CallOptions, ServiceError } from "@grpc/grpc-js";
+import type { KurrentDBClient } from "@kurrent/kurrentdb-client";
+
+import { AnnalsError, ConditionFailedError, UnavailableError, WrongRevisionError } from "./errors.js";
+import { StatusSchema } from "./generated/google/rpc/status_pb.js";
+import { AppendConsistencyViolationErrorDetailsSchema } from "./generated/kurrentdb/protocol/v2/streams/errors_pb.js";
+
+/** How recent the result of a read must be. By default it includes every write that was acknowledged before. */
+export interface Freshness {
+  /** Requires only the writes up to this position, such as that of your last command. `0n` never waits. */
+  atLeast?: bigint | undefined;
+}
+
+type Method<Input extends DescMessage, Output extends DescMessage> = DescMethod & { input: Input; output: Output };
+
+/** The error codes that this module acts on. See docs/errors. */
+const UNAVAILABLE = "ANN-2001";
+const WRONG_REVISION = "ANN-2002";
+const CONDITION_FAILED = "ANN-2026";
+
+/** A broken connection or a timeout can end a call with any of these. */
+const TRANSPORT_FAILURES = [
+  status.UNAVAILABLE,
+  status.DEADLINE_EXCEEDED,
+  status.CANCELLED,
+  status.INTERNAL,
+  status.UNKNOWN,
+];
+
+const BACKOFF_MS_MIN = 5;
+const BACKOFF_MS_MAX = 500;
+
+/** Sleeps before the next attempt, with exponential backoff and jitter. Attempts are counted from 0. */
+export async function backOff(attempt: number): Promise<void> {
+  const longest = Math.min(BACKOFF_MS_MIN * 2 ** attempt, BACKOFF_MS_MAX);
+  await sleep(longest / 2 + (Math.random() * longest) / 2);
+}
+
+/** Returns a header or trailer that contains a position. */
+export function positionIn(metadata: Metadata, name: string): bigint | undefined {
+  const value = textIn(metadata, name);
+  return value === undefined ? undefined : BigInt(value);
+}
+
+/** Separates the failure of a call from an error that the application's code throws while it consumes replies. */
+class CallFailure extends Error {
+  constructor(readonly error: ServiceError) {
+    super(error.message);
+  }
+}
+
+/** Sends requests, and retries them while the cluster is unavailable. */
+export class Connection {
+  constructor(
+    private readonly official: KurrentDBClient,
+    readonly timeoutMs: number,
+  ) {}
+
+  /** Calls a method that has one reply. Reads are linearizable. Each attempt has the client's default deadline. */
+  async unary<Input extends DescMessage, Output extends DescMessage>(
+    kind: "read" | "write",
+    method: Method<Input, Output>,
+    request: MessageInitShape<Input>,
+  ): Promise<MessageShape<Output>> {
+    const bytes = encode(method.input, request);
+    const reply = await this.withRetries(kind, (client) => {
+      const [headers, options] = this.callArguments(undefined);
+      if (kind === "read") headers.set("annals-consistency", "linearizable");
+      return new Promise<Buffer>((resolve, reject) => {
+        client.makeUnaryRequest(pathOf(method), identity, identity, bytes, headers, options, (error, reply) =>
+          error ? reject(new CallFailure(error)) : resolve(reply!),
+        );
+      });
+    });
+    return fromBinary(method.output, reply);
+  }
+
+  /**
+   * Calls a method that streams its replies. `consume` must read all of them. It is called again for each
+   * attempt, so it must start from nothing.
+   */
+  async read<Input extends DescMessage, Output extends DescMessage, Result>(
+    method: Method<Input, Output>,
+    request: MessageInitShape<Input>,
+    freshness: Freshness,
+    consume: (replies: AsyncIterable<MessageShape<Output>>) => Promise<Result>,
+  ): Promise<{ result: Result; headers: Metadata }> {
+    const bytes = encode(method.input, request);
+    return this.withRetries("read", async (client) => {
+      const [requestHeaders, options] = this.callArguments(this.timeoutMs);
+      if (freshness.atLeast === undefined) {
+        requestHeaders.set("annals-consistency", "linearizable");
+      } else {
+        requestHeaders.set("annals-min-position", freshness.atLeast.toString());
+      }
+
+      const call = client.makeServerStreamRequest(pathOf(method), identity, identity, bytes, requestHeaders, options);
+      let headers = new Metadata();
+      let failure: ServiceError | undefined;
+      call.on("metadata", (received) => (headers = received));
+      call.on("error", (error) => (failure = error as ServiceError));
+
+      // gRPC also ends the stream of a failed call, so the end alone does not prove that the result is complete.
+      async function* replies() {
+        try {
+          for await (const reply of call) {
+            yield fromBinary(method.output, reply);
+          }
+        } catch (error) {
+          if (failure === undefined) throw error;
+        }
+        if (failure !== undefined) throw new CallFailure(failure);
+      }
+      try {
+        const result = await consume(replies());
+        return { result, headers };
+      } finally {
+        call.cancel();
+      }
+    });
+  }
+
+  private async withRetries<Result>(
+    kind: "read" | "write",
+    send: (client: Client) => Promise<Result>,
+  ): Promise<Result> {
+    const deadline = performance.now() + this.timeoutMs;
+    let mayBeApplied = false;
+    for (let attempt = 0; ; attempt++) {
+      let cause: Error;
+      const client = await this.connect();
+      if (client instanceof Error) {
+        cause = client;
+      } else {
+        try {
+          // A concurrent call may have closed the channel in the meantime.
+          if (client.getChannel().getConnectivityState(false) === connectivityState.SHUTDOWN) continue;
+          return await send(client);
+        } catch (failure) {
+          if (!(failure instanceof CallFailure)) throw failure;
+          cause = failure.error;
+
+          // This makes the official client choose another node. It fails if a concurrent discovery does.
+          await this.official["handleError"](client, failure.error).catch(() => {});
+
+          const outcome = outcomeOf(failure.error);
+          if (outcome === "rejected") throw rejection(failure.error, mayBeApplied);
+          if (outcome === "unknown" && kind === "write") mayBeApplied = true;
+        }
+      }
+
+      if (performance.now() >= deadline) {
+        throw new UnavailableError(`no result after ${this.timeoutMs} ms: ${cause.message}`, { cause });
+      }
+      await backOff(attempt);
+    }
+  }
+
+  /** Returns a client on the official client's current channel, or the reason why no node was discovered. */
+  private async connect(): Promise<Client | Error> {
+    try {
+      const channelOverride = await this.official["getChannel"]();
+      // The address and the credentials are ignored in favour of those of the channel.
+      return new Client("", credentials.createInsecure(), { channelOverride });
+    } catch (error) {
+      return error instanceof Error ? error : new Error(String(error));
+    }
+  }
+
+  /** Returns the headers and the options that carry the credentials and the deadline. */
+  private callArguments(deadline: number | undefined): [Metadata, CallOptions] {
+    const [officialHeaders, options] = this.official["callArguments"]({ deadline });
+    // gRPC checks the class of the headers, and the official client may use another copy of that library.
+    const headers = new Metadata();
+    headers.merge(officialHeaders);
+    return [headers, options];
+  }
+}
+
+function outcomeOf(error: ServiceError): "rejected" | "try later" | "unknown" {
+  if (textIn(error.metadata, "annals-retry-after-ms") !== undefined) return "try later";
+  if (textIn(error.metadata, "exception") === "not-leader") return "try later";
+  const code = textIn(error.metadata, "annals-error-code");
+  if (code === UNAVAILABLE) return "unknown";
+  if (code === undefined && TRANSPORT_FAILURES.includes(error.code)) return "unknown";
+  return "rejected";
+}
+
+function rejection(error: ServiceError, mayBeApplied: boolean): AnnalsError {
+  const code = textIn(error.metadata, "annals-error-code");
+  const details = { code, status: error.code, cause: error };
+
+  const conflictPosition = positionIn(error.metadata, "annals-conflict-position");
+  if (code === CONDITION_FAILED && conflictPosition !== undefined) {
+    return new ConditionFailedError(conflictPosition, details);
+  }
+  const violation = code === WRONG_REVISION ? firstViolation(error) : undefined;
+  if (violation !== undefined) {
+    const { stream = "", actualState = -1n } = violation;
+    return new WrongRevisionError(stream, actualState >= 0n ? actualState : undefined, details);
+  }
+
+  if (mayBeApplied) {
+    const message = `a retry was rejected, but an earlier attempt may have been applied: ${error.details}`;
+    return new UnavailableError(message, { cause: error });
+  }
+  return new AnnalsError(code === undefined ? error.details : `${error.details} [${code}]`, details);
+}
+
+/** Returns the first failed check in the details of an error. See docs/reference/protocol.md#rich-errors. */
+function firstViolation(error: ServiceError) {
+  const [bytes] = error.metadata.get("grpc-status-details-bin");
+  if (!(bytes instanceof Uint8Array)) return undefined;
+  for (const detail of fromBinary(StatusSchema, bytes).details) {
+    const violation = anyUnpack(detail, AppendConsistencyViolationErrorDetailsSchema)?.violations[0]?.type;
+    if (violation?.case === "streamState") return violation.value;
+  }
+  return undefined;
+}
+
+function textIn(metadata: Metadata, name: string): string | undefined {
+  return metadata.get(name)[0]?.toString();
+}
+
+/** Encodes a request before the call, because gRPC would report an invalid value as a failure of the transport. */
+function encode<Input extends DescMessage>(schema: Input, request: MessageInitShape<Input>): Buffer {
+  return Buffer.from(toBinary(schema, create(schema, request)));
+}
+
+function pathOf(method: DescMethod): string {
+  return `/${method.parent.typeName}/${method.name}`;
+}
+
+function identity(bytes: Buffer): Buffer {
+  return bytes;
+}
