@@ -1,0 +1,59 @@
+// Requests for erasure, and their reports. See docs/guides/personal-data.md.
+
+import { randomUUID } from "node:crypto";
+
+import type { Connection } from "./connection.js";
+import { type Erasure as WireErasure, ErasureCopy_State, Erasures } from "./generated/annals/v1/erasure_pb.js";
+import { uuidOf } from "./ids.js";
+
+/** The details of a request to erase a stream. */
+export interface EraseOptions {
+  /** For example, the number of a ticket. It is kept permanently, so it must not contain personal data. */
+  reason: string;
+  /** An idempotency key. A request with an id that was used before has no further effect. */
+  id?: string | undefined;
+  /** Closes the stream permanently. */
+  tombstone?: boolean | undefined;
+  /** Rebuilds the projections whose states cannot be corrected one partition at a time. */
+  rebuild?: boolean | undefined;
+}
+
+/** The report of an erasure. It does not cover connectors, which `annals erasure status` adds. */
+export interface Erasure {
+  /** A UUID, for {@link Annals.erasure} and `annals erasure status`. */
+  id: string;
+  /** The position of the request. From there on, no read returns the events. */
+  position: bigint;
+  /** False while the job may still redact further events. */
+  jobFinished: boolean;
+  /** The cluster removes a `pending` copy automatically. For a `manual` one, `detail` says what to do. */
+  copies: { kind: string; name: string; state: "done" | "pending" | "manual"; detail: string }[];
+}
+
+/** Deletes a stream, and starts the job that removes every copy of its events. */
+export async function erase(connection: Connection, stream: string, options: EraseOptions): Promise<Erasure> {
+  const { id = randomUUID(), reason, tombstone, rebuild } = options;
+  const request = { id: uuidOf(id), stream, reason, tombstone, rebuild };
+  return fromWire(await connection.unary("write", Erasures.method.start, request));
+}
+
+/** Returns the current report of an erasure. */
+export async function erasure(connection: Connection, id: string): Promise<Erasure> {
+  return fromWire(await connection.unary("read", Erasures.method.get, { id: uuidOf(id) }));
+}
+
+function fromWire({ id, position, jobFinished, copies }: WireErasure): Erasure {
+  return {
+    id,
+    position,
+    jobFinished,
+    copies: copies.map(({ kind, name, state, detail }) => ({ kind, name, state: stateOf(state), detail })),
+  };
+}
+
+function stateOf(state: ErasureCopy_State): "done" | "pending" | "manual" {
+  if (state === ErasureCopy_State.DONE) return "done";
+  if (state === ErasureCopy_State.PENDING) return "pending";
+  // A state that a later release adds needs a person's attention too.
+  return "manual";
+}
