@@ -1,0 +1,73 @@
+// Converts between the events of an application and those of the log.
+//
+// Invariant: only events that can be decoded again are appended.
+
+import type { DomainEvent, Rules, Upcast } from "./decider.js";
+import { DecodeError } from "./errors.js";
+import type { Query, RecordedEvent } from "./events.js";
+import { decodeJson, encodeJson } from "./json.js";
+
+type Parser = true | ((data: unknown) => unknown);
+
+/** The event types and upcasts of one decider. */
+export class Codec<Event extends DomainEvent> {
+  // In an object, a type such as "constructor" would find an inherited property.
+  readonly #parsers: Map<string, Parser>;
+  readonly #upcasts: Map<string, Upcast>;
+  /** For each old type, the current one to which its upcasts lead. */
+  readonly #successors = new Map<string, string>();
+
+  /** @throws TypeError if the upcasts of an old type do not lead to a current one. */
+  constructor({ events, upcasts = {} }: Pick<Rules<unknown, unknown, Event>, "events" | "upcasts">) {
+    this.#parsers = new Map(Object.entries(events as Record<string, Parser>));
+    this.#upcasts = new Map(Object.entries(upcasts));
+
+    for (const old of this.#upcasts.keys()) {
+      if (this.#parsers.has(old)) throw new TypeError(`${old} is a current event type, so it cannot have an upcast`);
+      const visited = new Set<string>();
+      let type = old;
+      while (!this.#parsers.has(type)) {
+        const upcast = this.#upcasts.get(type);
+        if (!upcast || visited.has(type)) throw new TypeError(`the upcasts from ${old} do not lead to an event type`);
+        visited.add(type);
+        type = upcast.to;
+      }
+      this.#successors.set(old, type);
+    }
+  }
+
+  /** Decodes an event of the log, and converts it to its current type. */
+  decode(event: RecordedEvent): Event {
+    try {
+      if (event.data instanceof Uint8Array) throw new TypeError("the body is not JSON");
+      let { type, data } = event;
+      for (let upcast = this.#upcasts.get(type); upcast; upcast = this.#upcasts.get(type)) {
+        data = upcast.convert(data);
+        type = upcast.to;
+      }
+      return this.#parse(type, data);
+    } catch (cause) {
+      const message = `cannot decode ${event.type}, revision ${event.revision} of ${event.stream}: ${cause}`;
+      throw new DecodeError(message, { cause });
+    }
+  }
+
+  /** Returns a new event as a later load will see it. Throws if that load would fail. */
+  roundTrip({ type, data }: Event): Event {
+    return this.#parse(type, decodeJson(encodeJson(data, `the data of ${type}`)));
+  }
+
+  /** Adds the old types to a query. Without them, the decision would miss the events that have those types. */
+  withOldTypes(query: Query): Query {
+    return query.map(({ types = [], tags }) => {
+      const old = [...this.#successors].filter(([, current]) => types.includes(current));
+      return { types: [...types, ...old.map(([type]) => type)], tags };
+    });
+  }
+
+  #parse(type: string, data: unknown): Event {
+    const parser = this.#parsers.get(type);
+    if (parser === undefined) throw new TypeError(`the decider does not list the event type ${type}`);
+    return { type, data: parser === true ? data : parser(data) } as Event;
+  }
+}
