@@ -1,0 +1,140 @@
+// Helpers for the tests of an application: `annals-client/testing`.
+
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
+import { type AddressInfo, createServer } from "node:net";
+import { devNull, tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { Codec } from "./codec.js";
+import type { Decider, DomainEvent, QueryDecider } from "./decider.js";
+import { matches } from "./query-repository.js";
+
+/** How to start a node. */
+export interface TestServerOptions {
+  /** The program. The default is `ANNALS_BINARY`, or else `annals` on the `PATH`. */
+  binary?: string | undefined;
+  /** Options of the node, as for `annals serve --set`. */
+  settings?: Record<string, string | number | boolean> | undefined;
+}
+
+/** A node with an empty log, without TLS and accounts. */
+export interface TestServer {
+  /** The connection string. */
+  url: string;
+  /** Stops the node, and deletes its data. */
+  stop(): Promise<void>;
+}
+
+const START_TIMEOUT_MS = 60_000;
+const START_ATTEMPTS_MAX = 3;
+const POLL_INTERVAL_MS = 20;
+/** How much of the node's log is kept, for the message of a failed start. */
+const LOG_LENGTH_MAX = 16_384;
+
+/**
+ * Starts a throw-away node on a free port, and waits until it is ready. If the test process dies, the node
+ * stops too.
+ */
+export async function startAnnals(options: TestServerOptions = {}): Promise<TestServer> {
+  const binary = options.binary ?? process.env.ANNALS_BINARY ?? "annals";
+  for (let attempt = 1; ; attempt++) {
+    const started = await tryToStart(binary, options.settings ?? {});
+    if ("url" in started) return started;
+    // Another process may have taken the port before the node could, so try again with another one.
+    if (attempt === START_ATTEMPTS_MAX) throw new Error(`${binary} exited before it was ready:\n${started.log}`);
+  }
+}
+
+/**
+ * Tests a decider without a server: `given(decider, history).when(command)` returns the new events, or throws
+ * the rejection. A query decider sees only the events that match its query, so its tags are tested too.
+ */
+export function given<State, Command, Event extends DomainEvent>(
+  decider: Decider<State, Command, Event> | QueryDecider<State, Command, Event>,
+  history: readonly NoInfer<Event>[],
+): { when(command: Command): readonly Event[] } {
+  const codec = new Codec(decider);
+  return {
+    when(command) {
+      let state = decider.initial();
+      for (const event of history) {
+        const isHidden =
+          "query" in decider && !matches(decider.query(command), { type: event.type, tags: decider.tags(event) });
+        if (!isHidden) state = decider.evolve(state, codec.roundTrip(event), command);
+      }
+      return decider.decide(state, command).map((event) => codec.roundTrip(event));
+    },
+  };
+}
+
+async function tryToStart(binary: string, settings: object): Promise<TestServer | { log: string }> {
+  const address = `127.0.0.1:${await freePort()}`;
+  const data = await mkdtemp(join(tmpdir(), "annals-test-"));
+  const flags = [
+    ...["serve", "--insecure", "--listen", address, "--bootstrap", address, "--data", data],
+    ...["--config", devNull, "--log", "info", "--log-format", "json", "--until-stdin-ends"],
+    ...Object.entries({ bootstrap_wait_heartbeats: 0, ...settings }).flatMap((pair) => ["--set", pair.join("=")]),
+  ];
+  // The node would read these variables as options, but they are meant for a real one.
+  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("ANNALS_")));
+  const node = spawn(binary, flags, { env });
+
+  let log = "";
+  let isListening = false;
+  for (const output of [node.stdout, node.stderr]) {
+    output.on("data", (chunk) => {
+      log += chunk;
+      isListening ||= log.includes(`"listen":"${address}"`);
+      log = log.slice(-LOG_LENGTH_MAX);
+    });
+  }
+  const closed = new Promise((resolve) => node.on("close", resolve));
+  const stop = async () => {
+    node.kill("SIGKILL");
+    await closed;
+    await rm(data, { recursive: true, force: true });
+  };
+
+  try {
+    await once(node, "spawn").catch((cause) => {
+      throw new Error(`cannot run ${binary}; put annals on the PATH, or set ANNALS_BINARY to its path`, { cause });
+    });
+    const deadline = performance.now() + START_TIMEOUT_MS;
+    while (!hasExited(node)) {
+      // Until the node reports the address as its own, another test's node could be responding there.
+      if (isListening && (await isReady(address))) return { url: `kurrentdb://${address}?tls=false`, stop };
+      if (performance.now() > deadline) throw new Error(`${binary} was not ready in time:\n${log}`);
+      await sleep(POLL_INTERVAL_MS);
+    }
+  } catch (error) {
+    await stop();
+    throw error;
+  }
+  await stop();
+  return { log };
+}
+
+function hasExited(node: ChildProcess): boolean {
+  return node.exitCode !== null || node.signalCode !== null;
+}
+
+async function isReady(address: string): Promise<boolean> {
+  try {
+    const response = await fetch(`http://${address}/readyz`, { signal: AbortSignal.timeout(START_TIMEOUT_MS) });
+    await response.arrayBuffer();
+    return response.ok;
+  } catch {
+    return false;
+  }
+}
+
+async function freePort(): Promise<number> {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), "close");
+  return port;
+}
