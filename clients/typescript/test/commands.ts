@@ -1,0 +1,152 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { AnnalsError, BusyError, type Decider, DecodeError, WrongRevisionError } from "../src/index.js";
+import { CONFLICT, CommandRunner } from "../src/commands.js";
+import { type AccountEvent, Rejection, account, connect, countAccepted, unique } from "./support.js";
+
+const annals = connect();
+const accounts = annals.repository(account);
+
+test("a command appends its events with their metadata, and a rejected one appends nothing", async () => {
+  const id = unique();
+  const done = await accounts.execute(id, [10, -3], { metadata: { $correlationId: "c" } });
+  assert.deepEqual([done.state, done.revision, done.duplicate, done.events.length], [7, 1n, false, 2]);
+  await assert.rejects(accounts.execute(id, [-8]), Rejection);
+
+  const { events } = await annals.read(accounts.stream(id), { atLeast: done.position });
+  assert.deepEqual(
+    events.map(({ data, metadata }) => [data, metadata]),
+    [
+      [{ amount: 10 }, { $correlationId: "c" }],
+      [{ amount: -3 }, { $correlationId: "c" }],
+    ],
+  );
+  assert.equal(events[1]?.position, done.position);
+});
+
+test("racing processes never overdraw an account", async () => {
+  const id = unique();
+  await accounts.execute(id, [5]);
+  // Each repository has its own queue, as another process would.
+  const withdrawals = Array.from({ length: 9 }, () => annals.repository(account).execute(id, [-1]));
+  assert.equal(await countAccepted(withdrawals), 5);
+  assert.equal((await accounts.load(id)).state, 0);
+});
+
+test("the commands of one repository wait for each other instead of conflicting", async () => {
+  let decisions = 0;
+  const decide = (balance: number, amounts: number[]) => {
+    decisions++;
+    return account.decide(balance, amounts);
+  };
+  const counted = annals.repository({ ...account, decide });
+  const id = unique();
+  await Promise.all(Array.from({ length: 20 }, () => counted.execute(id, [1])));
+  assert.equal(decisions, 20);
+});
+
+test("a command with an id is executed once, also if its copies race", async () => {
+  for (const amounts of [[5], [2, 3]]) {
+    const id = unique();
+    const copies = Array.from({ length: 5 }, () => annals.repository(account).execute(id, amounts, { id: "key" }));
+    const results = await Promise.all(copies);
+    assert.equal(results.filter((done) => !done.duplicate).length, 1);
+    assert.equal(new Set(results.map((done) => done.position)).size, 1);
+
+    // A late duplicate is not decided again, which would now reject it.
+    const first = await accounts.execute(id, [-5], { id: "other key" });
+    const again = await accounts.execute(id, [-5], { id: "other key" });
+    assert.deepEqual(again, { ...first, events: [], duplicate: true });
+  }
+});
+
+test("event ids are derived from command ids as in the Rust toolkit", async () => {
+  // The expected ids are uuid5(command, stream), and uuid5(uuid5(NAMESPACE_URL, key), stream).
+  await accounts.execute("ids", [1], { id: "7D444840-9DC0-11D1-B245-5FFDCE74FAD2" });
+  await accounts.execute("ids", [1], { id: "POST /accounts/ids key-1" });
+  const { events } = await annals.read("account-ids");
+  assert.deepEqual(
+    events.map((event) => event.id),
+    ["e9d94382-0150-53b3-b52f-5ac539554fee", "f8c8f358-4c2c-5b2b-a272-584d1be62e55"],
+  );
+});
+
+test("a command fails if the entity is not at the revision that its sender has seen", async () => {
+  const id = unique();
+  await accounts.execute(id, [1]);
+  await accounts.execute(id, [1], { ifRevision: 0n });
+  await assert.rejects(accounts.execute(id, [1], { ifRevision: 0n }), { name: "WrongRevisionError", actual: 1n });
+});
+
+test("a command gives up after ten conflicts, or when its turn does not come", async () => {
+  const runner = new CommandRunner(1);
+  let release = () => {};
+  const holder = runner.run(async (takeTurn) => {
+    await takeTurn(["a", "b"]);
+    await new Promise<void>((resolve) => (release = resolve));
+  });
+  await assert.rejects(
+    runner.run((takeTurn) => takeTurn(["b"])),
+    BusyError,
+  );
+  assert.equal(await runner.run((takeTurn) => takeTurn(["c"])), false);
+  release();
+  await holder;
+
+  let attempts = 0;
+  const alwaysConflicts = async () => {
+    attempts++;
+    return CONFLICT;
+  };
+  await assert.rejects(runner.run(alwaysConflicts), BusyError);
+  assert.equal(attempts, 10);
+});
+
+test("an event that would not read back unchanged is not written", async () => {
+  const id = unique();
+  for (const amount of [NaN, 1n, new Date(), new Map(), [undefined], () => 1]) {
+    const decide = () => [{ type: "Booked", data: { amount } } as AccountEvent];
+    await assert.rejects(annals.repository({ ...account, decide }).execute(id, []), TypeError);
+  }
+  assert.equal((await accounts.load(id)).revision, undefined);
+});
+
+test("a load fails at an unknown type, an invalid body, or a body that is not JSON", async () => {
+  const strict = annals.repository({ ...account, events: { Booked: () => assert.fail("invalid") } });
+  const cases = [
+    { repository: accounts, type: "constructor", data: {} },
+    { repository: accounts, type: "Booked", data: Uint8Array.of(1) },
+    { repository: strict, type: "Booked", data: {} },
+  ];
+  for (const { repository, type, data } of cases) {
+    const id = unique();
+    await annals.append([{ stream: accounts.stream(id), type, data }]);
+    await assert.rejects(repository.execute(id, [1]), DecodeError);
+  }
+});
+
+test("upcasts are chained, and must lead to a current type", async () => {
+  const withUpcasts = (upcasts: Decider<number, number[], AccountEvent>["upcasts"]) =>
+    annals.repository({ ...account, upcasts });
+  const convert = (data: unknown) => data;
+  assert.throws(() => withUpcasts({ A: { to: "B", convert }, B: { to: "A", convert } }), TypeError);
+  assert.throws(() => withUpcasts({ A: { to: "Unknown", convert } }), TypeError);
+  assert.throws(() => withUpcasts({ Booked: { to: "Booked", convert } }), TypeError);
+
+  const id = unique();
+  await annals.append([{ stream: accounts.stream(id), type: "Paid", data: { euros: 2 } }]);
+  const upcasting = withUpcasts({
+    Paid: { to: "PaidCents", convert: ({ euros }) => ({ cents: euros * 100 }) },
+    PaidCents: { to: "Booked", convert: ({ cents }) => ({ amount: cents }) },
+  });
+  assert.equal((await upcasting.load(id)).state, 200);
+});
+
+test("a failed check and an invalid request have different errors", async () => {
+  const event = { stream: unique(), type: "Noted", data: {} };
+  const checks = [{ stream: event.stream, expected: "stream_exists" as const }];
+  await assert.rejects(annals.append([event], { checks }), WrongRevisionError);
+  await assert.rejects(annals.append([event], { checks: [{ stream: event.stream, expected: -2n }] }), TypeError);
+  await assert.rejects(annals.append([{ ...event, type: "" }]), { name: AnnalsError.name, code: "ANN-2009" });
+});
