@@ -1,0 +1,8 @@
+// Runs all tests in one process and against one server, which is much faster than one for each file.
+
+import "./commands.js";
+import "./failures.js";
+import "./guide.js";
+import "./history.js";
+import "./projections.js";
+import "./queries.js";
