@@ -91,14 +91,14 @@ export class Connection {
 
   /**
    * Calls a method that streams its replies. `consume` must read all of them. It is called again for each
-   * attempt, so it must start from nothing.
+   * attempt, so it must start from nothing. The response headers are available from the first reply on.
    */
   async read<Input extends DescMessage, Output extends DescMessage, Result>(
     method: Method<Input, Output>,
     request: MessageInitShape<Input>,
     freshness: Freshness,
-    consume: (replies: AsyncIterable<MessageShape<Output>>) => Promise<Result>,
-  ): Promise<{ result: Result; headers: Metadata }> {
+    consume: (replies: AsyncIterable<MessageShape<Output>>, headers: () => Metadata) => Promise<Result>,
+  ): Promise<Result> {
     const bytes = encode(method.input, request);
     return this.withRetries("read", async (client) => {
       const [requestHeaders, options] = this.callArguments(this.timeoutMs);
@@ -126,8 +126,7 @@ export class Connection {
         if (failure !== undefined) throw new CallFailure(failure);
       }
       try {
-        const result = await consume(replies());
-        return { result, headers };
+        return await consume(replies(), () => headers);
       } finally {
         call.cancel();
       }

@@ -136,29 +136,29 @@ export async function fold<Result>(
     limit: options.limit === undefined ? undefined : BigInt(options.limit),
   };
 
-  const { result, headers } = await connection.read(Events.method.read, request, options, async (replies) => {
+  return connection.read(Events.method.read, request, options, async (replies, headers) => {
     const folded = start();
     let lastRevision: bigint | undefined;
     for await (const { content } of replies) {
       if (content.case === "lastStreamPosition") lastRevision = content.value;
       if (content.case !== "event" || !content.value.event) continue;
-      const event = fromWire(content.value.event);
-      // Release 0.2 ignores the query, and returns the whole log. No query matches its system events.
-      if ("query" in source && event.stream.startsWith("$")) throw new AnnalsError("the node does not support queries");
-      add(folded, event);
+      // Release 0.2 ignores the query, and returns the whole log.
+      if ("query" in source && headers().get("annals-query").length === 0) {
+        throw new AnnalsError("the node does not support queries");
+      }
+      add(folded, fromWire(content.value.event));
     }
-    return { folded, lastRevision };
-  });
 
-  const asOf = positionIn(headers, "annals-as-of");
-  if (asOf === undefined) throw new AnnalsError("the response to a read has no header annals-as-of");
-  return {
-    result: result.folded,
-    asOf,
-    lastRevision: result.lastRevision,
-    incomplete: positionIn(headers, "annals-incomplete") !== undefined,
-    hadRedaction: positionIn(headers, "annals-redacted-at") !== undefined,
-  };
+    const asOf = positionIn(headers(), "annals-as-of");
+    if (asOf === undefined) throw new AnnalsError("the response to a read has no header annals-as-of");
+    return {
+      result: folded,
+      asOf,
+      lastRevision,
+      incomplete: positionIn(headers(), "annals-incomplete") !== undefined,
+      hadRedaction: positionIn(headers(), "annals-redacted-at") !== undefined,
+    };
+  });
 }
 
 function expectedState(expected: bigint | keyof typeof EXPECTED_STATES): bigint {

@@ -77,7 +77,7 @@ export async function select<State>(
     withState: wanted === "rows",
     countOnly: wanted === "count",
   };
-  const { result: replies } = await connection.read(Projections.method.select, request, options, async (replies) => {
+  const replies = await connection.read(Projections.method.select, request, options, async (replies) => {
     const all = [];
     for await (const reply of replies) all.push(reply);
     return all;
