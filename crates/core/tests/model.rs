@@ -5,11 +5,15 @@
 //! and after, not from `decide`. Random commands over a few streams and a few ids are decided by
 //! both; every outcome and every event must agree.
 
+#[path = "model/queries.rs"]
+mod queries;
+
 use std::collections::HashMap;
 use std::convert::Infallible;
 
 use annals_core::decide::{Heads, Placed, decide};
 use annals_core::projection::Registry;
+use annals_core::query::Indexes;
 use annals_core::scavenge::Facts;
 use annals_core::{
     Actual, Append, Batch, Command, Content, Event, EventId, EventType, Expected, Head, Outcome,
@@ -345,6 +349,7 @@ impl Model {
 struct Known {
     heads: HashMap<StreamName, Head>,
     log: Vec<Placed>,
+    registers: Registers,
 }
 
 impl Known {
@@ -404,7 +409,10 @@ impl Heads for Known {
         Timestamp::default()
     }
     fn registers(&self) -> Registers {
-        Registers::default()
+        self.registers
+    }
+    fn indexes(&self) -> &dyn Indexes<Infallible> {
+        self
     }
     fn projections(&self) -> Registry {
         Registry::default()
