@@ -1,5 +1,5 @@
-//! Random histories with redactions, legal holds, scavenges and authors. A node must reach the same
-//! state whether it applies them, catches up, or recovers from a crash.
+//! Random histories with redactions, legal holds, scavenges, authors, tags and conditions. A node must
+//! reach the same state whether it applies them, catches up, or recovers from a crash.
 
 mod common;
 
@@ -16,6 +16,7 @@ use annals_core::{
 use annals_store::verify::{Audience, Problems, verify};
 use annals_store::{Direction, Durable, Options, PageLimit, Record, Store};
 use bytes::Bytes;
+use common::tags::assert_tags_are;
 use common::{
     Reference, any_command, any_stream, apply_rest, assert_equal, filler, mark, pull_views, small,
     workload,
@@ -145,6 +146,7 @@ fn assert_matches_model(store: &Store, reference: &Reference) {
     }
     let Ok(holds) = reference.holds();
     assert_eq!(store.holds().expect("readable"), *holds);
+    assert_tags_are(store, reference);
 
     let records = records(store);
     assert_eq!(records.len(), reference.events.len());
@@ -254,6 +256,7 @@ proptest! {
         catch_up(&follower, &leader, &point.expect("the target was reached"));
         apply_rest(&follower, &entries);
         assert_equal(&follower, &leader);
+        assert_tags_are(&follower, &reference);
 
         drop(follower);
         let follower = Store::open(data.path(), small()).expect("opens again");

@@ -3,7 +3,8 @@
 
 mod common;
 
-use annals_core::{Batch, Position};
+use annals_core::cluster_version::ClusterVersion;
+use annals_core::{Batch, Housekeeping, Position, Timestamp};
 use annals_store::{Options, Store};
 use common::{Reference, any_batch, assert_store_is, filler, mark, small};
 use proptest::prelude::*;
@@ -23,6 +24,15 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
+/// Returns the step that starts a log at the cluster version that has tags and conditions.
+fn enable_tags() -> Step {
+    let to = ClusterVersion::THIRD;
+    Step::Apply(Batch {
+        stamped: Timestamp::default(),
+        commands: vec![Housekeeping::RaiseClusterVersion { to }.into()],
+    })
+}
+
 /// Each command as an entry of its own.
 fn alone(batch: Batch) -> impl Iterator<Item = Batch> {
     let stamped = batch.stamped;
@@ -36,7 +46,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
     #[test]
-    fn it_is_the_same_however_an_entry_is_applied(steps in proptest::collection::vec(any_step(), 1..25)) {
+    fn it_is_the_same_however_an_entry_is_applied(
+        mut steps in proptest::collection::vec(any_step(), 1..25),
+        has_tags in any::<bool>(),
+    ) {
+        if has_tags {
+            steps.insert(0, enable_tags());
+        }
         let data = tempfile::tempdir().expect("a temporary directory");
         let mut store = Store::open(data.path(), small()).expect("opens");
         let mut reference = Reference::default();

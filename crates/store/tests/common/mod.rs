@@ -2,6 +2,8 @@
 //! question answered by going through all of it.
 #![allow(dead_code, reason = "each test file uses its part")]
 
+pub(crate) mod tags;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
@@ -13,6 +15,7 @@ use annals_core::origin::Origin;
 use annals_core::projection::{
     Change, Ending, Id, Mode, Name, Partition, Reason, Registry, Step, View,
 };
+use annals_core::query::Indexes;
 use annals_core::scavenge::Facts;
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Head, Housekeeping,
@@ -32,7 +35,9 @@ pub(crate) struct Reference {
     pub(crate) registers: Registers,
     /// Positions that are reclaimed. Their events are kept here: no answer may depend on them.
     pub(crate) reclaimed: BTreeSet<Position>,
-    /// The bytes that the author and the salt add to the record at each position.
+    /// The tags under which the event at each position is indexed.
+    tags: BTreeMap<Position, Vec<String>>,
+    /// The bytes that the author, the salt and the tags add to the record at each position.
     field_bytes: BTreeMap<Position, usize>,
     pub(crate) projections: Registry,
     /// By projection, generation and partition.
@@ -126,6 +131,10 @@ impl Heads for Reference {
         self.registers
     }
 
+    fn indexes(&self) -> &dyn Indexes<Infallible> {
+        self
+    }
+
     fn projections(&self) -> Registry {
         self.projections.clone()
     }
@@ -206,8 +215,10 @@ impl Reference {
                 is_held &= own < created || created == Timestamp::default();
                 self.is_clock_held = is_held;
                 let created = own.max(self.newest_time()).min(created);
+                let tags = tags::tags_of(&placed, version);
                 self.field_bytes
-                    .insert(placed.position, field_bytes(&origin));
+                    .insert(placed.position, field_bytes(&origin, &tags));
+                self.tags.insert(placed.position, tags);
                 self.events.push((placed, created));
             }
             outcomes.push(decision.outcome);
@@ -330,10 +341,15 @@ pub(crate) fn mark(index: u64) -> Mark {
 }
 
 /// Returns the size of a record's optional fields: flags, a length before each value, and a total length.
-fn field_bytes(origin: &Origin<'_>) -> usize {
+fn field_bytes(origin: &Origin<'_>, tags: &[String]) -> usize {
     let author = origin.created_by.as_ref().map_or(0, |name| 2 + name.len());
     let salt = origin.seed.map_or(0, |_| 2 + 16);
-    match author + salt {
+    let tags = if tags.is_empty() {
+        0
+    } else {
+        2 + tags.join("\0").len()
+    };
+    match author + salt + tags {
         0 => 0,
         values => 1 + values + 2,
     }
@@ -440,6 +456,7 @@ pub(crate) fn assert_store_is(store: &Store, reference: &Reference) {
     let never = StreamName::new("never-touched").expect("a name");
     assert_eq!(store.head(&never).expect("readable"), Head::default());
     assert_indexes_are(store, reference, &limits);
+    tags::assert_tags_are(store, reference);
     assert_lists_are(store, reference);
     assert_past_is(store, reference);
     assert_views_are(store, reference);
@@ -773,6 +790,9 @@ fn any_event() -> impl Strategy<Value = Event> {
         1 => Just((Properties::OpaqueNumericId, &br#"{"$correlationId":7}"#[..])),
         1 => Just((Properties::Opaque, &br#"{"$through":0}"#[..])),
         1 => Just((Properties::Opaque, &br#"{"$through":2}"#[..])),
+        1 => Just((Properties::Opaque, &br#"{"$tags":["a"]}"#[..])),
+        1 => Just((Properties::Opaque, &br#"{"$tags":["b","ab"]}"#[..])),
+        1 => Just((Properties::Opaque, &br#"{"$tags":["a","b"],"$correlationId":"x"}"#[..])),
     ];
     let event_type = prop_oneof![4 => Just("One"), 2 => Just("Two"), 1 => Just(EventType::LINK)];
     (1..30u128, event_type, any::<bool>(), metadata, data).prop_map(
@@ -805,7 +825,9 @@ fn any_append() -> impl Strategy<Value = Command> {
         1..3,
     );
     let events = proptest::collection::vec((any::<proptest::sample::Index>(), any_event()), 0..5);
-    (targets, events).prop_map(|(targets, events)| {
+    let check = proptest::option::weighted(0.1, tags::any_index_check());
+    let condition = proptest::option::weighted(0.2, tags::any_condition());
+    (targets, events, check, condition).prop_map(|(targets, events, check, condition)| {
         let mut once: Vec<Target> = Vec::new();
         for (stream, expected, write) in targets {
             if once.iter().all(|target| target.stream != stream) {
@@ -825,8 +847,9 @@ fn any_append() -> impl Strategy<Value = Command> {
             .filter(|_| !writes.is_empty())
             .map(|(index, event)| (u32::try_from(*index.get(&writes)).expect("few"), event))
             .collect();
+        once.extend(check);
         Command::Append(Append {
-            condition: None,
+            condition,
             targets: once,
             events,
         })
