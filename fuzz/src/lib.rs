@@ -19,6 +19,7 @@
 
 pub mod mutate;
 pub mod seeds;
+mod tags;
 pub mod targets;
 mod tokens;
 

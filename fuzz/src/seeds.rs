@@ -36,6 +36,7 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     seeds.extend(of_erasures());
     seeds.extend(of_clients());
     seeds.extend(crate::tokens::seeds());
+    seeds.extend(crate::tags::seeds());
     seeds.extend(of_indexes());
     seeds.extend(of_a_directory());
     seeds.extend(of_people());

@@ -41,6 +41,10 @@ pub const TARGETS: &[Target] = &[
         run: metadata_json,
     },
     Target {
+        name: "tags",
+        run: crate::tags::tags,
+    },
+    Target {
         name: "policies",
         run: policies,
     },
@@ -165,9 +169,10 @@ fn command(bytes: &[u8]) -> String {
             assert_eq!(Command::decode(command.encode()), Ok(command.clone()));
             match command {
                 Command::Append(append) => format!(
-                    "{} {}",
+                    "{} {} {}",
                     append.targets.len().min(3),
-                    append.events.len().min(3)
+                    append.events.len().min(3),
+                    append.condition.is_some()
                 ),
                 other => format!("{:?}", std::mem::discriminant(&other)),
             }

@@ -5,6 +5,7 @@
 use annals_core::decide::Placed;
 use annals_core::origin::{Origin, SaltSeed};
 use annals_core::projection::{Id, Schema, View};
+use annals_core::tag::TagList;
 use annals_core::{
     Content, Event, EventId, EventType, Position, Properties, Revision, StreamName, Timestamp,
 };
@@ -65,7 +66,7 @@ fn look_at_record(bytes: &[u8]) -> String {
                 record.content(),
                 record.properties(),
             );
-            "a record".to_owned()
+            format!("a record with {} tags", record.tags().count().min(3))
         }
         Err(corruption) => format!("{corruption}, header {}", header.is_ok()),
     }
@@ -141,6 +142,7 @@ pub fn samples() -> Vec<(&'static str, Vec<u8>)> {
             Key::Head(crate::keys::ListKind::Stream, "orders-1".into()),
         ),
         (4, Key::Chain(Position::new(1_000))),
+        (8, Key::Tagged("course:1".into(), Position::new(7))),
     ];
     for (column, key) in keys {
         samples.push(("key", [vec![column], key.encode()].concat()));
@@ -179,6 +181,16 @@ pub fn samples() -> Vec<(&'static str, Vec<u8>)> {
     );
     samples.push(("record", salted.encoded().to_vec()));
     samples.push(("record", salted.stub(Some("c"), None).encoded().to_vec()));
+    let tagged = Record::encode_with_tags(
+        &placed,
+        record.created(),
+        Marks::default(),
+        &origin,
+        &TagList::in_json(br#"{"$tags":["course:1","student:2"]}"#),
+        &mut BytesMut::new(),
+    );
+    samples.push(("record", tagged.encoded().to_vec()));
+    samples.push(("record", tagged.stub(None, None).encoded().to_vec()));
 
     let schema = r#"{"columns":{"a":"text","b":"double"},"indexes":[["a","b"],["b"]]}"#;
     let schema = Schema::from_json(schema).expect("valid");
