@@ -11,14 +11,17 @@ mod fixtures;
 
 use std::hint::black_box;
 
+use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::Placed;
-use annals_core::{Batch, Command, Outcome, Position, Revision, Timestamp};
+use annals_core::query::{Condition, Query, QueryItem};
+use annals_core::tag::Tag;
+use annals_core::{Batch, Command, Housekeeping, Outcome, Position, Revision, Timestamp};
 use annals_store::{Direction, Mark, Options, PageLimit, Record, Store};
 use bytes::{Bytes, BytesMut};
 use gungraun::{library_benchmark, library_benchmark_group, main};
 use tempfile::TempDir;
 
-use crate::fixtures::{append, batch, event, events, stream};
+use crate::fixtures::{append, batch, event, events, stream, tagged_event, tags};
 
 const STREAMS: u64 = 250;
 const EVENTS_EACH: u64 = 20;
@@ -124,11 +127,66 @@ fn first_appends(count: u64) -> Vec<Command> {
         .collect()
 }
 
+/// As [`to_apply`], for stores that are at cluster version 3 and have a tag already.
+fn to_apply_at_version_3(commands: &[Command]) -> Vec<(Filled, Batch)> {
+    let one = || {
+        let mut filled = Filled::new(1);
+        let raise = |to| Command::from(Housekeeping::RaiseClusterVersion { to });
+        let first_tags = append(stream(STREAMS), 0, vec![tagged_event(2 * NEW)]);
+        let preparation = [
+            raise(ClusterVersion::SECOND),
+            raise(ClusterVersion::THIRD),
+            first_tags,
+        ];
+        filled.apply(filled.batch(preparation.into_iter()));
+        filled.store.flush().expect("flushed");
+        let batch = filled.batch(commands.iter().cloned());
+        (filled, batch)
+    };
+
+    // A rejected append would cost less.
+    let (mut trial, batch) = one();
+    for outcome in trial.apply(batch) {
+        assert!(matches!(outcome, Outcome::Appended(_)), "{outcome:?}");
+    }
+    (0..STORES).map(|_| one()).collect()
+}
+
+/// As [`appends`], with two tags on each event, and the condition that no recent event has either.
+fn conditional_appends(count: u64) -> Vec<Command> {
+    let mut commands = appends(count);
+    for (number, command) in (NEW..).zip(&mut commands) {
+        let Command::Append(append) = command else {
+            unreachable!("these are appends");
+        };
+        let items = tags(number).map(|tag| QueryItem {
+            types: Vec::new(),
+            tags: vec![Tag::new(tag).expect("a valid tag")],
+        });
+        let query = Query::new(items.into()).expect("a valid query");
+        append.events = vec![(0, tagged_event(number))];
+        append.condition = Some(Box::new(Condition::new(query, Position::new(STREAMS))));
+    }
+    commands
+}
+
+/// Returns one append of this many events with two tags each.
+fn tagged_events(count: u64) -> Command {
+    append(
+        stream(97),
+        1,
+        (NEW..NEW + count).map(tagged_event).collect(),
+    )
+}
+
 #[library_benchmark]
 #[bench::appends_1(to_apply(&appends(1)))]
 #[bench::appends_64(to_apply(&appends(64)))]
 #[bench::first_appends_64(to_apply(&first_appends(64)))]
 #[bench::events_100(to_apply(&[append(stream(97), 1, events(NEW, 100))]))]
+#[bench::unconditional_appends_64(to_apply_at_version_3(&appends(64)))]
+#[bench::conditional_appends_64(to_apply_at_version_3(&conditional_appends(64)))]
+#[bench::tagged_events_100(to_apply_at_version_3(&[tagged_events(100)]))]
 fn applies_to_8(stores: Vec<(Filled, Batch)>) -> Vec<(Filled, Vec<Outcome>)> {
     let apply = |(mut filled, batch): (Filled, Batch)| {
         let outcomes = filled.apply(black_box(batch));
