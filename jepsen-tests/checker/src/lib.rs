@@ -21,6 +21,7 @@ pub mod brute_force;
 pub mod clients;
 mod coverage;
 pub mod edn;
+pub mod enrolment;
 pub mod erasure;
 mod gaps;
 pub mod history;
