@@ -90,6 +90,8 @@ const BUGS: &[Bug] = &[
     bug("S50", "revocation", 4, &[], "with the revoked Token"),
     bug("S51", "revocation", 4, &[], "with the revoked Rule"),
     bug("S52", "revocation", 4, &[], "with the revoked Key"),
+    bug("S53", "enrolment", 2, &[], "match its condition after"),
+    bug("S54", "enrolment", 1, &[], "which is no match after"),
 ];
 
 const fn bug(

@@ -54,7 +54,7 @@ pub(crate) struct Job {
     pub(crate) clients: Vec<String>,
     /// The parent of the run's directory.
     pub(crate) out: PathBuf,
-    /// The seeded bug to enable in the server: `S1` … `S52`.
+    /// The seeded bug to enable in the server: `S1` … `S54`.
     pub(crate) seeded_bug: Option<String>,
 }
 

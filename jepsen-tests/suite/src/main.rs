@@ -17,6 +17,7 @@ mod client_faults;
 mod corruption;
 mod directed;
 mod disks;
+mod enrolment;
 mod erasure;
 mod harness;
 mod long;

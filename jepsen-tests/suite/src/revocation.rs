@@ -1,18 +1,22 @@
 //! Withdraws tokens, API keys and prefix rules while a follower lags or is partitioned (P14).
 //!
 //! Such a follower still accepts the old permission, and forwards the append to the leader. Only the
-//! check in `apply` can then reject it.
+//! check in `apply` can then reject it. The same holds for the condition of an append, so the load of
+//! [`crate::enrolment`] runs beside this one (P26).
 
 use std::time::Duration;
 
 use annals_checker::revocation::{self, Call, Kind, Outcome};
 use annals_testbed::nemesis::{Move, Region, Shape as Cutting, Target, Weather};
 use annals_testbed::{Cut, nemesis};
-use annals_workload::{ADMIN, SIGNING_KEYS_FILE, signing_keys, start_revocations};
+use annals_workload::{
+    ADMIN, SIGNING_KEYS_FILE, signing_keys, start_enrolments, start_revocations,
+};
 use anyhow::Result;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
+use crate::enrolment;
 use crate::harness::{Harness, Job, Report, Shape};
 use crate::scenario::Amount;
 
@@ -27,6 +31,7 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     configure(&harness)?;
     harness.start_all().await?;
     let load = start_revocations(harness.endpoints.clone(), harness.job.seed).await?;
+    let enrolments = start_enrolments(harness.endpoints.clone(), harness.job.seed);
 
     let mut rng = StdRng::seed_from_u64(harness.job.seed);
     let begin = tokio::time::Instant::now();
@@ -42,6 +47,7 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     harness.heal().await;
     tokio::time::sleep(CALM).await;
 
+    enrolment::stop_and_judge(&mut harness, enrolments).await?;
     match load.stop().await {
         Ok((log, calls)) => {
             harness.save_lines("log.jsonl", &log)?;
@@ -75,7 +81,7 @@ fn configure(harness: &Harness) -> Result<()> {
 }
 
 /// Returns the faults in turn, so that even a run with two has a lagging and a partitioned follower.
-fn fault(number: usize, rng: &mut StdRng) -> Move {
+pub(crate) fn fault(number: usize, rng: &mut StdRng) -> Move {
     let time = Duration::from_millis(rng.random_range(4_000..6_000));
     let isolate = |target| Move::Partition {
         shape: Cutting::Isolated(target),

@@ -11,8 +11,8 @@ use anyhow::{Result, bail};
 
 use crate::harness::{self, Harness, Job, Report, Shape};
 use crate::{
-    access, client_faults, corruption, directed, disks, erasure, minority, mix, power_loss,
-    projections, revocation, scavenge, upgrade,
+    access, client_faults, corruption, directed, disks, enrolment, erasure, minority, mix,
+    power_loss, projections, revocation, scavenge, upgrade,
 };
 
 /// How much of a scenario to run.
@@ -193,6 +193,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         about: "tokens, API keys and prefix rules that are withdrawn while a node lags or is partitioned",
     },
     Scenario {
+        name: "enrolment",
+        classes: &[],
+        about: "conditional appends that compete for seats, while nodes lag, are partitioned and are killed",
+    },
+    Scenario {
         name: "scavenge",
         classes: &[],
         about: "streams deleted, truncated and restored under scavenges whose leader is killed, paused and partitioned",
@@ -287,6 +292,7 @@ async fn run_to_its_end(job: Job, amount: Amount) -> Result<Report> {
         }
         "access" => access::run(job, amount).await,
         "revocation" => revocation::run(job, amount).await,
+        "enrolment" => enrolment::run(job, amount).await,
         "interrupted" => client_faults::interrupted(job).await,
         "pipelined" => client_faults::pipelined(job, faults).await,
         "minority" => minority::run(job, faults).await,

@@ -19,6 +19,7 @@ mod access;
 mod board;
 pub mod calls;
 mod endpoints;
+mod enrolment;
 mod erasure;
 mod final_phase;
 mod groups;
@@ -39,6 +40,7 @@ mod writes;
 
 pub use access::{ADMIN, AccessLoad, AccessSeen, start_access};
 pub use endpoints::Endpoints;
+pub use enrolment::{EnrolmentLoad, start_enrolments};
 pub use erasure::{ERASED_PREFIX, ErasureLoad, KEPT_PREFIX, start_erasures};
 pub use final_phase::{FinalOptions, FinalState, final_phase};
 pub use groups::{GroupPlan, Groups};

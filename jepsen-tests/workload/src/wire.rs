@@ -9,6 +9,7 @@ use std::time::Duration;
 use annals_checker::history::NodeNumber;
 use annals_proto::annals::v1::cluster_client::ClusterClient;
 use annals_proto::annals::v1::erasures_client::ErasuresClient;
+use annals_proto::annals::v1::events_client::EventsClient;
 use annals_proto::annals::v1::identities_client::IdentitiesClient;
 use annals_proto::annals::v1::keys_client::KeysClient;
 use annals_proto::annals::v1::projections_client::ProjectionsClient as OwnProjectionsClient;
@@ -82,6 +83,11 @@ impl Wire {
     /// The second generation of calls.
     pub fn streams_v2(&self) -> StreamsServiceClient<Channel> {
         StreamsServiceClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// Queries and conditional appends.
+    pub fn events(&self) -> EventsClient<Channel> {
+        EventsClient::new(self.channel.clone())
     }
 
     /// Accounts.
