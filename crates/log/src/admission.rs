@@ -197,6 +197,7 @@ impl Log {
         content::check(self, author, command, wait).await?;
         if let Some(principal) = &principal {
             links::check(self, author, principal, command, wait).await?;
+            conditions::check_lengths_are_known(self, author, command).await?;
         }
 
         // A node has every permission and no account that could change, so `apply` has nothing to

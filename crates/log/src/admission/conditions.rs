@@ -10,7 +10,8 @@ use annals_background::{Kind, Permit, Task};
 use annals_core::query::{Condition, Search, SearchStep};
 use annals_core::system_streams::{StreamKind, kind_of};
 use annals_core::tag::{self, Tag};
-use annals_core::{Append, Command, Position, Role, StreamName};
+use annals_core::{Append, Command, Permission, Position, Role, StreamName};
+use annals_reading::visible_len;
 use annals_store::{IndexName, tags_of};
 
 use super::author::Author;
@@ -81,6 +82,51 @@ fn check_index(stream: &StreamName) -> Result<(), Failure> {
     } else {
         let why = format!("{stream} is not an index that can be checked");
         Err(Failure::invalid("checks", why))
+    }
+}
+
+/// Denies a check on a numbered index whose newest entry the caller may not read. Its result would reveal
+/// the length of the index, which reads do not, and the caller could not read the expected number anyway.
+///
+/// # Errors
+/// [`Failure::AccessDenied`].
+pub(super) async fn check_lengths_are_known(
+    log: &Log,
+    author: Author<'_>,
+    command: &Command,
+) -> Result<(), Failure> {
+    let (Author::Caller(caller), Command::Append(append)) = (author, command) else {
+        return Ok(());
+    };
+    let checks = append
+        .targets
+        .iter()
+        .filter(|target| target.role == Role::Check);
+    let indexes: Vec<IndexName> = checks
+        .filter_map(|check| IndexName::parse(&check.stream))
+        .collect();
+    // Operators can look up the length of any index.
+    if indexes.is_empty() || log.is_operator(caller)? {
+        return Ok(());
+    }
+
+    let scope = log.read_scope(caller)?;
+    let store = log.store().clone();
+    let find_hidden = move || -> Result<Option<IndexName>, Failure> {
+        for index in indexes {
+            let len = store.index_len(&index)?;
+            if visible_len(&store, &scope, &index, len)? < len {
+                return Ok(Some(index));
+            }
+        }
+        Ok(None)
+    };
+    match blocking(find_hidden).await? {
+        Some(index) => {
+            let why = "a check on an index needs the permission to read its newest entry";
+            Err(log.denied(caller, &index.name(), Permission::Read, why))
+        }
+        None => Ok(()),
     }
 }
 
