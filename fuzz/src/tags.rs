@@ -6,6 +6,7 @@ use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Outcome, Position, Properties,
     StreamName,
 };
+use annals_proto::annals::v1 as pb;
 use bytes::Bytes;
 use prost::Message as _;
 use prost_types::value::Kind;
@@ -84,6 +85,35 @@ pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         ("tags", [vec![0], JSON.to_vec()].concat()),
         ("tags", [vec![1], properties.encode_to_vec()].concat()),
         ("command", Command::Append(append).encode().to_vec()),
+        ("records", [vec![2], request().encode_to_vec()].concat()),
         ("outcome", matched.encode().to_vec()),
     ]
+}
+
+/// Returns a request of `Events.Append` with tags, a check and a condition.
+fn request() -> pb::AppendRequest {
+    let event = pb::NewEvent {
+        id: uuid::Uuid::from_u128(7).to_string(),
+        stream: "enrolments".to_owned(),
+        r#type: "Enrolled".to_owned(),
+        metadata: Bytes::from_static(br#"{"user":"ann"}"#),
+        tags: vec!["course:1".to_owned()],
+        ..pb::NewEvent::default()
+    };
+    let check = pb::StreamCheck {
+        stream: "$tag-student:2".to_owned(),
+        expected: 7,
+    };
+    let item = pb::QueryItem {
+        types: vec![event.r#type.clone()],
+        tags: event.tags.clone(),
+    };
+    pb::AppendRequest {
+        events: vec![event],
+        checks: vec![check],
+        condition: Some(pb::AppendCondition {
+            fail_if_events_match: Some(pb::Query { items: vec![item] }),
+            after: 3,
+        }),
+    }
 }

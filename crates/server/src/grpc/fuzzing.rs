@@ -5,7 +5,7 @@ pub fn groups(bytes: &[u8]) -> String {
     super::persistent_subscriptions::fuzzed(bytes)
 }
 
-/// Appends over many streams: `AppendRecords`, or a request of `AppendSession`.
+/// Appends over many streams: `AppendRecords`, a request of `AppendSession`, or `Events.Append`.
 pub fn records(bytes: &[u8]) -> String {
     super::streams_v2::fuzzed(bytes)
 }

@@ -27,7 +27,7 @@ use annals_raft::Route;
 use annals_reading::metadata::SCHEMA_FORMAT;
 use bytes::Bytes;
 use prost::Message as _;
-use prost_types::{Struct, Value, value::Kind};
+use prost_types::{ListValue, Struct, Value, value::Kind};
 use tonic::{Code, Request, Response, Status, Streaming};
 use uuid::Uuid;
 
@@ -516,6 +516,12 @@ fn properties(
     let text = |text: &str| Value {
         kind: Some(Kind::StringValue(text.to_owned())),
     };
+    if let Some(value) = fields.get_mut(annals_core::tag::KEY)
+        && let Some(tags) = tags_in_string(value)
+    {
+        let values = tags.iter().map(|tag| text(tag)).collect();
+        value.kind = Some(Kind::ListValue(ListValue { values }));
+    }
     if let Some(format) = format {
         fields.insert(SCHEMA_FORMAT.to_owned(), text(format));
     }
@@ -523,6 +529,20 @@ fn properties(
         fields.insert(SCHEMA_ID.to_owned(), text(&id));
     }
     Ok(Bytes::from(Struct { fields }.encode_to_vec()))
+}
+
+/// Returns the tags in a string that is a JSON list of strings. The official Python client allows only
+/// strings as properties, so it cannot send the list itself. The admission gate rejects any other string.
+fn tags_in_string(value: &Value) -> Option<Vec<String>> {
+    /// Enough for the largest valid list, even if each of its bytes is escaped.
+    const JSON_BYTES_MAX: usize = 64 * 1024;
+
+    match &value.kind {
+        Some(Kind::StringValue(json)) if json.len() <= JSON_BYTES_MAX => {
+            serde_json::from_str(json).ok()
+        }
+        _ => None,
+    }
 }
 
 fn revision_number(revision: Option<Revision>) -> i64 {
@@ -535,7 +555,7 @@ fn position_number(appended: &Appended) -> i64 {
     i64::try_from(appended.position.get()).expect("2^63 events are out of reach")
 }
 
-/// Entry point for the fuzz targets: `AppendRecords`, or a request of `AppendSession`.
+/// Entry point for the fuzz targets: `AppendRecords`, a request of `AppendSession`, or `Events.Append`.
 #[cfg(feature = "fuzzing")]
 pub(crate) fn fuzzed(bytes: &[u8]) -> String {
     use crate::fuzzing::{describe, message};
@@ -549,7 +569,9 @@ pub(crate) fn fuzzed(bytes: &[u8]) -> String {
             .map(|record| describe(event(&stream, record, "records[0]")))
             .last()
     };
-    if kind % 2 == 0 {
+    if kind % 3 == 2 {
+        conditional::fuzzed(bytes)
+    } else if kind % 3 == 0 {
         let Some(request) = message::<AppendRecordsRequest>(bytes) else {
             return "no message".to_owned();
         };

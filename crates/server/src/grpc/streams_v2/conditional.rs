@@ -153,3 +153,26 @@ fn parse_event(event: NewEvent, stream: &StreamName, field: &str) -> Result<Even
         id, event_type, content, properties, metadata, event.data,
     ))
 }
+
+/// Entry point for the fuzz targets: a request of `Events.Append`.
+#[cfg(feature = "fuzzing")]
+pub(super) fn fuzzed(bytes: &[u8]) -> String {
+    use crate::fuzzing::{describe, message};
+    let Some(request) = message::<AppendRequest>(bytes) else {
+        return "no message".to_owned();
+    };
+    let mut results = Vec::new();
+    if let Some(condition) = request.condition {
+        results.push(describe(parse_condition(condition)));
+    }
+    let mut draft = Draft::default();
+    for check in request.checks {
+        results.push(describe(add_check(&mut draft, check, "checks[0]")));
+    }
+    let stream = StreamName::new("fuzzed-1").expect("a name");
+    for event in request.events {
+        results.push(describe(parse_event(event, &stream, "events[0]")));
+    }
+    results.truncate(3);
+    format!("{results:?}")
+}
