@@ -13,5 +13,7 @@
 mod api;
 mod cluster;
 mod conformance;
+mod copies;
+mod limits;
 #[path = "../support/mod.rs"]
 mod support;
