@@ -38,6 +38,7 @@ pub(crate) enum Check {
     Snapshots,
     Past,
     Scans,
+    Tags,
     Subscriptions,
     Groups,
     Http,
@@ -47,13 +48,14 @@ pub(crate) enum Check {
 }
 
 impl Check {
-    pub(crate) const ALL: [Check; 12] = [
+    pub(crate) const ALL: [Check; 13] = [
         Check::Streams,
         Check::Log,
         Check::Indexes,
         Check::Snapshots,
         Check::Past,
         Check::Scans,
+        Check::Tags,
         Check::Subscriptions,
         Check::Groups,
         Check::Http,
@@ -75,6 +77,7 @@ impl Check {
             Check::Snapshots => snapshots(world).await,
             Check::Past => past(world).await,
             Check::Scans => scans(world).await,
+            Check::Tags => crate::queries::check_reads(world).await,
             Check::Subscriptions => subscriptions(world).await,
             Check::Groups => groups(world).await,
             Check::Http => http(world),
@@ -85,7 +88,7 @@ impl Check {
     }
 }
 
-fn compare<T: Debug + PartialEq>(what: &str, found: &T, expected: &T) -> Result<()> {
+pub(crate) fn compare<T: Debug + PartialEq>(what: &str, found: &T, expected: &T) -> Result<()> {
     ensure!(
         found == expected,
         "{what} differs\n  node:  {found:?}\n  model: {expected:?}"

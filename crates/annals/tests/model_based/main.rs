@@ -9,6 +9,7 @@
 //! | `operations` | the operations and their generators |
 //! | `world` | applies an operation to the node and to the model |
 //! | `checks` | the ways of reading |
+//! | `queries` | tags, queries and conditions, in the node and in the model |
 //! | `node` | the program under test |
 //! | `model`, `views`, `projections` | the model, which uses no code of the product |
 
@@ -17,6 +18,7 @@ mod model;
 mod node;
 mod operations;
 mod projections;
+mod queries;
 #[path = "../support/mod.rs"]
 mod support;
 mod views;
@@ -165,10 +167,11 @@ fn a_node_agrees_with_the_model_after_any_sequence_of_operations() {
 /// Sequences that failed once, or that few seeds generate. They run whatever the seed generates.
 mod regressions {
     use super::Operation::{
-        Append, Backup, CreateProjection, Delete, EraseStream, ExportImport, LiftHold, Link,
-        PlaceHold, Redact, Restart, Restore, RestoreIntoAppend, RestoreToStep, Retry, Scavenge,
-        Snapshot, Tombstone, Truncate,
+        Append, AppendIf, Backup, CreateProjection, Delete, EraseStream, ExportImport, LiftHold,
+        Link, PlaceHold, Redact, Restart, Restore, RestoreIntoAppend, RestoreToStep, Retry,
+        Scavenge, Snapshot, Tombstone, Truncate,
     };
+    use super::queries::{Guard, QUERIES};
     use super::{Expect, Operation, Projection, run_case};
 
     const CART: &str = "cart-1";
@@ -272,6 +275,33 @@ mod regressions {
             ExportImport,
         ]);
         assert_agrees(&operations);
+    }
+
+    #[test]
+    fn erased_and_reclaimed_events_fail_conditions_in_every_copy_of_the_log() {
+        let conditional = |guard, back| AppendIf {
+            stream: "cart-2",
+            guard,
+            back,
+        };
+        let erase = EraseStream {
+            stream: CART,
+            tombstone: false,
+            rebuild: false,
+        };
+        assert_agrees(&[
+            FOUR_EVENTS,
+            erase,
+            conditional(Guard::Tag("by:3"), 2),
+            Scavenge,
+            Restore,
+            conditional(Guard::Query(QUERIES[2]), 9),
+            Restart { kill: true },
+            conditional(Guard::Query(QUERIES[2]), 9),
+            conditional(Guard::Tag("by:3"), 0),
+            ExportImport,
+            conditional(Guard::Query(QUERIES[0]), 0),
+        ]);
     }
 
     #[test]

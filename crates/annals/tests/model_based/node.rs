@@ -238,7 +238,7 @@ pub(crate) fn event_id(draft: &Draft) -> Uuid {
     Uuid::from_u128(draft.id.into())
 }
 
-fn new_event(draft: &Draft) -> NewEvent {
+pub(crate) fn new_event(draft: &Draft) -> NewEvent {
     let data = draft
         .data
         .as_str()

@@ -9,6 +9,7 @@ use proptest::sample::select;
 use proptest::strategy::Union;
 
 use crate::projections::{INVOICES, Projection};
+use crate::queries::{Guard, QUERIES, TAGS};
 
 /// The streams of the category `cart`. They are few, so that operations meet on the same stream.
 pub(crate) const CARTS: [&str; 2] = ["cart-1", "cart-2"];
@@ -41,6 +42,12 @@ pub(crate) enum Operation {
         streams: [Stream; 2],
         events: u64,
         expect: Expect,
+    },
+    /// Appends an event unless a matching one was written since the end of an earlier step.
+    AppendIf {
+        stream: Stream,
+        guard: Guard,
+        back: usize,
     },
     /// Sends an earlier append to one stream again, with the same ids.
     Retry {
@@ -162,6 +169,16 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
             events,
             expect,
         });
+    let guard = prop_oneof![
+        2 => select(QUERIES.to_vec()).prop_map(Guard::Query),
+        1 => select(TAGS.to_vec()).prop_map(|(tag, _)| Guard::Tag(tag)),
+    ];
+    let append_if =
+        (cart(), guard, 0..8_usize).prop_map(|(stream, guard, back)| Operation::AppendIf {
+            stream,
+            guard,
+            back,
+        });
     let retry = (0..4_usize).prop_map(|back| Operation::Retry { back });
     let link = (select(&LISTS[..]), cart(), 0..4_u64)
         .prop_map(|(list, target, back)| Operation::Link { list, target, back });
@@ -199,6 +216,7 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
     vec![
         ("append", 14, append.boxed()),
         ("append-many", 4, append_many.boxed()),
+        ("append-if", 8, append_if.boxed()),
         ("retry", 3, retry.boxed()),
         ("link", 6, link.boxed()),
         ("truncate", 5, truncate.boxed()),

@@ -18,7 +18,7 @@ pub(crate) struct Seen {
 }
 
 /// The keys of an event's metadata that are compared.
-pub(crate) const COMPARED_METADATA: [&str; 3] = ["$through", "$deleted", "$correlationId"];
+pub(crate) const COMPARED_METADATA: [&str; 4] = ["$through", "$deleted", "$correlationId", "$tags"];
 
 /// One item of a read: an event, or a link with the event that it leads to.
 #[derive(Clone, PartialEq)]
@@ -119,10 +119,15 @@ fn is_indexed(index: &str, event: &Event) -> bool {
 impl Model {
     /// A read of `$all`, without the events of the node's own streams.
     pub(crate) fn read_all(&self, stream_prefix: &str) -> Answer {
+        self.read_log(|event| event.stream.starts_with(stream_prefix))
+    }
+
+    /// The same with any filter.
+    pub(crate) fn read_log(&self, passes: impl Fn(&Event) -> bool) -> Answer {
         let events = self
             .log
             .iter()
-            .filter(|event| !event.is_reclaimed && event.stream.starts_with(stream_prefix));
+            .filter(|event| !event.is_reclaimed && passes(event));
         Answer::Rows(events.map(plain).collect())
     }
 

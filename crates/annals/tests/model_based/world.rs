@@ -19,6 +19,7 @@ use crate::model::{Draft, LINK, Model, Outcome, Part, SNAPSHOT_PREFIX, Subject};
 use crate::node::{Node, event_id, eventually, outcome, run, until_caught_up};
 use crate::operations::{CARTS, Expect, NOTES, Operation};
 use crate::projections::{Folded, Projection};
+use crate::queries;
 use crate::support::{CommandOutput, free_ports};
 
 /// The index that one subscription follows from step to step.
@@ -86,7 +87,7 @@ impl World {
             let draft = world.added(stream);
             let id = event_id(&draft).to_string();
             let created = "2020-01-01T00:00:00Z";
-            let line = json!({ "stream": stream, "id": id, "type": "Added", "data": draft.data, "created": created });
+            let line = json!({ "stream": stream, "id": id, "type": "Added", "data": draft.data, "metadata": draft.metadata, "created": created });
             lines += &format!("{line}\n");
             world.model.push(stream, draft);
         }
@@ -121,6 +122,14 @@ impl World {
                     self.part(second, events, expect),
                 ];
                 self.append(parts).await?;
+            }
+            Operation::AppendIf {
+                stream,
+                guard,
+                back,
+            } => {
+                let part = self.part(stream, 1, Expect::Any);
+                queries::append_if(self, part, guard, back).await?;
             }
             Operation::Retry { back } => {
                 if let Some(part) = from_the_end(&self.sent, back) {
@@ -281,12 +290,13 @@ impl World {
         }
     }
 
-    /// An event with an amount that no other event has.
+    /// An event with an amount that no other event has, and with the tags of that amount.
     fn added(&mut self, stream: &str) -> Draft {
         let mut draft = self.draft("Added", Value::Null);
         draft.data = json!({ "amount": draft.id });
+        draft.metadata = json!({ "$tags": queries::tags_for(draft.id) });
         if stream == NOTES {
-            draft.metadata = json!({ "$correlationId": NOTES });
+            draft.metadata["$correlationId"] = NOTES.into();
         }
         draft
     }
