@@ -37,7 +37,7 @@ PERMISSIONS = ("$r", "$w", "$d", "$mr", "$mw")
 NOBODY = dict.fromkeys(PERMISSIONS, [])
 TELLTALE_COUNT = 1_237
 MARKERS = """data metadata type stream correlation stream_metadata snapshot deleted half_protected late state failure
-    script group parked connector full_name erased erasure hold rule policy_member provider identity key""".split()
+    script group parked connector full_name erased erasure hold rule policy_member provider identity key tag""".split()
 
 # What protects the secrets, and the credentials of the account.
 SCENES = [
@@ -57,6 +57,7 @@ VISIBLE_TO_ADMINISTRATOR = {
     "command line": {"data", "stream", "snapshot", "deleted", "state", "failure", "group", "full_name", "count"},
     "metrics": {"group", "count"},
     "erasures": {"erased", "erasure", "hold", "type", "correlation", "count"},
+    "tags": {"data", "metadata", "type", "stream", "correlation", "tag"},
     "identities": {"rule", "policy_member", "provider", "identity", "key", "key_hash"},
 }
 
@@ -253,8 +254,12 @@ class Scene:
             self.protect(stream)
         self.protect(self.secret, note=marker["stream_metadata"])
         self.fill_vault(TELLTALE_COUNT)
-        known_flow = json.dumps({"$correlationId": self.word, "note": marker["metadata"]}).encode()
-        hidden_flow = json.dumps({"$correlationId": marker["correlation"]}).encode()
+        known_flow = json.dumps(
+            {"$correlationId": self.word, "$tags": [self.word], "note": marker["metadata"]}
+        ).encode()
+        hidden_flow = json.dumps(
+            {"$correlationId": marker["correlation"], "$tags": [self.word, marker["tag"]]}
+        ).encode()
         first = event(f"{self.word}Known", {"note": marker["data"]}, metadata=known_flow, id=self.secret_id)
         self.secret_position = self.append(self.secret, first)
         self.append(
@@ -269,8 +274,10 @@ class Scene:
         self.set_metadata(self.half_protected, {"$acl": {"$r": [], "$w": [], "$d": []}})
         self.append(self.half_protected, event(data={"note": marker["half_protected"]}))
 
-        # The account may read one event of the same category, type and flow, which names a secret one as its cause.
-        public_flow = json.dumps({"$correlationId": self.word, "$causationId": str(self.secret_id)}).encode()
+        # The account may read one event of the same category, type, tag and flow, which names a secret one as its cause.
+        public_flow = json.dumps(
+            {"$correlationId": self.word, "$causationId": str(self.secret_id), "$tags": [self.word]}
+        ).encode()
         self.append(
             self.share(self.public), event(f"{self.word}Known", {"note": self.public_marker}, metadata=public_flow)
         )
@@ -339,6 +346,7 @@ class Scene:
             f"$et-{self.word}Known",
             f"$et-{self.word}Filler",
             f"$bc-{self.word}",
+            f"$tag-{self.word}",
         ]
         system_indexes = [
             "$streams",
@@ -650,6 +658,25 @@ def erasure_probes(scene: Scene) -> dict:
     return probes
 
 
+def tag_probes(scene: Scene) -> dict:
+    """Queries and the index of a tag, through every entry point. `names_to_read` has that index too."""
+    index = f"$tag-{scene.word}"
+    probes = official("subscribe_to_stream", index, resolve_links=True, include_caught_up=True)
+    probes |= official("get_stream", f"$at-{scene.tail()}@{index}", resolve_links=True)
+    probes |= official("read_index", f"$idx-tag-{scene.word}")
+    probes |= calls("cli", ["all", "read", "--tag", scene.word, "-o", "json"])
+
+    # An item has its type in field 1 and its tag in field 2.
+    for item in ({2: scene.word}, {1: f"{scene.word}Known"}, {1: f"{scene.word}Filler"}, {}):
+        for options in ({}, {8: True}, {9: True}, {12: True}):
+            probes |= calls("rpc", ["Events/Read", {11: {1: item}, 6: True, 7: 20, **options}])
+        lists = {name: [item[field]] for field, name in ((1, "types"), (2, "tags")) if field in item}
+        for is_strict in (False, True):
+            request = {"items": [lists], "direction": "backwards", "limit": 20, "failIfUnreadable": is_strict}
+            probes |= calls("api", ["/api/query", request])
+    return probes
+
+
 def identity_probes(scene: Scene) -> dict:
     """Providers, revocations, keys, sessions and prefix rules, through every entry point."""
     records = ["$providers", "$policies", "$sessions", f"$user-{scene.victim}"]
@@ -679,6 +706,7 @@ PROBES = {
     "command line": command_line_probes,
     "metrics": metrics_probes,
     "erasures": erasure_probes,
+    "tags": tag_probes,
     "identities": identity_probes,
 }
 
@@ -716,6 +744,21 @@ def test_conflicts_and_checks_reveal_no_revision(scene):
     scene.assert_nothing_leaks(probes)
 
 
+def test_failed_conditions_and_checks_on_indexes_reveal_no_content_and_no_count(scene):
+    own = scene.share(f"{scene.word}own-2")
+    new_event = {"stream": own, "type": "T", "data": {}}
+    probes = {}
+    for item in ({"tags": [scene.word]}, {"types": [f"{scene.word}Filler"]}, {}):
+        condition = {"failIfEventsMatch": {"items": [item]}}
+        probes |= calls("api", ["/api/append", {"events": [new_event], "condition": condition}])
+    for index in (f"$tag-{scene.word}", f"$ce-{scene.word}vault", f"$et-{scene.word}Filler"):
+        checks = [{"stream": index, "expected": "no-stream"}]
+        probes |= calls("api", ["/api/append", {"events": [new_event], "checks": checks}])
+        probes |= calls("rpc", ["Events/Append", {1: {1: str(uuid4()), 2: own, 3: "T"}, 2: {1: index, 2: 0}}])
+    assert len(scene.findings(scene.admin, probes)["count"]) >= 4
+    scene.assert_nothing_leaks(probes)
+
+
 def append_links(scene: Scene, stream: str) -> None:
     """The account appends links to everything, in each way. A rejection is fine, but must reveal nothing."""
     relay = scene.share(f"{scene.word}relay-{uuid4().hex}")
@@ -729,6 +772,7 @@ def append_links(scene: Scene, stream: str) -> None:
         late,
     ]
     targets = [f"0@{name}" for name in streams] + [f"{scene.newest('$connectors').stream_position}@$connectors"]
+    targets.append(f"{scene.secret_position}@$tag-{scene.word}")
     secret = f"0@{scene.secret}"
 
     probes = official("append_events", relay, events=[link(secret)], current_version=ANY)
