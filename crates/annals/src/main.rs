@@ -96,7 +96,7 @@ enum Command {
     Serve(serve::Arguments),
     /// Run a node or a cluster for development.
     Dev(dev::Arguments),
-    /// Create a Rust project that uses the toolkit.
+    /// Create a project in Rust, TypeScript, Python or Java.
     New(new::Arguments),
     /// Append to, read and manage streams.
     Stream(stream::Arguments),

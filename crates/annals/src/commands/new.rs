@@ -1,116 +1,301 @@
-//! `annals new`: creates a project from `examples/starter`, which CI builds on every change.
+//! `annals new`: creates a project from one of the templates `examples/starter*`, which CI builds and runs.
+//!
+//! `build.rs` embeds the files. These placeholders are replaced in their content:
+//!
+//! | placeholder | replacement |
+//! |---|---|
+//! | `annals-starter` | the name of the project |
+//! | `../../clients/LANGUAGE` | the relative path from the project to that package in a clone of Annals |
+//! | `file:///path/to/annals` | the URL of the clone |
+//!
+//! The first `sh` block of a template's README, up to its first empty line, is printed as the next steps.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use anyhow::Context as _;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::failure::{Code, Failure};
 use crate::output;
 
-const README: &str = include_str!("../../../../examples/starter/README.md");
-const FILES: [(&str, &str); 4] = [
-    (
-        "src/main.rs",
-        include_str!("../../../../examples/starter/src/main.rs"),
-    ),
-    (
-        "src/open_tasks.rs",
-        include_str!("../../../../examples/starter/src/open_tasks.rs"),
-    ),
-    (
-        "src/task.rs",
-        include_str!("../../../../examples/starter/src/task.rs"),
-    ),
-    (".gitignore", "/target\n"),
-];
+const NAME_PLACEHOLDER: &str = "annals-starter";
+const URL_PLACEHOLDER: &str = "file:///path/to/annals";
+
+const ESCAPED_IN_URL: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.');
+
+/// These have a meaning in JSON, TOML, a quoted shell word or a `file:` dependency of npm.
+const NOT_IN_PATH: [char; 7] = ['"', '\'', '\\', '`', '$', '#', '%'];
+
+static FILES: &[TemplateFile] = include!(concat!(env!("OUT_DIR"), "/template_files.rs"));
 
 /// Flags of `annals new`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   annals new my-app
-  annals new my-app --source ../annals")]
+  annals new my-app --language typescript
+  annals new my-app --language python --source ../annals")]
 pub(crate) struct Arguments {
     /// Directory to create. Its name becomes the package name.
     directory: PathBuf,
 
-    /// Clone of Annals that provides the toolkit. Default: the clone that contains this program or
-    /// the current directory, or otherwise the public repository.
+    /// Language of the project.
+    #[arg(long, value_enum, default_value_t = Language::Rust)]
+    language: Language,
+
+    /// Clone of Annals that provides the toolkit or the client package. Default: the clone that
+    /// contains this program or the current directory. Without one, a Rust project uses the public
+    /// repository. A Java project needs none.
     #[arg(long, value_name = "DIR")]
     source: Option<PathBuf>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Language {
+    Rust,
+    Typescript,
+    Python,
+    Java,
+}
+
+struct TemplateFile {
+    /// The directory in `examples`.
+    template: &'static str,
+    /// The path within the template, and within the project.
+    path: &'static str,
+    is_executable: bool,
+    text: &'static str,
+}
+
+impl Language {
+    fn name(self) -> &'static str {
+        match self {
+            Language::Rust => "rust",
+            Language::Typescript => "typescript",
+            Language::Python => "python",
+            Language::Java => "java",
+        }
+    }
+
+    /// Returns the files of the template. There are none if the program was built without it.
+    fn files(self) -> Vec<&'static TemplateFile> {
+        let template = self.template();
+        let files = FILES.iter().filter(|file| file.template == template);
+        files.collect()
+    }
+
+    fn template(self) -> String {
+        match self {
+            Language::Rust => "starter".to_owned(),
+            Language::Typescript | Language::Python | Language::Java => {
+                format!("starter-{}", self.name())
+            }
+        }
+    }
+
+    fn package_placeholder(self) -> String {
+        format!("../../clients/{}", self.name())
+    }
+}
+
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let directory = &arguments.directory;
-    let name = directory
-        .file_name()
-        .and_then(|name| name.to_str())
-        .filter(|name| is_package(name));
-    let name = name.ok_or_else(|| {
-        Failure::usage(
-            "the name must start with a letter and contain only letters, digits, - and _",
-        )
-    })?;
+    let language = arguments.language;
+
+    // Check what can be checked before anything is created.
+    let name = package_name(directory, language)?;
     if fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(Failure::new(
             Code::Conflict,
             anyhow::anyhow!("{} exists and is not empty", directory.display()),
         ));
     }
-    let manifest = manifest(name, &dependency(arguments.source.as_deref())?);
-    let readme = README.replacen("starter", name, 1);
-    fs::create_dir_all(directory.join("src"))
-        .with_context(|| format!("cannot create {}", directory.display()))?;
-    for (file, text) in FILES
-        .into_iter()
-        .chain([("Cargo.toml", &*manifest), ("README.md", &*readme)])
-    {
-        let path = directory.join(file);
-        fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
+    let files = language.files();
+    if files.is_empty() {
+        let template = language.template();
+        let error = anyhow::anyhow!("this program was built without examples/{template}");
+        return Err(error.into());
     }
-    let next = "  cargo test\n  annals dev     # in another terminal\n  cargo run      # README.md has requests to try";
+    let clone = find_clone(arguments.source.as_deref())?;
+    let package = client_package(language, &files, clone.as_deref())?;
+
+    // A relative path must be computed without symbolic links, so the directory has to exist.
+    let project = fs::create_dir_all(directory)
+        .and_then(|()| directory.canonicalize())
+        .with_context(|| format!("cannot create {}", directory.display()))?;
+    let mut replacements = vec![(NAME_PLACEHOLDER.to_owned(), name.to_owned())];
+    if let (Some(clone), Some(package)) = (&clone, &package) {
+        let path = relative_path(&project, package)?;
+        replacements.push((language.package_placeholder(), path));
+        replacements.push((URL_PLACEHOLDER.to_owned(), file_url(clone)));
+    }
+
+    // Write the files.
+    let mut steps = String::new();
+    for file in files {
+        let mut text = file.text.to_owned();
+        for (placeholder, replacement) in &replacements {
+            text = text.replace(placeholder, replacement);
+        }
+        match file.path {
+            // The manifest of the template refers to the workspace.
+            "Cargo.toml" => text = manifest(name, clone.as_deref()),
+            "README.md" => steps = first_steps(&text),
+            _ => {}
+        }
+        let path = project.join(file.path);
+        write(&path, &text, file.is_executable)
+            .with_context(|| format!("cannot write {}", path.display()))?;
+    }
     Ok(output::lines(&format!(
-        "Created {name}. Next:\n\n  cd {}\n{next}",
+        "Created {name}. Next:\n\n  cd {}{steps}",
         directory.display()
     ))?)
 }
 
-fn is_package(name: &str) -> bool {
-    name.starts_with(|first: char| first.is_ascii_alphabetic())
-        && name
-            .chars()
-            .all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_'))
+/// Returns the name of the directory, if the language's tools accept it as the name of a package.
+fn package_name(directory: &Path, language: Language) -> Result<&str, Failure> {
+    let name = directory.file_name().and_then(|name| name.to_str());
+    let name = name.unwrap_or_default();
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_');
+    if !name.starts_with(|first: char| first.is_ascii_alphabetic()) || !name.chars().all(is_allowed)
+    {
+        return Err(Failure::usage(
+            "the name must start with a letter and contain only letters, digits, - and _",
+        ));
+    }
+    if language == Language::Typescript && name.contains(char::is_uppercase) {
+        return Err(Failure::usage(
+            "the name of an npm package must be in lower case",
+        ));
+    }
+    if language == Language::Python && name.ends_with(['-', '_']) {
+        return Err(Failure::usage(
+            "the name of a Python project must end with a letter or a digit",
+        ));
+    }
+    Ok(name)
 }
 
-/// Returns the Cargo dependency key and value that locate the toolkit.
-fn dependency(source: Option<&Path>) -> Result<String, Failure> {
-    let path = match source {
-        Some(clone) => Some(toolkit_in(clone).ok_or_else(|| {
-            Failure::usage(format!("{} is not a clone of Annals", clone.display()))
-        })?),
-        None => [env::current_exe(), env::current_dir()]
-            .iter()
-            .flatten()
-            .flat_map(|path| path.ancestors())
-            .find_map(toolkit_in),
+/// Returns the canonical path of the clone of Annals, if there is one.
+fn find_clone(source: Option<&Path>) -> Result<Option<PathBuf>, Failure> {
+    let Some(source) = source else {
+        let starts = [env::current_exe(), env::current_dir()];
+        let mut candidates = starts.iter().flatten().flat_map(|path| path.ancestors());
+        return Ok(candidates.find_map(as_clone));
     };
-    Ok(match path {
-        // A JSON string is also a valid TOML string.
-        Some(path) => format!("path = {}", serde_json::Value::from(path.to_string_lossy())),
+    match as_clone(source) {
+        Some(clone) => Ok(Some(clone)),
+        None => Err(Failure::usage(format!(
+            "{} is not a clone of Annals",
+            source.display()
+        ))),
+    }
+}
+
+fn as_clone(directory: &Path) -> Option<PathBuf> {
+    let manifest = fs::read_to_string(directory.join("crates/toolkit/Cargo.toml")).ok()?;
+    if manifest.contains(r#"name = "annals-es""#) {
+        directory.canonicalize().ok()
+    } else {
+        None
+    }
+}
+
+/// Returns the directory of the client package, or `None` if the template does not use one.
+fn client_package(
+    language: Language,
+    files: &[&TemplateFile],
+    clone: Option<&Path>,
+) -> Result<Option<PathBuf>, Failure> {
+    let placeholder = language.package_placeholder();
+    let uses_package = files
+        .iter()
+        .any(|file| file.text.contains(&placeholder) || file.text.contains(URL_PLACEHOLDER));
+    if !uses_package {
+        return Ok(None);
+    }
+    let Some(clone) = clone else {
+        return Err(Failure::usage(format!(
+            "the client package is installed from a clone of Annals: run `git clone {}`, and \
+             pass its directory with --source",
+            env!("CARGO_PKG_REPOSITORY")
+        )));
+    };
+    let package = clone.join("clients").join(language.name());
+    if !package.is_dir() {
+        return Err(Failure::usage(format!(
+            "{} does not exist: update the clone",
+            package.display()
+        )));
+    }
+    Ok(Some(package))
+}
+
+/// Returns the path from one absolute directory to another, for use inside a quoted string.
+fn relative_path(from: &Path, to: &Path) -> Result<String, Failure> {
+    let pairs = from.components().zip(to.components());
+    let shared = pairs.take_while(|(left, right)| left == right).count();
+    let mut path: PathBuf = from.components().skip(shared).map(|_| "..").collect();
+    path.extend(to.components().skip(shared));
+    match path.to_str() {
+        Some(text) if !text.contains(NOT_IN_PATH) && !text.contains(char::is_control) => {
+            Ok(text.to_owned())
+        }
+        Some(_) | None => Err(Failure::usage(format!(
+            "a project cannot refer to {}: move the clone to a path without {}",
+            to.display(),
+            String::from_iter(NOT_IN_PATH)
+        ))),
+    }
+}
+
+fn file_url(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    format!("file://{}", utf8_percent_encode(&text, ESCAPED_IN_URL))
+}
+
+/// Returns the first commands of a README, each indented on a new line.
+fn first_steps(readme: &str) -> String {
+    let block = readme.lines().skip_while(|line| *line != "```sh").skip(1);
+    let mut steps = String::new();
+    for line in block.take_while(|line| !line.is_empty() && *line != "```") {
+        steps.push_str("\n  ");
+        steps.push_str(line);
+    }
+    steps
+}
+
+fn write(path: &Path, text: &str, is_executable: bool) -> std::io::Result<()> {
+    if let Some(parent) = path.parent() {
+        fs::create_dir_all(parent)?;
+    }
+    fs::write(path, text)?;
+    if is_executable {
+        // Whoever may read the file may execute it, which respects the umask.
+        let mode = fs::metadata(path)?.permissions().mode();
+        let execute_bits = (mode & 0o444) >> 2;
+        fs::set_permissions(path, fs::Permissions::from_mode(mode | execute_bits))?;
+    }
+    Ok(())
+}
+
+fn manifest(name: &str, clone: Option<&Path>) -> String {
+    let dependency = match clone {
+        Some(clone) => {
+            // A JSON string is also a valid TOML string.
+            let toolkit = clone.join("crates/toolkit");
+            let quoted = serde_json::Value::from(toolkit.to_string_lossy());
+            format!("path = {quoted}")
+        }
         None => format!("git = \"{}\"", env!("CARGO_PKG_REPOSITORY")),
-    })
-}
-
-fn toolkit_in(clone: &Path) -> Option<PathBuf> {
-    let toolkit = clone.join("crates/toolkit").canonicalize().ok()?;
-    fs::read_to_string(toolkit.join("Cargo.toml"))
-        .ok()?
-        .contains(r#"name = "annals-es""#)
-        .then_some(toolkit)
-}
-
-fn manifest(name: &str, dependency: &str) -> String {
+    };
     format!(
         r#"[package]
 name = "{name}"
@@ -131,4 +316,80 @@ tracing-subscriber = "0.3"
 [workspace]
 "#
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::ValueEnum as _;
+
+    use super::*;
+
+    #[test]
+    fn every_template_in_the_examples_is_embedded_and_has_first_steps() {
+        let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples");
+        let mut templates = 0;
+        for entry in fs::read_dir(examples).expect("the examples") {
+            let name = entry.expect("an entry").file_name();
+            let name = name.to_str().expect("a name in UTF-8");
+            if !name.starts_with("starter") {
+                continue;
+            }
+            let mut languages = Language::value_variants().iter();
+            let language = languages.find(|language| language.template() == name);
+            let files = language.expect("a language has this template").files();
+            let readme = files.iter().find(|file| file.path == "README.md");
+            let readme = readme.unwrap_or_else(|| panic!("{name} has no embedded README.md"));
+            assert!(first_steps(readme.text).contains("annals dev"), "{name}");
+            assert!(readme.text.contains(NAME_PLACEHOLDER), "{name}");
+            assert!(files.iter().any(|file| file.path == ".gitignore"), "{name}");
+            templates += 1;
+        }
+        assert!(templates > 0);
+    }
+
+    #[test]
+    fn a_template_that_uses_a_package_needs_a_clone_that_has_it() {
+        let file = |text| TemplateFile {
+            template: "starter-python",
+            path: "pyproject.toml",
+            is_executable: false,
+            text,
+        };
+        let clone = tempfile::tempdir().expect("a directory");
+        let package = clone.path().join("clients/python");
+        let find = |text, clone| client_package(Language::Python, &[&file(text)], clone).ok();
+
+        assert_eq!(find("no placeholder", None), Some(None));
+        assert_eq!(find("../../clients/python", None), None);
+        assert_eq!(find(URL_PLACEHOLDER, Some(clone.path())), None);
+        fs::create_dir_all(&package).expect("created");
+        assert_eq!(
+            find(URL_PLACEHOLDER, Some(clone.path())),
+            Some(Some(package))
+        );
+    }
+
+    #[test]
+    fn a_path_is_relative_and_a_url_is_escaped() {
+        let path = |from: &str, to: &str| relative_path(Path::new(from), Path::new(to)).ok();
+        assert_eq!(
+            path("/src/annals/app", "/src/annals/clients/python").as_deref(),
+            Some("../clients/python")
+        );
+        assert_eq!(
+            path("/tmp/app", "/my src/clients/python").as_deref(),
+            Some("../../my src/clients/python")
+        );
+        assert_eq!(path("/tmp/app", "/a\"b/clients/python"), None);
+        assert_eq!(file_url(Path::new("/my src/ä")), "file:///my%20src/%C3%A4");
+    }
+
+    #[test]
+    fn a_name_must_suit_the_language() {
+        let is_valid = |name: &str, language| package_name(Path::new(name), language).is_ok();
+        assert!(is_valid("some/where/My_app-", Language::Rust));
+        assert!(!is_valid("1st", Language::Java));
+        assert!(!is_valid("MyApp", Language::Typescript));
+        assert!(!is_valid("app-", Language::Python));
+    }
 }
