@@ -23,6 +23,8 @@ mod envelope;
 mod event;
 mod loaded;
 pub mod process;
+mod query;
+mod query_store;
 pub mod read_model;
 mod repository;
 mod status;
@@ -41,6 +43,8 @@ pub use decider::{Decider, Snapshot};
 pub use envelope::Envelope;
 pub use event::{NewEvent, Position, Recorded, Time};
 pub use loaded::Loaded;
+pub use query::{Query, QueryItem, Tagged};
+pub use query_store::{AppendOutcome, ConditionalAppend, Matches, QueryStore};
 pub use repository::{Done, Error, Repository};
 pub use status::{Behind, Failure, Status};
 pub use store::{

@@ -1,5 +1,7 @@
 //! A store that uses what Annals adds to the protocol.
 
+mod queries;
+
 use annals_client::system_streams::names;
 use annals_client::{Client, InvalidConnectionString};
 use serde_json::Value;

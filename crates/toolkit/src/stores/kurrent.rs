@@ -245,18 +245,23 @@ impl From<&Part> for StreamAppend {
             Expected::NoStream => client::Expected::NoStream,
             Expected::Exactly(revision) => client::Expected::Exactly(revision),
         };
-        let event = |event: NewEvent| client::NewEvent {
+        StreamAppend::new(
+            &part.stream,
+            expected,
+            part.events.iter().cloned().map(Into::into).collect(),
+        )
+    }
+}
+
+impl From<NewEvent> for client::NewEvent {
+    fn from(event: NewEvent) -> Self {
+        client::NewEvent {
             id: event.id,
             event_type: event.event_type,
             json: true,
             metadata: event.metadata,
             data: event.data,
-        };
-        StreamAppend::new(
-            &part.stream,
-            expected,
-            part.events.iter().cloned().map(event).collect(),
-        )
+        }
     }
 }
 

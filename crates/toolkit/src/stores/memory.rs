@@ -1,5 +1,7 @@
 //! A store in memory.
 
+mod queries;
+
 use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -8,7 +10,8 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::{
-    Appended, Expected, Part, Position, Recorded, Store, StoreError, Subscription, SubscriptionItem,
+    Appended, Expected, NewEvent, Part, Position, Recorded, Store, StoreError, Subscription,
+    SubscriptionItem,
 };
 
 /// A store in memory, for tests. It keeps everything until its last clone is dropped.
@@ -33,6 +36,9 @@ struct Stream {
 impl Store for Memory {
     async fn append(&self, parts: &[Part]) -> Result<Appended, StoreError> {
         Part::check(parts)?;
+        for event in parts.iter().flat_map(|part| &part.events) {
+            queries::check_tags(event)?;
+        }
         let mut result = None;
         self.log.send_modify(|log| result = Some(log.append(parts)));
         result.expect("the closure was called")
@@ -131,28 +137,36 @@ impl Log {
                 return Err(StoreError::Conflict(part.stream.clone()));
             }
         }
-        let created =
-            SystemTime::now().max(self.events.last().map_or(UNIX_EPOCH, |last| last.created));
+        let created = self.now();
         for part in parts {
-            let stream = self.streams.entry(part.stream.clone()).or_default();
-            for event in part.events.iter().cloned() {
-                let index = self.events.len();
-                let revision = stream.events.len();
-                stream.revisions.insert(event.id, revision);
-                stream.events.push(index);
-                self.events.push(Recorded {
-                    stream: part.stream.clone(),
-                    revision: revision as u64,
-                    position: Position::new(index as u64 + 1),
-                    id: event.id,
-                    event_type: event.event_type,
-                    created,
-                    created_by: None,
-                    data: event.data,
-                    metadata: event.metadata,
-                });
+            for event in &part.events {
+                self.push(&part.stream, event.clone(), created);
             }
         }
         Ok(self.events.len() - 1)
+    }
+
+    /// Returns the time for new events, which never decreases.
+    fn now(&self) -> SystemTime {
+        SystemTime::now().max(self.events.last().map_or(UNIX_EPOCH, |last| last.created))
+    }
+
+    fn push(&mut self, name: &str, event: NewEvent, created: SystemTime) {
+        let stream = self.streams.entry(name.to_owned()).or_default();
+        let index = self.events.len();
+        let revision = stream.events.len();
+        stream.revisions.insert(event.id, revision);
+        stream.events.push(index);
+        self.events.push(Recorded {
+            stream: name.to_owned(),
+            revision: revision as u64,
+            position: Position::new(index as u64 + 1),
+            id: event.id,
+            event_type: event.event_type,
+            created,
+            created_by: None,
+            data: event.data,
+            metadata: event.metadata,
+        });
     }
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Appended, Part, Position, Recorded, SavedState, Store, StoreError, StreamEnd, Subscription,
+    AppendOutcome, Appended, ConditionalAppend, Matches, Part, Position, Query, QueryStore,
+    Recorded, SavedState, Store, StoreError, StreamEnd, Subscription,
 };
 
 /// A store that calls a hook before and after each append. The hook may return an error, or exit
@@ -79,6 +80,26 @@ impl<S: Store> Store for FailPoints<S> {
         max: usize,
     ) -> Result<(Option<SavedState>, Vec<Recorded>), StoreError> {
         yielding(self.store.load_snapshot(stream, name, max)).await
+    }
+}
+
+impl<S: QueryStore> QueryStore for FailPoints<S> {
+    async fn read_query(
+        &self,
+        query: &Query,
+        after: Position,
+        max: usize,
+    ) -> Result<Matches, StoreError> {
+        yielding(self.store.read_query(query, after, max)).await
+    }
+
+    async fn append_if(&self, append: &ConditionalAppend) -> Result<AppendOutcome, StoreError> {
+        (self.hook)(FailPoint::BeforeAppend)?;
+        let outcome = yielding(self.store.append_if(append)).await?;
+        if let AppendOutcome::Appended(_) = outcome {
+            (self.hook)(FailPoint::AfterAppend)?;
+        }
+        Ok(outcome)
     }
 }
 
