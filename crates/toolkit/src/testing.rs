@@ -2,12 +2,14 @@
 
 mod conformance;
 mod fail_points;
+mod query_conformance;
 
 use std::fmt::Debug;
 use std::path::Path;
 
 pub use conformance::conformance;
 pub use fail_points::{FailPoint, FailPoints};
+pub use query_conformance::query_conformance;
 
 use crate::process::{Action, Input, Process};
 use crate::{Decider, Decoder, NewEvent};
