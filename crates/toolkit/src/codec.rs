@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::marker::PhantomData;
 
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use serde::{Serialize, forward_to_deserialize_any};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use crate::{NewEvent, Recorded, Upcasts};
+use crate::{NewEvent, Query, Recorded, Upcasts};
 
 /// Decodes events into the enum `E`. Repositories, projectors and runners have their own.
 pub struct Decoder<E> {
@@ -42,6 +43,9 @@ pub enum CodecError {
         /// The mismatch.
         source: serde_json::Error,
     },
+    /// A query names a type that the enum does not have. It would match nothing, and so protect nothing.
+    #[error("the query names the type {0}, which is not a variant of the events")]
+    UnknownType(String),
 }
 
 impl NewEvent {
@@ -148,6 +152,27 @@ impl<E: DeserializeOwned> Decoder<E> {
             .map_err(|source| event.undecodable(source))
     }
 
+    /// Adds to each item of a query the other stored types that decode to the variants that it names.
+    pub(crate) fn resolve(&self, mut query: Query) -> Result<Query, CodecError> {
+        for item in query.items_mut() {
+            let mut types = Vec::new();
+            for name in &item.types {
+                if !self.variants.contains(&name.as_str()) {
+                    return Err(CodecError::UnknownType(name.clone()));
+                }
+                let variant = variant_of::<E>(name);
+                let aliases = self.variants.iter().copied();
+                types.extend(aliases.filter(|alias| variant_of::<E>(alias) == variant));
+            }
+            let old_types: Vec<&str> = self.upcasts.leading_to(&types).collect();
+            types.extend(old_types);
+            types.sort_unstable();
+            types.dedup();
+            item.types = types.into_iter().map(str::to_owned).collect();
+        }
+        Ok(query)
+    }
+
     pub(crate) fn decode_parts(&self, mut name: &str, body: &[u8]) -> serde_json::Result<E> {
         let mut body = Cow::Borrowed(body);
 
@@ -229,6 +254,40 @@ impl<'de> de::VariantAccess<'de> for Variant<'de> {
         visitor: V,
     ) -> serde_json::Result<V::Value> {
         self.fields(|json| json.deserialize_map(visitor))
+    }
+}
+
+/// Returns a number that is the same for a variant's name and for its serde aliases.
+fn variant_of<E: DeserializeOwned>(name: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    let probe = VariantProbe {
+        name,
+        hasher: &mut hasher,
+    };
+    // This always fails, but hashes the variant first.
+    let _ = E::deserialize(de::value::EnumAccessDeserializer::new(probe));
+    hasher.finish()
+}
+
+/// Lets serde look up a variant by name. The result is a private enum of serde's, of which only the
+/// discriminant can be observed.
+struct VariantProbe<'a> {
+    name: &'a str,
+    hasher: &'a mut DefaultHasher,
+}
+
+impl<'de> de::EnumAccess<'de> for VariantProbe<'_> {
+    type Error = serde_json::Error;
+    type Variant = Variant<'de>;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(
+        self,
+        seed: S,
+    ) -> serde_json::Result<(S::Value, Variant<'de>)> {
+        let name = de::value::StrDeserializer::<serde_json::Error>::new(self.name);
+        let variant = seed.deserialize(name)?;
+        std::mem::discriminant(&variant).hash(self.hasher);
+        Err(de::Error::custom("there is no body"))
     }
 }
 

@@ -3,6 +3,8 @@
 //! - A [`Decider`] has the rules of one kind of entity, as two pure functions. Its events are an enum.
 //! - A [`Repository`] loads an entity, decides and appends in one call, with optimistic
 //!   concurrency.
+//! - A [`QueryDecider`] has rules that span entities. A [`QueryRepository`] builds its state from the
+//!   events that match a [`Query`] (a dynamic consistency boundary). This needs a [`QueryStore`].
 //! - A [`ReadModel`](read_model::ReadModel) folds events into tables, each event exactly once.
 //! - A [`Process`](process::Process), or saga, reacts to events and timers with commands.
 //! - [`testing`] has helpers for given-when-then tests.
@@ -24,6 +26,7 @@ mod event;
 mod loaded;
 pub mod process;
 mod query;
+mod query_repository;
 mod query_store;
 pub mod read_model;
 mod repository;
@@ -44,6 +47,7 @@ pub use envelope::Envelope;
 pub use event::{NewEvent, Position, Recorded, Time};
 pub use loaded::Loaded;
 pub use query::{Query, QueryItem, Tagged};
+pub use query_repository::{QueryDecider, QueryRepository};
 pub use query_store::{AppendOutcome, ConditionalAppend, Matches, QueryStore};
 pub use repository::{Done, Error, Repository};
 pub use status::{Behind, Failure, Status};

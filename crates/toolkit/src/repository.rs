@@ -22,14 +22,14 @@ use crate::store::derived_metadata;
 use crate::stream_locks::StreamLocks;
 use crate::{
     Appended, BoxError, CodecError, Decider, Decoder, Envelope, Expected, Loaded, NewEvent, Part,
-    Position, Recorded, SavedState, Snapshot, Store, StoreError,
+    Position, Recorded, SavedState, Snapshot, Store, StoreError, Tagged,
 };
 
 /// The number of events that are read in one request.
 pub(crate) const PAGE: usize = 2_000;
 
 /// The maximum number of attempts for a command that keeps running into concurrency conflicts.
-const ATTEMPTS_MAX: usize = 10;
+pub(crate) const ATTEMPTS_MAX: usize = 10;
 
 /// The entities of one kind in a store. Clones are cheap.
 ///
@@ -40,6 +40,7 @@ pub struct Repository<D: Decider, S> {
     decoder: Arc<Decoder<D::Event>>,
     snapshots: Option<SnapshotPolicy<D>>,
     views: Vec<(&'static str, InlineView<D>)>,
+    tags: fn(&D::Event) -> Vec<String>,
     locks: Arc<StreamLocks>,
 }
 
@@ -60,13 +61,14 @@ pub struct Done<D: Decider> {
     pub state: D,
     /// The new events. Empty if there was nothing to do, or the command is a duplicate.
     pub events: Vec<D::Event>,
-    /// The revision of its last event. If there was nothing to do, that of the entity.
+    /// The revision of its last event. If there was nothing to do, that of the entity. `None` for a
+    /// [`QueryDecider`](crate::QueryDecider).
     pub revision: Option<u64>,
     /// The position of its last event, which can be
     /// [awaited](crate::read_model::Projector::wait_for) in a read model. If there was nothing to
-    /// do, that of the entity.
+    /// do, that of the last event in the state.
     pub position: Option<Position>,
-    /// The id of its last event. `None` if there was nothing to do.
+    /// The id of its last event. `None` if there was nothing to do, or if it can no longer be read.
     pub event_id: Option<Uuid>,
 }
 
@@ -104,6 +106,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
             decoder,
             snapshots: None,
             views: Vec::new(),
+            tags: |_| Vec::new(),
             locks: Arc::default(),
         }
     }
@@ -132,6 +135,16 @@ impl<D: Decider, S: Store> Repository<D, S> {
             name,
             Arc::new(move |state| NewEvent::json("es.View", &view(state))),
         ));
+        self
+    }
+
+    /// Writes each event with its tags, so that a [`QueryDecider`](crate::QueryDecider) can depend on it.
+    #[must_use]
+    pub fn tagged(mut self) -> Self
+    where
+        D::Event: Tagged,
+    {
+        self.tags = Tagged::tags;
         self
     }
 
@@ -421,10 +434,14 @@ impl<D: Decider, S: Store> Repository<D, S> {
         let metadata = envelope.metadata_json();
         let mut encoded = Vec::with_capacity(events.len());
         for event in events {
-            let event = NewEvent {
+            let tags = (self.tags)(event);
+            let mut event = NewEvent {
                 metadata: metadata.clone(),
                 ..NewEvent::encode(event)?
             };
+            if !tags.is_empty() {
+                event = event.with_tags(&tags)?;
+            }
 
             // Apply the event as a later load would decode it. This catches values such as NaN,
             // which is written as `null` and would make the entity unloadable.
@@ -567,6 +584,7 @@ impl<D: Decider, S: Clone> Clone for Repository<D, S> {
             decoder: self.decoder.clone(),
             snapshots: self.snapshots.clone(),
             views: self.views.clone(),
+            tags: self.tags,
             locks: self.locks.clone(),
         }
     }

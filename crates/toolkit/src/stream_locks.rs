@@ -1,5 +1,5 @@
-//! Serializes the commands of one program per stream. This only avoids conflicts: correctness
-//! relies on expected revisions.
+//! Serializes the commands of one program per stream, or per item of a query. This only avoids
+//! conflicts: correctness relies on expected revisions and conditions.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -12,6 +12,10 @@ pub(crate) struct StreamLocks(Mutex<HashMap<String, Weak<Turn<()>>>>);
 impl StreamLocks {
     pub(crate) async fn lock(&self, stream: &str) -> OwnedMutexGuard<()> {
         self.turn(stream).lock_owned().await
+    }
+
+    pub(crate) fn try_lock(&self, stream: &str) -> Option<OwnedMutexGuard<()>> {
+        self.turn(stream).try_lock_owned().ok()
     }
 
     fn turn(&self, stream: &str) -> Arc<Turn<()>> {

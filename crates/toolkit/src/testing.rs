@@ -12,11 +12,15 @@ pub use fail_points::{FailPoint, FailPoints};
 pub use query_conformance::query_conformance;
 
 use crate::process::{Action, Input, Process};
-use crate::{Decider, Decoder, NewEvent};
+use crate::{Decider, Decoder, NewEvent, QueryDecider, Tagged as _};
 
 /// An entity after its given events.
 #[must_use = "continue with `when`"]
 pub struct Given<D>(D);
+
+/// The given events of a [`QueryDecider`].
+#[must_use = "continue with `when`"]
+pub struct GivenLog<D: Decider>(Vec<D::Event>);
 
 /// A decision that is to be checked.
 #[must_use = "nothing is checked without `then` or `then_rejected`"]
@@ -42,6 +46,12 @@ pub fn given<D: Decider>(events: impl IntoIterator<Item = D::Event>) -> Given<D>
     )
 }
 
+/// Starts a test of a [`QueryDecider`]. As in a store, the decision sees only those of the events that
+/// match the command's query. So, unlike [`given`], this also tests the query and the tags.
+pub fn given_log<D: QueryDecider>(events: impl IntoIterator<Item = D::Event>) -> GivenLog<D> {
+    GivenLog(events.into_iter().collect())
+}
+
 /// Starts a test of a process. Its state makes a round trip through JSON after each input, as it
 /// does in a runner.
 pub fn given_inputs<'a, P: Process>(
@@ -62,6 +72,23 @@ impl<D: Decider> Given<D> {
             outcome: self.0.decide(&command),
             state: self.0,
         }
+    }
+}
+
+impl<D: QueryDecider> GivenLog<D> {
+    /// Decides on a command.
+    #[track_caller]
+    pub fn when(self, command: D::Command) -> Decided<D> {
+        let query = Decoder::<D::Event>::new(D::upcasts()).resolve(D::query(&command));
+        let query = query.expect("the query is valid");
+        let mut state = D::default();
+        for event in &self.0 {
+            let stored = NewEvent::encode(event).expect("the event can be stored");
+            if query.matches(&stored.event_type, &event.tags()) {
+                state = replay(state, event);
+            }
+        }
+        Given(state).when(command)
     }
 }
 
