@@ -4,10 +4,11 @@
 mod client;
 mod commands;
 mod postgres;
+mod queries;
 
 use std::time::Instant;
 
-use annals_es::testing::conformance;
+use annals_es::testing::{conformance, query_conformance};
 use annals_es::{Annals, BoxError, Kurrent};
 use futures::FutureExt as _;
 
@@ -31,6 +32,22 @@ async fn main() -> Outcome {
         (
             "T2 the official protocol conforms",
             conformance(&kurrent).map(Ok).boxed_local(),
+        ),
+        (
+            "T2 queries conform",
+            query_conformance(&annals).map(Ok).boxed_local(),
+        ),
+        (
+            "T2 also through a follower",
+            query_conformance(&follower).map(Ok).boxed_local(),
+        ),
+        (
+            "rivals and twins keep a limit by query",
+            queries::rivals(&annals, &follower).boxed_local(),
+        ),
+        (
+            "a command is a duplicate after its erasure",
+            queries::erased(&annals).boxed_local(),
         ),
         (
             "the client appends to several streams",

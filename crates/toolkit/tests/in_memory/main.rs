@@ -3,6 +3,7 @@
 mod commands;
 mod events;
 mod processes;
+mod queries;
 mod read_models;
 
 use std::time::Duration;
