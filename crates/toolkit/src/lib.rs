@@ -82,8 +82,8 @@ fn describe(error: &dyn std::error::Error) -> String {
 /// The code of the guides is compiled and run as tests.
 #[cfg(all(doctest, feature = "annals", feature = "postgres"))]
 mod guides {
-    #[doc = include_str!("../../../docs/tutorials/first-application.md")]
-    mod first_application {}
+    #[doc = include_str!("../../../docs/guides/commands.md")]
+    mod commands {}
     #[doc = include_str!("../../../docs/guides/modelling.md")]
     mod modelling {}
     #[doc = include_str!("../../../docs/guides/read-models.md")]
