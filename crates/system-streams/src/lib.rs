@@ -20,6 +20,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod conventions;
 pub mod names;
 
 /// The group of accounts that run connector workers.
@@ -69,6 +70,8 @@ pub enum StreamKind {
     Snapshot,
     /// The default permissions, and the permissions by prefix.
     Settings,
+    /// The naming conventions.
+    Conventions,
     /// The definitions of identity providers, and the revocations of their identities.
     Provider,
     /// An account, or the list of accounts.
@@ -160,7 +163,7 @@ mod rows {
     const NOT_AUDITED: bool = false;
     const WORKERS: Writers = Writers::Group(CONNECTOR_WORKERS);
 
-    pub(crate) const TABLE: [SystemStream; 37] = [
+    pub(crate) const TABLE: [SystemStream; 38] = [
         row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
@@ -173,6 +176,7 @@ mod rows {
         row(Prefix(SNAPSHOT),             StreamKind::Snapshot,             Readers::OfSubject,     Writers::OfSubject, Ordinary,    NOT_AUDITED),
         row(Exact(SETTINGS),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
         row(Exact(POLICIES),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
+        row(Exact(CONVENTIONS),           StreamKind::Conventions,          Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
         row(Exact(PROVIDERS),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED),
         row(Prefix(IDENTITY),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED),
         row(Prefix(ACCOUNT),              StreamKind::Account,              Readers::Admins,        Writers::Admins,    Credentials, AUDITED),

@@ -33,6 +33,8 @@ pub const ACCOUNTS: &str = "$users";
 pub const SESSION: &str = "$session-";
 /// The permissions by stream prefix. The latest event has all rules.
 pub const POLICIES: &str = "$policies";
+/// The naming conventions. The latest event has all of them.
+pub const CONVENTIONS: &str = "$conventions";
 /// The identity providers. The latest event defines all of them.
 pub const PROVIDERS: &str = "$providers";
 /// The prefix of the revocations of an external identity: `$identity-corp:ann`.
