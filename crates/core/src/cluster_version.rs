@@ -19,7 +19,7 @@
 //! |---|---|---|
 //! | 1 | 0.1 | |
 //! | 2 | 0.2 | [snapshots](crate::snapshot), [projections](crate::projection), deletions in `$ce-…` and `$et-$deleted`, records mark the end of each atomic write, [a held clock](crate::clock), imports that must keep their times, [stricter ACLs](crate::access::STRICT_ACL_VERSION) |
-//! | 3 | 0.3 | [columns and indexes](crate::projection::schema) of projections, [the author of each event](crate::origin), [erasures and legal holds](crate::erasure), [permissions by prefix](crate::access::policies) |
+//! | 3 | 0.3 | [columns and indexes](crate::projection::schema) of projections, [the author of each event](crate::origin), [erasures and legal holds](crate::erasure), [permissions by prefix](crate::access::policies), [naming conventions](crate::conventions) |
 
 use std::fmt;
 

@@ -30,7 +30,7 @@ use crate::{
     Actual, Append, Appended, Command, Expected, Outcome, Position, Registers, Rejection, Revision,
     Role, StreamName, Target, Timestamp, Violation,
 };
-use crate::{cluster_version, housekeeping, import, projection, query, snapshot};
+use crate::{cluster_version, conventions, housekeeping, import, projection, query, snapshot};
 
 /// The state of the log that decisions depend on, as of the previous command.
 pub trait Heads {
@@ -167,6 +167,12 @@ impl Placed {
         )
     }
 
+    /// True for an event of an application stream, unless it is the tombstone.
+    #[inline]
+    pub(crate) fn is_ordinary(&self) -> bool {
+        !self.stream.is_system() && self.revision != Revision::TOMBSTONE
+    }
+
     /// The stream whose metadata this event is, and that metadata.
     pub fn describes(&self) -> Option<(StreamName, Metadata)> {
         let described = self.stream.described()?;
@@ -180,6 +186,13 @@ impl Placed {
 /// Returns the error of any failed read from `heads`.
 pub fn decide<H: Heads>(heads: &H, command: &Command) -> Result<Decision, H::Error> {
     let decision = decide_command(heads, command)?;
+    // Nearly all decisions end at this check.
+    if decision.events.iter().all(Placed::is_ordinary) {
+        return Ok(decision);
+    }
+    if let Some(rejection) = conventions::forbids(heads, &decision.events)? {
+        return Ok(Decision::of(Outcome::Conventions(rejection)));
+    }
     erasure::enforce(heads, decision)
 }
 

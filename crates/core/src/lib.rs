@@ -18,6 +18,7 @@ pub mod backup;
 pub mod clock;
 pub mod cluster_version;
 pub mod command;
+pub mod conventions;
 pub mod decide;
 pub mod erasure;
 pub mod event;

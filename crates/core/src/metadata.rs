@@ -123,7 +123,7 @@ pub fn with_truncate_before(json: &[u8], before: Revision) -> Bytes {
 }
 
 /// The key in an event's metadata by which it belongs to an index `$bc-…`.
-pub const CORRELATION_ID: &str = "$correlationId";
+pub const CORRELATION_ID: &str = annals_system_streams::conventions::CORRELATION_KEY;
 
 static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(CORRELATION_ID));
 
@@ -169,6 +169,25 @@ pub fn correlation_id(json: &[u8]) -> Option<String> {
     KEY.find(json)?;
     let id: String = serde_json::from_str(last_value(json, CORRELATION_ID)?).ok()?;
     (!id.is_empty()).then_some(id)
+}
+
+/// True if metadata has the bytes of a key. That holds for JSON and for a protobuf `Struct` with this key.
+pub fn may_have_key(metadata: &[u8], key: &str) -> bool {
+    memchr::memmem::find(metadata, key.as_bytes()).is_some()
+}
+
+/// Returns the value of a key in an event's JSON metadata, if it is a non-empty string or a whole number
+/// of 64 bits.
+pub fn id_under(json: &[u8], key: &str) -> Option<String> {
+    if !may_have_key(json, key) {
+        return None;
+    }
+    let value = last_value(json, key)?;
+    if let Ok(id) = serde_json::from_str::<String>(value) {
+        return Some(id).filter(|id| !id.is_empty());
+    }
+    let number: serde_json::Number = serde_json::from_str(value).ok()?;
+    (number.is_i64() || number.is_u64()).then(|| number.to_string())
 }
 
 #[cfg(test)]
@@ -249,6 +268,23 @@ mod tests {
         assert_eq!(correlation_id(br#"{"x":{"$correlationId":"a"}}"#), None);
         assert_eq!(correlation_id(br#"{"$correlationId":7}"#), None);
         assert_eq!(correlation_id(br#"$correlationId"#), None);
+    }
+
+    #[test]
+    fn an_id_under_a_custom_key_is_a_string_or_a_whole_number_at_the_top() {
+        let id = |json: &str| id_under(json.as_bytes(), "flow");
+        assert_eq!(id(r#"{"flow":"a\u002d1"}"#), Some("a-1".into()));
+        assert_eq!(id(r#"{"flow":"a","flow": -7}"#), Some("-7".into()));
+        for none in [
+            r#"{"flow":""}"#,
+            r#"{"flow":null}"#,
+            r#"{"flow":1.5}"#,
+            r#"{"$flow":"a"}"#,
+            r#"{"x":{"flow":"a"}}"#,
+            "flow",
+        ] {
+            assert_eq!(id(none), None, "{none}");
+        }
     }
 
     #[test]

@@ -9,8 +9,8 @@ use crate::import::TimeConflict;
 use crate::query::Unsatisfied;
 use crate::wire::{DecodeError, Input};
 use crate::{
-    Denied, Expected, Permission, Position, Revision, StreamName, Timestamp, erasure, lease,
-    projection, scavenge,
+    Denied, Expected, Permission, Position, Revision, StreamName, Timestamp, conventions, erasure,
+    lease, projection, scavenge,
 };
 
 /// The outcome of a command.
@@ -39,6 +39,8 @@ pub enum Outcome {
     Erasure(erasure::Answer),
     /// Rejected as a whole: the condition of an append does not hold, or could not be decided yet.
     Unsatisfied(Unsatisfied),
+    /// Rejected as a whole: an event would change naming conventions that are fixed.
+    Conventions(conventions::Rejection),
 }
 
 /// A command that was applied.
@@ -141,6 +143,7 @@ impl Outcome {
             | Outcome::TimeConflict(_)
             | Outcome::Erasure(_)
             | Outcome::Unsatisfied(_)
+            | Outcome::Conventions(_)
             | Outcome::Projection(_) => Err(self.into()),
         }
     }
@@ -207,6 +210,7 @@ impl Outcome {
             | Outcome::TimeConflict(_)
             | Outcome::Erasure(_)
             | Outcome::Unsatisfied(_)
+            | Outcome::Conventions(_)
             | Outcome::ClusterVersion(_) => Err(self.into()),
         }
     }
@@ -295,6 +299,10 @@ impl Outcome {
             Outcome::Erasure(answer) => {
                 out.put_u8(96);
                 answer.encode(&mut out);
+            }
+            Outcome::Conventions(rejection) => {
+                out.put_u8(112);
+                rejection.encode(&mut out);
             }
         }
         out.freeze()
@@ -385,6 +393,7 @@ impl Outcome {
             64 => Outcome::ClusterVersion(ClusterVersion::read(&mut input)?),
             80 => Outcome::Projection(projection::Answer::read(&mut input)?),
             96 => Outcome::Erasure(erasure::Answer::read(&mut input)?),
+            112 => Outcome::Conventions(conventions::Rejection::read(&mut input)?),
             other => return Err(DecodeError::tag("outcome", other)),
         };
         input.end()?;

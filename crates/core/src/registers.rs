@@ -15,12 +15,15 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::cluster_version::ClusterVersion;
 use crate::command::put_bytes;
+use crate::conventions::{CategoryRule, InForce};
 use crate::wire::{DecodeError, Input};
 use crate::{Lease, Position, Scavenge};
 
 /// The values of all registers. In a decision, only the registers that change are `Some`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Registers {
+    /// The naming conventions, if they were ever set. They are derived from events.
+    pub conventions: Option<InForce>,
     /// The maintenance lease, as it was last granted.
     pub lease: Option<Lease>,
     /// The position of the latest event in `$redactions`. It is derived from events, like
@@ -36,6 +39,7 @@ pub struct Registers {
     pub scavenge: Option<Scavenge>,
 }
 
+const CONVENTIONS: &str = "conventions";
 const LEASE: &str = "lease";
 const POLICIES: &str = "policies";
 const REDACTION: &str = "redaction";
@@ -50,17 +54,25 @@ impl Registers {
     }
 
     /// The names of all registers.
-    pub const NAMES: [&str; 5] = [LEASE, POLICIES, REDACTION, RULES, SCAVENGE];
+    pub const NAMES: [&str; 6] = [CONVENTIONS, LEASE, POLICIES, REDACTION, RULES, SCAVENGE];
 
     /// Returns the current cluster version.
     pub fn cluster_version(&self) -> ClusterVersion {
         self.raised_version.unwrap_or(ClusterVersion::FIRST)
     }
 
+    /// Returns the rule by which a stream name yields a category.
+    #[inline]
+    pub fn category_rule(&self) -> CategoryRule {
+        self.conventions
+            .map_or(CategoryRule::DEFAULT, |in_force| in_force.category)
+    }
+
     /// The registers after these changes.
     #[must_use]
     pub fn with(self, changes: Registers) -> Registers {
         Registers {
+            conventions: changes.conventions.or(self.conventions),
             lease: changes.lease.or(self.lease),
             last_redaction: changes.last_redaction.or(self.last_redaction),
             policies: changes.policies.or(self.policies),
@@ -84,7 +96,11 @@ impl Registers {
         let policies = self
             .policies
             .map(|position| written(|out| out.put_u64_le(position.get())));
+        let conventions = self
+            .conventions
+            .map(|in_force| written(|out| in_force.encode(out)));
         let values = [
+            (CONVENTIONS, conventions),
             (LEASE, lease),
             (POLICIES, policies),
             (REDACTION, redaction),
@@ -102,6 +118,7 @@ impl Registers {
     /// [`DecodeError`]: this version cannot read it, or knows no such register.
     pub fn decode(&mut self, name: &str, value: Bytes) -> Result<(), DecodeError> {
         match name {
+            CONVENTIONS => self.conventions = Some(InForce::decode(value)?),
             LEASE => self.lease = Some(Lease::decode(value)?),
             POLICIES => self.policies = Some(decode_position(value)?),
             REDACTION => self.last_redaction = Some(decode_position(value)?),
@@ -218,6 +235,10 @@ mod tests {
     fn full() -> Registers {
         let at = Timestamp::from_ticks;
         Registers {
+            conventions: Some(InForce {
+                position: Position::new(15),
+                category: CategoryRule::new("/", "last").expect("a valid rule"),
+            }),
             lease: Some(Lease {
                 node: 1,
                 boot: Uuid::from_u128(2),
@@ -264,6 +285,7 @@ mod tests {
     fn a_snapshot_is_read_only_in_full() {
         let full = full();
         let known_before = Registers {
+            conventions: None,
             last_redaction: None,
             policies: None,
             raised_version: None,

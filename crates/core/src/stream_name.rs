@@ -114,22 +114,6 @@ impl StreamName {
     pub fn metastream(&self) -> StreamName {
         StreamName(ByteString::from(format!("{META}{}", self.0)))
     }
-
-    /// The category: the text before the first `-`. None without a `-`, with
-    /// nothing before it, and for system streams.
-    pub fn category(&self) -> Option<&str> {
-        category_of(&self.0)
-    }
-}
-
-/// Returns [`StreamName::category`] of a name, or of all names that start with this text.
-pub fn category_of(name: &str) -> Option<&str> {
-    if name.starts_with('$') {
-        return None;
-    }
-    name.split_once('-')
-        .map(|(category, _)| category)
-        .filter(|category| !category.is_empty())
 }
 
 impl fmt::Display for StreamName {
@@ -223,13 +207,5 @@ mod tests {
         ] {
             assert_eq!(name(text).is_virtual(), is_virtual, "{text}");
         }
-    }
-
-    #[test]
-    fn a_category_ends_at_the_first_hyphen() {
-        assert_eq!(name("order-1-2").category(), Some("order"));
-        assert_eq!(name("order").category(), None);
-        assert_eq!(name("-order").category(), None);
-        assert_eq!(name("$ce-order").category(), None);
     }
 }

@@ -32,6 +32,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use annals_system_streams::conventions::CategoryRule;
 use annals_system_streams::names;
 
 pub use self::document::Invalid;
@@ -288,7 +289,12 @@ impl Policies {
     ///
     /// The rule for `order-` also covers the category `$ce-order`, unless the rule for that index mentions
     /// the privilege. A prefix could not express this, because `$ce-order` also matches `$ce-orderbook`.
-    pub fn group_rule(&self, source: &str, privilege: Privilege) -> Option<&Arc<Rule>> {
+    pub fn group_rule(
+        &self,
+        source: &str,
+        privilege: Privilege,
+        categories: CategoryRule,
+    ) -> Option<&Arc<Rule>> {
         let mentioning = |name: &str| {
             self.rule_for(name)
                 .filter(|rule| rule.policy.names(privilege).is_some())
@@ -300,7 +306,7 @@ impl Policies {
         if category.starts_with('$') {
             return None;
         }
-        mentioning(&format!("{category}-"))
+        mentioning(&categories.prefix_of(category))
     }
 
     /// True if some rule lets a principal manage projections.

@@ -32,6 +32,7 @@ pub fn has_server_state(stream: &str) -> bool {
         | StreamKind::Index
         | StreamKind::View
         | StreamKind::Settings
+        | StreamKind::Conventions
         | StreamKind::Provider
         | StreamKind::Account
         | StreamKind::Session
@@ -55,6 +56,7 @@ pub fn is_permanent(stream: &str) -> bool {
         names::ERASURES,
         names::SCRUBS,
         names::HOLDS,
+        names::CONVENTIONS,
     ];
     permanent.contains(&stream) || stream.starts_with(names::ERASURE)
 }
@@ -96,8 +98,7 @@ pub fn obstacle(
 #[inline]
 pub(crate) fn enforce<H: Heads>(heads: &H, decision: Decision) -> Result<Decision, H::Error> {
     for placed in &decision.events {
-        // Nearly all events end at this check.
-        if !placed.stream.is_system() && placed.revision != Revision::TOMBSTONE {
+        if placed.is_ordinary() {
             continue;
         }
         if let Some(rejection) = forbids(heads, placed)? {

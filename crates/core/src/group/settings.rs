@@ -14,7 +14,7 @@ pub enum Strategy {
     RoundRobin,
     /// The one that its stream belongs to.
     Pinned,
-    /// The one that its `$correlationId` belongs to, or its stream without one.
+    /// The one that its correlation id belongs to, or its stream without one.
     PinnedByCorrelation,
 }
 

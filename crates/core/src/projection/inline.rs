@@ -129,12 +129,9 @@ impl Inline {
         } = json.inline;
         if category
             .as_ref()
-            .is_some_and(|name| name.is_empty() || name.contains('-') || name.starts_with('$'))
+            .is_some_and(|name| name.is_empty() || name.starts_with('$'))
         {
-            return Err(
-                "invalid category: a category is the part of a stream name before the first -"
-                    .to_owned(),
-            );
+            return Err("invalid category: it must not be empty or start with $".to_owned());
         }
         if on.is_empty() || on.keys().any(|event_type| event_type.starts_with('$')) {
             return Err(
@@ -206,12 +203,15 @@ impl Inline {
         pointers.any(|pointer| *pointer == Pointer::CreatedBy)
     }
 
-    /// Returns the handler for an event, if the projection selects it.
-    pub fn handler(&self, stream: &str, event_type: &str) -> Option<&Handler> {
-        let is_selected = match &self.category {
-            Some(category) => stream
-                .strip_prefix(category)
-                .is_some_and(|rest| rest.starts_with('-')),
+    /// Returns the handler for an event, if the projection selects it. `category` is that of the stream.
+    pub fn handler(
+        &self,
+        stream: &str,
+        category: Option<&str>,
+        event_type: &str,
+    ) -> Option<&Handler> {
+        let is_selected = match self.category() {
+            Some(selected) => category == Some(selected),
             None => !stream.starts_with('$'),
         };
         if !is_selected {
@@ -227,7 +227,7 @@ impl Inline {
         event: InlineEvent<'a>,
     ) -> ScannedEvent<'a> {
         let pointers = projections.into_iter().filter_map(|projection| {
-            let handler = projection.handler(event.stream, event.event_type)?;
+            let handler = projection.handler(event.stream, event.category, event.event_type)?;
             Some(projection.key.iter().chain(handler.pointers()))
         });
         ScannedEvent::new(event, pointers.flatten())
@@ -334,6 +334,7 @@ mod tests {
     fn event(data: &str) -> InlineEvent<'_> {
         InlineEvent {
             stream: "order-1",
+            category: Some("order"),
             revision: 3,
             position: Position::new(9),
             event_type: "A",
@@ -353,7 +354,7 @@ mod tests {
         for data in data {
             let scanned = Inline::scan([&inline], event(data));
             missed += inline
-                .handler("order-1", "A")
+                .handler("order-1", Some("order"), "A")
                 .expect("selected")
                 .fold(&mut document, &scanned);
             assert_eq!(Document::decode(&document.encode()), document);
@@ -448,12 +449,12 @@ mod tests {
         let inline =
             Inline::parse(r#"{"inline":{"category":"order","key":"/data","on":{"A":"remove"}}}"#)
                 .expect("valid");
-        assert!(inline.handler("order-1", "A").is_some());
+        assert!(inline.handler("order-1", Some("order"), "A").is_some());
         assert!(
             inline
-                .handler("orders-1", "A")
-                .or(inline.handler("order", "A"))
-                .or(inline.handler("order-1", "B"))
+                .handler("orders-1", Some("orders"), "A")
+                .or(inline.handler("order", None, "A"))
+                .or(inline.handler("order-1", Some("order"), "B"))
                 .is_none()
         );
         let name = |data| {

@@ -241,13 +241,30 @@ fn the_rule_of_a_category_covers_the_groups_of_exactly_its_index() {
     document["streamRules"][1]["policy"] = json!("all");
     document["streamPolicies"]["ann"]["$manage"] = json!(["ann"]);
     let policies = parse(&document).expect("a valid document");
-    let manages = |source| policies.group_rule(source, Privilege::Manage).is_some();
+    let by_hyphen = CategoryRule::DEFAULT;
+    let manages = |source| {
+        policies
+            .group_rule(source, Privilege::Manage, by_hyphen)
+            .is_some()
+    };
     assert!(manages("order-1"));
     assert!(manages("$ce-order"));
     for source in ["$ce-orderbook", "$et-order", "$all", "$$order-1"] {
         assert!(!manages(source), "{source}");
     }
-    assert!(policies.group_rule("order-1", Privilege::Consume).is_none());
+    assert!(
+        policies
+            .group_rule("order-1", Privilege::Consume, by_hyphen)
+            .is_none()
+    );
+
+    // With another separator, `$ce-order` has streams that the rule does not cover.
+    let by_colon = CategoryRule::new(":", "first").expect("a valid rule");
+    assert!(
+        policies
+            .group_rule("$ce-order", Privilege::Manage, by_colon)
+            .is_none()
+    );
     assert!(!policies.has_projections_managed_by(&principal("ann", &[])));
 }
 

@@ -12,6 +12,8 @@ const LEVELS_MAX: usize = 8;
 pub struct InlineEvent<'a> {
     /// Its stream.
     pub stream: &'a str,
+    /// The category of its stream.
+    pub category: Option<&'a str>,
     /// Its revision there.
     pub revision: u64,
     /// Its position.
