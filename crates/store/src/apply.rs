@@ -29,6 +29,7 @@ use annals_core::{
 use bytes::{Bytes, BytesMut};
 use tokio::sync::watch;
 
+use crate::conventions::ConventionsCache;
 use crate::database::Reach;
 use crate::effects::Effects;
 use crate::error::Error;
@@ -51,6 +52,7 @@ pub(crate) struct Writer {
     /// The notice of earlier entries, until it is dismissed.
     earlier_resent: watch::Receiver<Option<Resent>>,
     policies: PoliciesCache,
+    conventions: ConventionsCache,
     stopped: bool,
 }
 
@@ -73,6 +75,7 @@ impl Writer {
             resent: None,
             earlier_resent,
             policies: PoliciesCache::default(),
+            conventions: ConventionsCache::default(),
             stopped: false,
         }
     }
@@ -279,8 +282,12 @@ impl Writer {
                 } else {
                     TagList::default()
                 };
-                let record =
-                    Record::encode_with_tags(&placed, created, marks, &origin, &tags, memory);
+                let key = self
+                    .conventions
+                    .correlation_key_for(effects, &placed.event)?;
+                let record = Record::encode_with_fields(
+                    &placed, created, marks, &origin, &tags, key, memory,
+                );
                 effects.fold_inline(&record)?;
                 effects.add(record, placed.stream)?;
             }

@@ -1,24 +1,53 @@
-//! The correlation id in properties that are a protobuf `Struct`.
+//! The correlation id of a record, whose metadata is JSON or a protobuf `Struct`.
 //!
 //! `Struct` is `map<string, Value> fields = 1`, and a map's entry is a message
 //! `{ key = 1, value = 2 }`; of `Value` only `number_value = 2` and `string_value = 3` matter here.
 //! A hand-written walk over it, because the store decodes nothing else of
 //! protobuf. Bytes that are not a `Struct` have no correlation id.
 
-use annals_core::metadata;
+use annals_core::Properties;
+use annals_core::metadata::{self, CORRELATION_ID};
 
-/// The value of `$correlationId`, if it is a non-empty string.
-pub(crate) fn in_struct(bytes: &[u8]) -> Option<String> {
-    let (3, text) = value_in(bytes, metadata::CORRELATION_ID)? else {
+use crate::record::Record;
+
+/// Returns the correlation id in the event's metadata, or what a stub keeps of it. It depends only on
+/// the record.
+pub(crate) fn of(record: &Record) -> Option<String> {
+    if record.is_reclaimed() {
+        return record.stub_correlation().map(str::to_owned);
+    }
+    let metadata = record.metadata_slice();
+    let properties = record.properties();
+    if let Some(key) = record.custom_correlation_key() {
+        let id = if properties.is_struct() {
+            in_struct(metadata, key).or_else(|| number_in_struct(metadata, key))
+        } else {
+            metadata::id_under(metadata, key)
+        };
+        if id.is_some() {
+            return id;
+        }
+    }
+    match properties {
+        Properties::Opaque => metadata::correlation_id(metadata),
+        Properties::OpaqueNumericId => metadata::correlation_number(metadata),
+        Properties::Struct => in_struct(metadata, CORRELATION_ID),
+        Properties::StructNumericId => number_in_struct(metadata, CORRELATION_ID),
+    }
+}
+
+/// The value under the key, if it is a non-empty string.
+fn in_struct(bytes: &[u8], key: &str) -> Option<String> {
+    let (3, text) = value_in(bytes, key)? else {
         return None;
     };
     let id = std::str::from_utf8(text).ok()?;
     (!id.is_empty()).then(|| id.to_owned())
 }
 
-/// The value of `$correlationId` as text, if it is a whole number.
-pub(crate) fn number_in_struct(bytes: &[u8]) -> Option<String> {
-    let (2, number) = value_in(bytes, metadata::CORRELATION_ID)? else {
+/// The value under the key as text, if it is a whole number.
+fn number_in_struct(bytes: &[u8], key: &str) -> Option<String> {
+    let (2, number) = value_in(bytes, key)? else {
         return None;
     };
     metadata::whole_number(f64::from_le_bytes(number.try_into().ok()?))
@@ -105,6 +134,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    fn in_struct(bytes: &[u8]) -> Option<String> {
+        super::in_struct(bytes, CORRELATION_ID)
+    }
+
+    fn number_in_struct(bytes: &[u8]) -> Option<String> {
+        super::number_in_struct(bytes, CORRELATION_ID)
+    }
 
     fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
         let mut out = vec![number << 3 | 2, u8::try_from(bytes.len()).expect("short")];

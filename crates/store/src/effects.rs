@@ -13,12 +13,12 @@ use std::collections::BTreeMap;
 
 use annals_core::access::policies;
 use annals_core::cluster_version::{self, ClusterVersion};
+use annals_core::conventions::CategoryRule;
 use annals_core::erasure::{self, Redacted};
 use annals_core::limits::STREAM_NAME_BYTES_MAX;
 use annals_core::projection::{self, IndexKeys, Registry};
 use annals_core::{
-    EventType, Head, Metadata, Position, Properties, Registers, Revision, StreamName, Timestamp,
-    metadata, snapshot,
+    EventType, Head, Metadata, Position, Registers, Revision, StreamName, Timestamp, snapshot,
 };
 use bytes::Bytes;
 use hashbrown::HashMap;
@@ -26,7 +26,7 @@ use rocksdb::WriteBatch;
 
 use crate::applied_state::Totals;
 use crate::chain::ChainHash;
-use crate::correlation;
+use crate::conventions;
 use crate::database::{Columns, Reach};
 use crate::delta::Delta;
 use crate::error::Error;
@@ -180,6 +180,13 @@ impl<'s> Effects<'s> {
         self.totals.registers
     }
 
+    /// The position of the event that has the naming conventions, if they were ever set.
+    #[inline]
+    pub(crate) fn conventions_position(&self) -> Option<Position> {
+        let in_force = self.totals.registers.conventions?;
+        Some(in_force.position)
+    }
+
     pub(crate) fn set_registers(&mut self, registers: Registers) {
         self.totals.registers = registers;
     }
@@ -230,8 +237,9 @@ impl<'s> Effects<'s> {
                 let record = self.record(Position::new(position))?;
                 // A stub is of a redacted event, or of one that is in the views that a catch-up has brought.
                 if !record.is_reclaimed() && !self.redacted.contains(&record.position()) {
+                    let categories = self.totals.registers.category_rule();
                     self.views
-                        .event(std::slice::from_ref(&projection), &record)?;
+                        .event(std::slice::from_ref(&projection), &record, categories)?;
                 }
             }
             self.views.keep_empty(&projection);
@@ -245,7 +253,8 @@ impl<'s> Effects<'s> {
         if projections.is_empty() {
             return Ok(());
         }
-        self.views.event(projections, record)
+        let categories = self.totals.registers.category_rule();
+        self.views.event(projections, record, categories)
     }
 
     /// Removes all views, and their index entries.
@@ -446,7 +455,7 @@ impl<'s> Effects<'s> {
         Ok(())
     }
 
-    /// Updates the heads and registers that a metadata event, a snapshot, a redaction or a policy affects.
+    /// Updates the heads and registers that a metadata event, a snapshot, a redaction or a setting affects.
     fn apply_system_event(&mut self, record: &Record, stream: &StreamName) -> Result<(), Error> {
         if let Some(described) = stream.described() {
             self.touched(&described)?
@@ -469,6 +478,10 @@ impl<'s> Effects<'s> {
             && self.totals.registers.cluster_version() >= policies::MIN_CLUSTER_VERSION
         {
             self.totals.registers.policies = Some(record.position());
+        }
+        let version = self.totals.registers.cluster_version();
+        if let Some(in_force) = conventions::set_by(record, version)? {
+            self.totals.registers.conventions = Some(in_force);
         }
         Ok(())
     }
@@ -493,7 +506,8 @@ impl<'s> Effects<'s> {
 
     fn add_to_indexes(&mut self, record: &Record, stream: &StreamName) -> Result<(), Error> {
         let version = self.totals.registers.cluster_version();
-        indexes_of(record, stream, version, |kind, name| {
+        let categories = self.totals.registers.category_rule();
+        indexes_of(record, stream, version, categories, |kind, name| {
             self.add_to_index(kind, name, record.position())
         })
     }
@@ -635,7 +649,8 @@ pub(crate) fn stub_of(record: &Record) -> Record {
         None
     };
     record.stub(
-        correlation_of(record)
+        record
+            .correlation_id()
             .as_deref()
             .filter(|id| is_valid_index_name(id)),
         through,
@@ -649,11 +664,12 @@ fn take_list(totals: &mut Totals) -> ListId {
 }
 
 /// Calls `with` for each index that has an entry of this record, in the order in
-/// which they come into being. `stream` is the record's, and `version` the cluster version before it.
+/// which they come into being. `stream` is the record's, and `version` and `categories` apply before it.
 pub(crate) fn indexes_of(
     record: &Record,
     stream: &StreamName,
     version: ClusterVersion,
+    categories: CategoryRule,
     mut with: impl FnMut(ListKind, &str) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut with = |kind, name: &str| {
@@ -663,13 +679,13 @@ pub(crate) fn indexes_of(
             Ok(())
         }
     };
-    if let Some(category) = stream.category() {
+    if let Some(category) = categories.category_of(stream.as_str()) {
         with(ListKind::Category, category)?;
     }
     if record.event_type() != EventType::LINK {
         with(ListKind::EventType, record.event_type())?;
     }
-    if let Some(correlation) = correlation_of(record)
+    if let Some(correlation) = record.correlation_id()
         && !(version >= ClusterVersion::SECOND && is_projection_bookkeeping(record))
     {
         with(ListKind::Correlation, &correlation)?;
@@ -685,7 +701,7 @@ pub(crate) fn indexes_of(
     {
         // A tombstone is an event of the stream itself, so its category has it already.
         if stream.is_metastream()
-            && let Some(category) = deleted.category()
+            && let Some(category) = categories.category_of(deleted.as_str())
         {
             with(ListKind::Category, category)?;
         }
@@ -726,20 +742,6 @@ pub(crate) fn redaction_in(record: &Record, version: ClusterVersion) -> Option<R
         return None;
     }
     record.redaction()
-}
-
-/// The correlation id in the event's metadata, or what a stub keeps of it.
-pub(crate) fn correlation_of(record: &Record) -> Option<String> {
-    if record.is_reclaimed() {
-        return record.stub_correlation().map(str::to_owned);
-    }
-    let metadata = record.metadata_slice();
-    match record.properties() {
-        Properties::Opaque => metadata::correlation_id(metadata),
-        Properties::OpaqueNumericId => metadata::correlation_number(metadata),
-        Properties::Struct => correlation::in_struct(metadata),
-        Properties::StructNumericId => correlation::number_in_struct(metadata),
-    }
 }
 
 /// True if the name fits into a stream name. Other indexes are not stored, because no client could

@@ -5,7 +5,7 @@
 //! | `$ce-X` | each event of the streams of category X, and each deletion of one of them |
 //! | `$et-$deleted` | each deletion of a stream that is not a system stream |
 //! | `$et-X` | each event of type X, links excepted |
-//! | `$bc-X` | each event whose metadata has the `$correlationId` X |
+//! | `$bc-X` | each event whose metadata has the correlation id X |
 //! | `$streams` | the first event of each stream that is not a system stream |
 //!
 //! A soft deletion is an event of the metastream. It and `$et-$deleted` are indexed from cluster

@@ -25,6 +25,7 @@ mod apply;
 mod boundaries;
 pub mod catch_up;
 pub mod chain;
+mod conventions;
 mod correlation;
 mod database;
 mod delta;

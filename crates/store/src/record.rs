@@ -237,8 +237,23 @@ impl Record {
         tags: &TagList,
         out: &mut BytesMut,
     ) -> Record {
+        Record::encode_with_fields(placed, created, marks, origin, tags, None, out)
+    }
+
+    /// As [`Record::encode_with_tags`], with [`Record::custom_correlation_key`].
+    #[inline]
+    pub fn encode_with_fields(
+        placed: &Placed,
+        created: Timestamp,
+        marks: Marks,
+        origin: &Origin<'_>,
+        tags: &TagList,
+        correlation_key: Option<&str>,
+        out: &mut BytesMut,
+    ) -> Record {
         let tags = tags.encoded().as_bytes();
-        if origin.created_by.is_none() && origin.seed.is_none() && tags.is_empty() {
+        let has_origin = origin.created_by.is_some() || origin.seed.is_some();
+        if !has_origin && tags.is_empty() && correlation_key.is_none() {
             return Record::encode_marked(placed, created, marks, out);
         }
         let created_by = origin.created_by.as_deref().map(str::as_bytes);
@@ -247,6 +262,7 @@ impl Record {
         fields.set(Field::CreatedBy, created_by);
         fields.set(Field::Salt, salt.as_ref().map(|salt| &salt[..]));
         fields.set(Field::Tags, Some(tags).filter(|tags| !tags.is_empty()));
+        fields.set(Field::CorrelationKey, correlation_key.map(str::as_bytes));
 
         let mut header = header_of(placed, created, marks);
         header[0] = VERSION_WITH_FIELDS;
@@ -254,7 +270,10 @@ impl Record {
         header[CHECKSUM_AT..STREAM_LEN_AT].copy_from_slice(&checksum.to_le_bytes());
 
         // Reserve the trailer too, so that a large record is not copied to make room for it.
-        let trailer_bytes_max = 32 + created_by.map_or(0, <[u8]>::len) + tags.len();
+        let trailer_bytes_max = 32
+            + created_by.map_or(0, <[u8]>::len)
+            + tags.len()
+            + correlation_key.map_or(0, str::len);
         out.reserve(Self::encoded_len(placed) + trailer_bytes_max);
         put_body(&header, placed, out);
         let body_len = out.len();
@@ -346,6 +365,17 @@ impl Record {
     #[inline]
     pub fn has_tags(&self) -> bool {
         has_fields(&self.0) && fields::trailer_has(&self.0, Field::Tags)
+    }
+
+    /// The metadata key that takes precedence over `$correlationId` for this event. `None` if the log
+    /// has no such key, if the metadata certainly lacks it, and for a stub.
+    #[inline]
+    pub fn custom_correlation_key(&self) -> Option<&str> {
+        if !has_fields(&self.0) || !fields::trailer_has(&self.0, Field::CorrelationKey) {
+            return None;
+        }
+        let key = self.fields().get(Field::CorrelationKey)?;
+        Some(std::str::from_utf8(key).expect("checked when the record was made"))
     }
 
     fn fields(&self) -> Fields<'_> {
@@ -539,9 +569,9 @@ impl Record {
         &self.0[self.type_at()..self.metadata_at()]
     }
 
-    /// The `$correlationId` in its metadata, as the index `$bc-…` reads it. Never empty.
+    /// The correlation id in its metadata, as the index `$bc-…` reads it. Never empty.
     pub fn correlation_id(&self) -> Option<String> {
-        crate::effects::correlation_of(self)
+        crate::correlation::of(self)
     }
 
     /// The client's label for the data: JSON or binary.
@@ -782,7 +812,7 @@ fn verify(bytes: &[u8]) -> Result<(), Corruption> {
     }
     let id = id_at(bytes).ok_or(Corruption::Invalid("its id is nil"))?;
     if is_stub(bytes) {
-        return verify_tags(&fields_of(bytes)?);
+        return verify_index_fields(&fields_of(bytes)?);
     }
     let rest = &bytes[STREAM_AT + stream.len()..];
     let (event_type, rest) = rest.split_at(usize::from(u16_at(bytes, TYPE_LEN_AT)));
@@ -797,7 +827,7 @@ fn verify(bytes: &[u8]) -> Result<(), Corruption> {
         if std::str::from_utf8(fields.get(Field::CreatedBy).unwrap_or_default()).is_err() {
             return Err(Corruption::Invalid("its author is not UTF-8"));
         }
-        verify_tags(&fields)?;
+        verify_index_fields(&fields)?;
         checksum = salted(checksum, &fields);
     }
     if checksum != u32_at(bytes, CHECKSUM_AT) {
@@ -806,11 +836,19 @@ fn verify(bytes: &[u8]) -> Result<(), Corruption> {
     Ok(())
 }
 
-fn verify_tags(fields: &Fields<'_>) -> Result<(), Corruption> {
-    match fields.get(Field::Tags).map(std::str::from_utf8) {
-        Some(Err(_)) => Err(Corruption::Invalid("its tags are not UTF-8")),
-        Some(Ok(_)) | None => Ok(()),
+/// Verifies the optional fields from which index entries are derived.
+fn verify_index_fields(fields: &Fields<'_>) -> Result<(), Corruption> {
+    let is_invalid = |field| {
+        let value = fields.get(field);
+        value.is_some_and(|value| std::str::from_utf8(value).is_err())
+    };
+    if is_invalid(Field::Tags) {
+        return Err(Corruption::Invalid("its tags are not UTF-8"));
     }
+    if is_invalid(Field::CorrelationKey) {
+        return Err(Corruption::Invalid("its correlation key is not UTF-8"));
+    }
+    Ok(())
 }
 
 #[inline]

@@ -15,6 +15,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use annals_core::cluster_version::ClusterVersion;
+use annals_core::conventions::InForce;
 use annals_core::projection::{self, Registry};
 use annals_core::{Head, Position, Registers, StreamName};
 use bytes::{Bytes, BytesMut};
@@ -187,6 +188,11 @@ impl State {
     /// Its totals.
     pub(crate) fn totals(&self) -> Totals {
         self.newest.read().applied.totals.clone()
+    }
+
+    /// See [`Registers::conventions`].
+    pub(crate) fn conventions_in_force(&self) -> Option<InForce> {
+        self.newest.read().applied.totals.registers.conventions
     }
 
     /// See [`Registers::policies`].

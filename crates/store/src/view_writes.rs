@@ -15,6 +15,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use annals_core::Position;
+use annals_core::conventions::CategoryRule;
 use annals_core::projection::inline::{Document, InlineEvent, ScannedEvent};
 use annals_core::projection::{Folded, Id, IndexKeys, Inline, Projection, Schema, View};
 use rocksdb::WriteBatch;
@@ -143,21 +144,24 @@ impl<'d> ViewWrites<'d> {
         &mut self,
         projections: &[Arc<Projection>],
         record: &Record,
+        categories: CategoryRule,
     ) -> Result<(), Error> {
         let stream = record.stream();
+        let category = categories.category_of(stream);
         let event_type = record.event_type();
         let rules = projections
             .iter()
             .filter_map(|projection| projection.inline.as_deref());
         if rules
             .clone()
-            .all(|inline| inline.handler(stream, event_type).is_none())
+            .all(|inline| inline.handler(stream, category, event_type).is_none())
         {
             return Ok(());
         }
 
         let event = InlineEvent {
             stream,
+            category,
             revision: record.revision().get(),
             position: record.position(),
             event_type,
@@ -178,7 +182,7 @@ impl<'d> ViewWrites<'d> {
         let Some(inline) = &projection.inline else {
             return Ok(());
         };
-        let Some(handler) = inline.handler(event.stream, event.event_type) else {
+        let Some(handler) = inline.handler(event.stream, event.category, event.event_type) else {
             return Ok(());
         };
         let Some(partition) = inline.partition(scanned) else {

@@ -33,22 +33,25 @@ pub(super) enum Field {
     Archived = 3,
     /// Reserved for a cryptographic digest of the content.
     Digest = 4,
+    /// The custom correlation key of the log ([`annals_core::conventions`]), if the metadata may have it.
+    CorrelationKey = 5,
 }
 
 impl Field {
     /// All fields, in the order of their bits.
-    pub(super) const ALL: [Field; 5] = [
+    pub(super) const ALL: [Field; 6] = [
         Field::CreatedBy,
         Field::Salt,
         Field::Tags,
         Field::Archived,
         Field::Digest,
+        Field::CorrelationKey,
     ];
 
     /// True if a stub keeps the field. Whatever a stub keeps cannot be erased.
     pub(super) fn outlives_content(self) -> bool {
         match self {
-            Field::CreatedBy | Field::Salt | Field::Archived => false,
+            Field::CreatedBy | Field::Salt | Field::Archived | Field::CorrelationKey => false,
             Field::Tags | Field::Digest => true,
         }
     }
@@ -164,7 +167,7 @@ mod tests {
     fn unknown_and_malformed_fields_are_rejected() {
         for trailer in [
             &[0, 1, 0][..],
-            &[32, 0, 0, 3, 0],
+            &[64, 0, 0, 3, 0],
             &[1, 5, 0, b'a', 4, 0],
             &[1, 0, 0, b'a', 4, 0],
             &[0, 0],

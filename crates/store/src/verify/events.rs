@@ -3,6 +3,7 @@
 use std::io;
 
 use annals_core::cluster_version::ClusterVersion;
+use annals_core::conventions::{CategoryRule, InForce};
 use annals_core::erasure::Redacted;
 use annals_core::{Position, Registers, Revision, StreamName, Timestamp};
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use super::lists::{Entries, Lists};
 use super::{Audience, END, Problems, count, tags};
 use crate::applied_state::Totals;
 use crate::chain::ChainHash;
+use crate::conventions;
 use crate::database::{Database, Reach, reading};
 use crate::effects::{cluster_version_raised_by, indexes_of, redaction_in};
 use crate::error::Error;
@@ -72,6 +74,8 @@ struct Walk<'d> {
     chain: Option<ChainHash>,
     /// The cluster version, if it was raised.
     raised_version: Option<ClusterVersion>,
+    /// The naming conventions, if they were set.
+    conventions: Option<InForce>,
     key: Vec<u8>,
 }
 
@@ -92,6 +96,7 @@ pub(super) fn verify(
         tags: 0,
         chain: Some(ChainHash::START),
         raised_version: None,
+        conventions: None,
         key: Vec::new(),
     };
     let complete = walk.records(totals, problems, audience)?;
@@ -129,6 +134,12 @@ pub(super) fn verify(
         let stored = totals.registers.cluster_version();
         problems.add(format!(
             "the events raise the cluster version to {found}, but the applied state has {stored}"
+        ));
+    }
+    if walk.conventions != totals.registers.conventions {
+        problems.add(format!(
+            "the events set the naming conventions {:?}, but the applied state has {:?}",
+            walk.conventions, totals.registers.conventions
         ));
     }
     for (column, expected) in [
@@ -273,6 +284,7 @@ impl Walk<'_> {
             self.redacted_events(&redacted, at, problems);
         }
         self.raised_version = cluster_version_raised_by(&record).or(self.raised_version);
+        self.conventions = conventions::set_by(&record, version)?.or(self.conventions);
         if let Err(error) = self.time(&record, problems) {
             problems.add_failure(&error);
         }
@@ -283,7 +295,10 @@ impl Walk<'_> {
             Some(record.revision()),
             problems,
         );
-        indexes_of(&record, &stream, version, |kind, name| {
+        let categories = self
+            .conventions
+            .map_or(CategoryRule::DEFAULT, |in_force| in_force.category);
+        indexes_of(&record, &stream, version, categories, |kind, name| {
             self.entry(kind, name, at, None, problems);
             Ok(())
         })?;

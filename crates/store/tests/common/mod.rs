@@ -269,11 +269,9 @@ impl Reference {
     pub(crate) fn index(&self, index: &IndexName) -> Vec<&(Placed, Timestamp)> {
         let belongs = |(placed, _): &&(Placed, Timestamp)| match index {
             IndexName::Category(category) => {
-                self.deleted_by(placed)
-                    .as_ref()
-                    .unwrap_or(&placed.stream)
-                    .category()
-                    == Some(category)
+                let deleted = self.deleted_by(placed);
+                let stream = deleted.as_ref().unwrap_or(&placed.stream);
+                self.registers.category_rule().category_of(stream.as_str()) == Some(category)
             }
             IndexName::EventType(of) if of == "$deleted" => self.deleted_by(placed).is_some(),
             IndexName::EventType(of) => {
