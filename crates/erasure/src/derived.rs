@@ -6,9 +6,10 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::LazyLock;
 
+use annals_core::conventions::Conventions;
 use annals_core::erasure::{CopyKind, RedactedEvent};
 use annals_core::system_streams::names;
-use annals_core::{EventId, EventType, Position, Revision, projection, snapshot, stream_name};
+use annals_core::{EventId, EventType, Position, Revision, projection, snapshot};
 use annals_reading::link_target;
 use annals_reading::metadata::custom_metadata;
 use annals_store::{Author, Record};
@@ -106,9 +107,18 @@ pub(crate) struct Causes {
     streams: HashMap<String, ErasedInStream>,
     /// The links to these events, and to those of earlier scans.
     pub(crate) links: Links,
+    conventions: Conventions,
 }
 
 impl Causes {
+    /// Returns an empty set for a log with these naming conventions.
+    pub(crate) fn new(conventions: Conventions) -> Causes {
+        Causes {
+            conventions,
+            ..Causes::default()
+        }
+    }
+
     /// Notes a record if it is a link to one of these events.
     pub(crate) fn add_if_link(&mut self, record: &Record) {
         let is_link = record.event_type_slice() == EventType::LINK.as_bytes();
@@ -242,8 +252,9 @@ impl Causes {
             return self.links.may_be_resolved_in(source, record);
         }
         let category = source.strip_prefix(names::CATEGORY);
+        let rule = self.conventions.category();
         self.streams.keys().any(|stream| {
-            let is_in_source = category.is_none() || category == stream_name::category_of(stream);
+            let is_in_source = category.is_none() || category == rule.category_of(stream);
             is_in_source && self.may_include(stream, record)
         })
     }
@@ -271,7 +282,16 @@ impl Causes {
     /// which covers JSON and Protobuf alike.
     fn names_cause(&self, metadata: &[u8]) -> bool {
         let mut keys = CAUSE_KEYS.iter().flat_map(|key| key.find_iter(metadata));
-        keys.any(|key_at| self.has_erased_id_near_start(&metadata[key_at..]))
+        if keys.any(|key_at| self.has_erased_id_near_start(&metadata[key_at..])) {
+            return true;
+        }
+
+        // The key of the log can have any spelling and any length.
+        let Some(key) = self.conventions.custom_causation_key() else {
+            return false;
+        };
+        let mut keys = memchr::memmem::find_iter(metadata, key.as_bytes());
+        keys.any(|key_at| self.has_erased_id_near_start(&metadata[key_at + key.len()..]))
     }
 
     fn has_erased_id_near_start(&self, bytes: &[u8]) -> bool {

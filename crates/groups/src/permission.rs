@@ -111,9 +111,9 @@ pub fn manager_verdict(
     }
 
     let policies = store.policies().map_err(|error| broken(&error))?;
-    let rule = policies
-        .as_deref()
-        .and_then(|policies| policies.group_rule(source.as_str(), Privilege::Manage));
+    let rule = policies.as_deref().and_then(|policies| {
+        policies.group_rule(source.as_str(), Privilege::Manage, store.category_rule())
+    });
     let Some(rule) = rule else {
         return decided(false, Source::Group(OPS));
     };
@@ -237,7 +237,11 @@ pub fn consumer_verdict(
         return decided(true, Source::ConsumerList);
     }
     let policies = store.policies().map_err(|error| broken(&error))?;
-    let rule_for = |privilege| policies.as_deref()?.group_rule(source.as_str(), privilege);
+    let rule_for = |privilege| {
+        policies
+            .as_deref()?
+            .group_rule(source.as_str(), privilege, store.category_rule())
+    };
     for privilege in [Privilege::Consume, Privilege::Manage] {
         if let Some(rule) = rule_for(privilege)
             && rule.grants(principal, privilege)

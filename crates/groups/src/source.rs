@@ -13,9 +13,8 @@ use annals_background::Kind;
 use annals_core::filter::{Filter, Subject, TooCostly};
 use annals_core::group::{GroupName, Strategy, key};
 use annals_core::tag::Tag;
-use annals_core::{EventId, Position, Revision, StreamName, metadata};
+use annals_core::{EventId, Position, Revision, StreamName};
 use annals_log::{Failure, Log, PagePermit, ReadPacer};
-use annals_reading::metadata::custom_metadata;
 use annals_reading::{
     Cursor, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent, SelectedBy, Sink, Start,
     Wakeup, entry_at, link_target, tagged_at,
@@ -193,9 +192,7 @@ fn key_of(event: &ResolvedEvent<&Record>, strategy: Strategy) -> u64 {
     }
     let source = event.event.as_ref().unwrap_or_else(|| event.original());
     let correlation = match (strategy, source) {
-        (Strategy::PinnedByCorrelation, RecordedEvent::Written(record)) => {
-            correlation(&custom_metadata(record))
-        }
+        (Strategy::PinnedByCorrelation, RecordedEvent::Written(record)) => record.correlation_id(),
         (Strategy::PinnedByCorrelation, RecordedEvent::Withheld(_) | RecordedEvent::Entry(_))
         | (Strategy::DispatchToSingle | Strategy::RoundRobin | Strategy::Pinned, _) => None,
     };
@@ -299,11 +296,6 @@ pub fn selected(selection: &Selection) -> Result<SelectedBy, Failure> {
         Filter::untranslated_regex(subject, &selection.regex)?
     };
     Ok(SelectedBy::Filter(filter))
-}
-
-/// Returns the `$correlationId` in an event's metadata, as the index of correlation ids has it.
-fn correlation(metadata: &[u8]) -> Option<String> {
-    metadata::correlation_id(metadata).or_else(|| metadata::correlation_number(metadata))
 }
 
 /// Returns the current last place of a source, after which a group that starts "from the end"

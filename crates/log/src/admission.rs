@@ -21,6 +21,7 @@ mod auditing;
 mod author;
 mod conditions;
 mod content;
+mod conventions;
 mod credentials;
 mod declared;
 mod erasure;
@@ -87,7 +88,7 @@ impl Log {
     }
 
     /// Admits a command and commits it. The outcome is never [`Outcome::Denied`],
-    /// [`Outcome::Unsatisfied`] or [`Answer::Rejected`].
+    /// [`Outcome::Unsatisfied`], [`Outcome::Conventions`] or [`Answer::Rejected`].
     ///
     /// # Errors
     /// After [`Failure::TimedOut`] the command may have been applied. After any other failure it was not:
@@ -229,6 +230,7 @@ impl Log {
         match outcome? {
             // Any command can get this outcome, so it is handled here and not by each proposer.
             Outcome::Erasure(Answer::Rejected(rejection)) => Err((*rejection).into()),
+            Outcome::Conventions(rejection) => Err(Failure::Conventions(rejection)),
             outcome => Ok(outcome),
         }
     }

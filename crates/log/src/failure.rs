@@ -6,7 +6,6 @@
 use std::fmt::{self, Write as _};
 
 use annals_core::cluster_version::ClusterVersion;
-use annals_core::erasure;
 use annals_core::filter::{self, TooCostly};
 use annals_core::group::GroupName;
 use annals_core::projection::select;
@@ -15,6 +14,7 @@ use annals_core::{
     Actual, EventId, Expected, Position, Rejection, StreamName, UnexpectedOutcome, Violation,
     event, stream_name,
 };
+use annals_core::{conventions, erasure};
 use annals_proto::ErrorCode;
 use annals_raft::{AppendError, BarrierError};
 
@@ -183,6 +183,8 @@ pub enum Failure {
     Erasure(Box<erasure::Rejection>),
     /// The erasure, the legal hold or the events to erase do not exist.
     ErasureNotFound(Box<erasure::Rejection>),
+    /// The naming conventions can no longer be changed.
+    Conventions(conventions::Rejection),
     /// A consumer group cannot be created or changed as requested.
     GroupFailed {
         /// The group.
@@ -351,6 +353,7 @@ impl Failure {
             Failure::GroupFailed { .. }
             | Failure::GroupExists(_)
             | Failure::Erasure(_)
+            | Failure::Conventions(_)
             | Failure::ProjectionExists(_)
             | Failure::OrderNeedsIndex
             | Failure::ProjectionRejected(_) => "invalid",
@@ -479,6 +482,10 @@ impl Failure {
             Failure::ScavengeNotFound(id) => format!("Scavenge '{id}' is not running."),
             Failure::Erasure(rejection) | Failure::ErasureNotFound(rejection) => {
                 rejection.to_string()
+            }
+            Failure::Conventions(rejection) => {
+                let code = ErrorCode::ConventionsFixed;
+                format!("Rejected: {rejection}. See `annals explain {code}`.")
             }
             Failure::GroupFailed { name, why } => {
                 format!(

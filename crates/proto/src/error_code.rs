@@ -112,6 +112,8 @@ error_codes! {
     LoginFailed = "ANN-2024",
     /// An event matches the condition of an append.
     ConditionFailed = "ANN-2026",
+    /// The naming conventions of the log can no longer be changed.
+    ConventionsFixed = "ANN-2027",
     /// `annals doctor` cannot get the server's status.
     DoctorServer = "ANN-3001",
     /// The cluster has no known leader.

@@ -17,6 +17,7 @@ mod visibility;
 use std::sync::Arc;
 
 use annals_core::Position;
+use annals_core::conventions::CategoryRule;
 use annals_store::{Direction, PageLimit, Record, Store};
 
 pub use self::conditions::Conditions;
@@ -61,6 +62,7 @@ pub trait Rows {
 #[derive(Clone, Debug)]
 pub struct Scan {
     conditions: Arc<Conditions>,
+    category_rule: CategoryRule,
     range: ScanRange,
     direction: Direction,
     cursor: Cursor,
@@ -105,6 +107,7 @@ impl Scan {
         let wanted = usize::try_from(limit).unwrap_or(usize::MAX);
         Ok(Scan {
             conditions: Arc::new(conditions),
+            category_rule: store.category_rule(),
             range,
             direction,
             is_at_end: plan.entries() == 0,
@@ -128,6 +131,11 @@ impl Scan {
     /// Returns its conditions.
     pub fn conditions(&self) -> &Conditions {
         &self.conditions
+    }
+
+    /// Returns the rule for the categories of its rows.
+    pub fn category_rule(&self) -> CategoryRule {
+        self.category_rule
     }
 
     /// Returns its range.
@@ -224,6 +232,7 @@ impl Scan {
         };
         let sink = Matching {
             conditions: &self.conditions,
+            category_rule: self.category_rule,
             visibility: Visibility::new(store, scope, self.conditions.hidden, &self.shortcut),
             progress: &mut self.progress,
             bytes: 0,
@@ -252,6 +261,7 @@ impl Scan {
 /// The sink of one step.
 struct Matching<'a, R> {
     conditions: &'a Conditions,
+    category_rule: CategoryRule,
     visibility: Visibility<'a>,
     progress: &'a mut Progress,
     /// The bytes of the examined records. They bound the step even if no record is a row.
@@ -296,7 +306,7 @@ impl<R: Rows> Sink for Matching<'_, R> {
             }
             RecordedEvent::Entry(_) => unreachable!("a scan reads events, not index entries"),
         };
-        if self.conditions.matches(record) && self.visibility.shows(record)? {
+        if self.conditions.matches(record, self.category_rule) && self.visibility.shows(record)? {
             if !self.rows.push(record) {
                 return Err(Stop::Full);
             }

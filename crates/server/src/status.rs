@@ -101,6 +101,7 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         | Failure::AnswerTooLarge { .. }
         | Failure::SessionTwice(_)
         | Failure::SessionEmpty => ErrorCode::InvalidRequest,
+        Failure::Conventions(_) => ErrorCode::ConventionsFixed,
         Failure::OrderNeedsIndex => ErrorCode::OrderNeedsIndex,
         Failure::Erasure(rejection) => match **rejection {
             Rejection::Held { .. } | Rejection::Immutable { .. } => ErrorCode::LegalHold,

@@ -84,7 +84,7 @@ const OPERATORS: [&str; 43] = [
 ];
 
 /// Methods that others may call too.
-const OTHERS: [&str; 17] = [
+const OTHERS: [&str; 18] = [
     "annals.v1.Cluster/Status",
     "annals.v1.Cluster/Hash",
     "annals.v1.Cluster/ScavengeStatus",
@@ -101,6 +101,7 @@ const OTHERS: [&str; 17] = [
     "annals.v1.Events/Find",
     "annals.v1.Events/Search",
     "annals.v1.Events/Scan",
+    "annals.v1.Events/GetConventions",
     "annals.v1.Events/Locate",
 ];
 

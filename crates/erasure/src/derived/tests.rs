@@ -1,3 +1,4 @@
+use annals_core::conventions::CategoryRule;
 use annals_core::decide::Placed;
 use annals_core::projection::{Id, emitted_id};
 use annals_core::{Content, Event, Properties, StreamName, Timestamp};
@@ -157,6 +158,28 @@ fn an_application_event_is_redacted_only_if_it_declares_its_source() {
         with_metadata(format!(r#"{{"$causationId":"{}"}}"#, Uuid::max())),
         None
     );
+}
+
+#[test]
+fn the_conventions_of_the_log_decide_what_names_a_cause_or_a_category() {
+    let key = "the_message_that_has_triggered_this_one";
+    let by_last_hyphen = CategoryRule::new("-", "last").expect("a valid rule");
+    let custom = Causes {
+        conventions: Conventions::new(by_last_hyphen, "flow", key).expect("valid keys"),
+        ..causes()
+    };
+    for metadata in [
+        format!(r#"{{"{key}": "{ERASED_ID}"}}"#),
+        r#"{"$derivedFrom":"$ce-user-a"}"#.to_owned(),
+    ] {
+        let candidate = Candidate {
+            metadata,
+            ..Candidate::in_stream("report-1")
+        };
+        let record = candidate.record();
+        assert_eq!(causes().relation_of(&record), None);
+        assert_eq!(custom.relation_of(&record), Some(Relation::Suspect));
+    }
 }
 
 #[test]

@@ -81,7 +81,8 @@ pub(super) fn causes_of(
     store: &Store,
     events: &[RedactedEvent],
 ) -> Result<(Causes, Vec<Position>), Failure> {
-    let mut causes = Causes::default();
+    let (conventions, _) = store.conventions()?;
+    let mut causes = Causes::new(conventions);
     let mut starts = Vec::with_capacity(events.len());
     let mut redacted_at: HashMap<&str, Option<Position>> = HashMap::new();
     for event in events {

@@ -84,6 +84,7 @@ impl<'a> PendingAudit<'a> {
                 | Outcome::Erasure(erasure::Answer::Rejected(_))
                 | Outcome::Denied(_)
                 | Outcome::Unsatisfied(_)
+                | Outcome::Conventions(_)
                 | Outcome::TimeConflict(_),
             )
             | Err(_) => {

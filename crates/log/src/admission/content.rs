@@ -1,10 +1,11 @@
-//! Validation of the events that the server itself interprets: default permissions, policies, ACLs
-//! and snapshots.
+//! Validation of the events that the server itself interprets: default permissions, policies, naming
+//! conventions, ACLs and snapshots.
 //!
 //! An event that the server could not use later is rejected now, so that it is not silently ignored.
 
 use annals_core::access::policies::STREAM as POLICIES;
 use annals_core::access::{Defaults, SETTINGS};
+use annals_core::conventions::STREAM as CONVENTIONS;
 use annals_core::{
     Acl, Append, Command, Event, Housekeeping, Permission, Revision, StreamName, snapshot,
 };
@@ -12,7 +13,7 @@ use annals_reading::verdict;
 
 use super::author::Author;
 use super::wait::Wait;
-use super::{erasure, policies};
+use super::{conventions, erasure, policies};
 use crate::blocking::blocking;
 use crate::failure::Failure;
 use crate::handle::Log;
@@ -46,6 +47,9 @@ pub(super) async fn check(
                 if stream.as_str() == POLICIES {
                     Box::pin(policies::check_document(log, event, wait)).await?;
                 }
+                if stream.as_str() == CONVENTIONS {
+                    Box::pin(conventions::check_document(log, event, wait)).await?;
+                }
                 if stream.is_metastream() {
                     Acl::check_metadata(event.data())
                         .map_err(|why| Failure::invalid("data", why))?;
@@ -67,6 +71,9 @@ pub(super) async fn check(
                 }
                 if imported.stream.as_str() == POLICIES {
                     Box::pin(policies::check_document(log, &imported.event, wait)).await?;
+                }
+                if imported.stream.as_str() == CONVENTIONS {
+                    Box::pin(conventions::check_document(log, &imported.event, wait)).await?;
                 }
             }
             Ok(())

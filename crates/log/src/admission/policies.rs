@@ -46,8 +46,9 @@ pub(super) async fn check_document(
     .await
 }
 
-/// Rejects the deletion of `$policies`, because its document would stay in force.
+/// Rejects the deletion of `$policies` or `$conventions`, because their documents would stay in force.
 pub(super) fn check_deletion(stream: &StreamName) -> Result<(), Failure> {
+    super::conventions::check_deletion(stream)?;
     if stream.as_str() != STREAM {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use annals_core::stream_name::category_of;
+use annals_core::conventions::CategoryRule;
 use annals_store::Record;
 
 /// The conditions that a row must meet. An empty set is no condition.
@@ -15,7 +15,7 @@ pub struct Conditions {
     pub categories: BTreeSet<String>,
     /// The types of events.
     pub types: BTreeSet<String>,
-    /// The values of `$correlationId`.
+    /// The correlation ids.
     pub correlations: BTreeSet<String>,
     /// The names of authors. They have no index, so they do not shorten the plan.
     pub created_by: BTreeSet<String>,
@@ -48,7 +48,7 @@ impl Default for Conditions {
 
 impl Conditions {
     /// True if a record meets all conditions. Its visibility is not checked.
-    pub(super) fn matches(&self, record: &Record) -> bool {
+    pub(super) fn matches(&self, record: &Record, rule: CategoryRule) -> bool {
         let stream = record.stream();
         let is_among = |names: &BTreeSet<String>, name: Option<&str>| {
             name.is_some_and(|name| names.contains(name))
@@ -59,7 +59,7 @@ impl Conditions {
             && self.revisions.contains(&record.revision().get())
             && (self.streams.is_empty() || self.streams.contains(stream))
             && (self.types.is_empty() || self.types.contains(record.event_type()))
-            && (self.categories.is_empty() || is_among(&self.categories, category_of(stream)))
+            && (self.categories.is_empty() || is_among(&self.categories, rule.category_of(stream)))
             && (self.created_by.is_empty() || is_among(&self.created_by, record.created_by()))
             && (self.correlations.is_empty()
                 || is_among(&self.correlations, record.correlation_id().as_deref()))

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use annals_core::stream_name::category_of;
+use annals_core::conventions::CategoryRule;
 use annals_core::system_streams::names;
 use annals_core::{State, StreamName, Timestamp};
 use annals_store::{Direction, IndexName, Store};
@@ -54,7 +54,7 @@ impl Plan {
             }
             candidates.push(Plan::of_slices(slices));
         }
-        for indexes in index_candidates(conditions) {
+        for indexes in index_candidates(conditions, store.category_rule()) {
             let slices = indexes
                 .into_iter()
                 .map(|index| index_slice(store, range, index))
@@ -120,7 +120,7 @@ impl Plan {
 }
 
 /// Returns the sets of indexes of which each contains all matching events.
-fn index_candidates(conditions: &Conditions) -> Vec<Vec<IndexName>> {
+fn index_candidates(conditions: &Conditions, rule: CategoryRule) -> Vec<Vec<IndexName>> {
     let indexes = |names: &BTreeSet<String>, index: fn(String) -> IndexName| -> Vec<IndexName> {
         names.iter().cloned().map(index).collect()
     };
@@ -128,7 +128,7 @@ fn index_candidates(conditions: &Conditions) -> Vec<Vec<IndexName>> {
         indexes(&conditions.categories, IndexName::Category),
         indexes(&conditions.types, IndexName::EventType),
     ];
-    if let Some(category) = category_of(&conditions.stream_prefix) {
+    if let Some(category) = rule.category_of_prefix(&conditions.stream_prefix) {
         candidates.push(vec![IndexName::Category(category.to_owned())]);
     }
 

@@ -14,8 +14,9 @@ use annals_log::{Failure, blocking};
 use annals_proto::annals::v1::events_server::{Events, EventsServer};
 use annals_proto::annals::v1::place::At;
 use annals_proto::annals::v1::{
-    self as pb, AppendReply, AppendRequest, EventsRequest, FindReply, FindRequest, LocateReply,
-    LocateRequest, Place, ScanRequest, SearchReply, SearchRequest, locate_reply,
+    self as pb, AppendReply, AppendRequest, EventsRequest, FindReply, FindRequest,
+    GetConventionsReply, GetConventionsRequest, LocateReply, LocateRequest, Place, ScanRequest,
+    SearchReply, SearchRequest, locate_reply,
 };
 use annals_reading::{ReadOptions, ReadScope, Source, Start, visible_len};
 use annals_store::{Direction, IndexName, Located};
@@ -89,6 +90,16 @@ impl Events for Service {
         let located = locate(&self.context, request).await;
         let (stamp, reply) =
             located.map_err(|failure| consistency::reject_v1(&self.context, &failure))?;
+        Ok(stamp.answer(reply))
+    }
+
+    async fn get_conventions(
+        &self,
+        request: Request<GetConventionsRequest>,
+    ) -> Result<Response<GetConventionsReply>, Status> {
+        let found = conventions(&self.context, request).await;
+        let (stamp, reply) =
+            found.map_err(|failure| consistency::reject_v1(&self.context, &failure))?;
         Ok(stamp.answer(reply))
     }
 
@@ -362,6 +373,26 @@ fn place_in(stream: &str, place: Place, field: &'static str) -> Result<Requested
             moment(place, field).map(RequestedPlace::Moment)
         }
     }
+}
+
+async fn conventions(
+    context: &Arc<Context>,
+    request: Request<GetConventionsRequest>,
+) -> Result<(Stamp, GetConventionsReply), Failure> {
+    let wanted = Freshness::from_headers(request.metadata())?;
+    context.known(&request, "log:conventions").await?;
+    let stamp = wanted.reach(context).await?;
+
+    let store = context.log.store().clone();
+    let (conventions, revision) = blocking(move || store.conventions()).await?;
+    let reply = GetConventionsReply {
+        category_separator: conventions.category().separator().to_string(),
+        category_ends_at: conventions.category().end().as_str().to_owned(),
+        correlation_key: conventions.correlation_key().to_owned(),
+        causation_key: conventions.causation_key().to_owned(),
+        revision: revision.map(annals_core::Revision::get),
+    };
+    Ok((stamp, reply))
 }
 
 async fn locate(

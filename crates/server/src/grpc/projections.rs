@@ -2,10 +2,11 @@
 //!
 //! Any node serves requests. A change is decided by the log; views and the registry exist on every
 //! node. The system projections (`$by_category` and the others) are built-in indexes: they are
-//! listed as running and cannot be changed. Applications that enable them at startup therefore work
-//! unchanged.
+//! listed as running and cannot be stopped. Applications that enable them at startup therefore work
+//! unchanged. Two of them can be updated ([`built_in`]).
 
 pub(crate) mod awaited;
+mod built_in;
 mod columns;
 mod encoded;
 pub(super) mod own;
@@ -106,7 +107,7 @@ fn name(name: String) -> Result<Name, Failure> {
     if BUILT_IN.contains(&&*name) {
         return Err(Failure::ProjectionRejected(format!(
             "{name} is built in: its streams are indexes, which are always available and cannot be \
-             stopped or changed."
+             stopped or replaced. To configure categories and correlation ids, use `annals conventions set`."
         )));
     }
     if name.trim().is_empty() {
@@ -239,6 +240,19 @@ impl Projections for Service {
     }
 
     async fn update(&self, request: Request<UpdateReq>) -> Result<Response<UpdateResp>, Status> {
+        if let Some(options) = &request.get_ref().options
+            && built_in::is_configurable(&options.name)
+        {
+            let context = &self.0;
+            let limits = context.log.patience(deadline::of(request.metadata()));
+            let updated = async {
+                let caller = context.deployer(&request, "projections:update").await?;
+                built_in::update(context, &caller, &options.name, &options.query, limits).await
+            };
+            let updated = updated.await;
+            updated.map_err(|failure| reject_v1(context, &failure))?;
+            return Ok(Response::new(UpdateResp {}));
+        }
         let target = request
             .get_ref()
             .options

@@ -513,6 +513,20 @@ fn appends(config: &Config) -> Vec<Limit> {
             "INVALID_ARGUMENT",
         ),
         limit(
+            "size of the correlation key and of the causation key in the naming conventions",
+            bytes(annals_core::system_streams::conventions::KEY_BYTES_MAX as u64),
+            None,
+            "`system-streams/conventions`",
+            "INVALID_ARGUMENT",
+        ),
+        limit(
+            "size of an event in `$conventions`",
+            bytes(annals_core::conventions::DOCUMENT_BYTES_MAX as u64),
+            None,
+            "`core/conventions`",
+            "INVALID_ARGUMENT",
+        ),
+        limit(
             "size of an event type",
             bytes(core::EVENT_TYPE_BYTES_MAX as u64),
             None,

@@ -98,6 +98,7 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
         Failure::Inconsistent(_)
         | Failure::ConditionFailed { .. }
         | Failure::ClusterVersionTooLow { .. }
+        | Failure::Conventions(_)
         | Failure::Erasure(_) => (Code::FailedPrecondition, failure.message(), empty()),
         // Cannot happen in a batch, which does not read.
         Failure::Interrupted => (Code::Aborted, failure.message(), empty()),

@@ -288,7 +288,9 @@ fn stream(store: &Store, scope: &ReadScope, name: &str) -> Result<Option<Match>,
         return Ok(None);
     }
     let view = view(store, &stream, Timestamp::from(SystemTime::now()))?;
+    let category = store.category_rule().category_of(name);
     let mut found = Match {
+        category: category.unwrap_or_default().to_owned(),
         name: name.to_owned(),
         tombstoned: view.state == State::Tombstoned,
         ..Match::default()

@@ -18,13 +18,16 @@ use tonic::Request;
 
 use crate::context::{Context, Shared};
 
+pub(super) const BY_CATEGORY: &str = "$by_category";
+pub(super) const BY_CORRELATION_ID: &str = "$by_correlation_id";
+
 /// The projections that indexes replace: `$ce-…`, `$et-…`, `$bc-…` and `$streams`.
 pub(super) const BUILT_IN: [&str; 5] = [
     names::STREAMS,
     "$stream_by_category",
-    "$by_category",
+    BY_CATEGORY,
     "$by_event_type",
-    "$by_correlation_id",
+    BY_CORRELATION_ID,
 ];
 
 pub(super) fn mode_name(mode: Mode) -> &'static str {

@@ -7,7 +7,7 @@
 
 use std::borrow::Cow;
 
-use annals_core::stream_name::category_of;
+use annals_core::conventions::CategoryRule;
 use annals_log::Failure;
 use annals_proto::annals::v1::scan_request::Field;
 use annals_proto::annals::v1::{ScanPage, scan_page};
@@ -35,6 +35,7 @@ const ROW_BYTES_MAX: usize = ANSWER_BYTES_MAX - 1024;
 /// The rows of one page.
 pub(super) struct Columns {
     fields: Fields,
+    category_rule: CategoryRule,
     memory: ReadMemory,
     space: Space,
     /// The memory for a page that is larger than its space.
@@ -93,10 +94,11 @@ struct Strings<'r> {
 
 impl Columns {
     /// Creates an empty page with the memory that is available now.
-    pub(super) fn new(fields: Fields, memory: &ReadMemory) -> Columns {
+    pub(super) fn new(fields: Fields, category_rule: CategoryRule, memory: &ReadMemory) -> Columns {
         let space = memory.space(PAGE_BYTES_MAX);
         Columns {
             fields,
+            category_rule,
             memory: memory.clone(),
             capacity: space.bytes(),
             space,
@@ -183,7 +185,7 @@ impl Columns {
 impl Rows for Columns {
     fn push(&mut self, record: &Record) -> bool {
         let fields = self.fields;
-        let strings = Strings::of(record, fields);
+        let strings = Strings::of(record, fields, self.category_rule);
         let bytes = ROW_OVERHEAD + strings.bytes();
         if !self.admit(bytes) {
             return false;
@@ -219,8 +221,13 @@ impl Rows for Columns {
 }
 
 impl<'r> Strings<'r> {
-    fn of(record: &'r Record, fields: Fields) -> Self {
-        let category = || category_of(record.stream()).unwrap_or("").as_bytes();
+    fn of(record: &'r Record, fields: Fields, category_rule: CategoryRule) -> Self {
+        let category = || {
+            category_rule
+                .category_of(record.stream())
+                .unwrap_or("")
+                .as_bytes()
+        };
         let created_by = || record.created_by_slice().unwrap_or_default();
         let correlation = || record.correlation_id().unwrap_or_default().into_bytes();
         Strings {

@@ -85,7 +85,7 @@ impl Producer {
 
     /// Builds the next page.
     pub(super) async fn next_page(self) -> Result<BuiltPage, Failure> {
-        let columns = Columns::new(self.fields, &self.memory);
+        let columns = Columns::new(self.fields, self.scan.category_rule(), &self.memory);
         let deadline = Instant::now() + PAGE_TIME;
         let (next, columns) = self.clone().fill(columns, Some(deadline)).await?;
 
@@ -178,7 +178,11 @@ impl Recipe {
     pub(super) async fn rebuild(self) -> Result<Bytes, Failure> {
         let mut producer = self.start;
         producer.scan = producer.scan.limited_to(self.rows.into());
-        let mut columns = Columns::new(producer.fields, &producer.memory);
+        let mut columns = Columns::new(
+            producer.fields,
+            producer.scan.category_rule(),
+            &producer.memory,
+        );
         columns.reserve(self.bytes).await;
         let (_, columns) = producer.fill(columns, None).await?;
 
