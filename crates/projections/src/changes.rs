@@ -92,7 +92,7 @@ pub async fn check(
         ..definition.with_source(folder.source())
     };
     let store = projections.log.store().clone();
-    let filter = definition.filter()?;
+    let filter = definition.filter(&store)?;
     let owner = owner(projections, definition.run_as.as_deref())?;
     blocking(move || filter.check(&store, owner.as_ref())).await?;
     Ok(definition.encode())

@@ -77,17 +77,21 @@ impl Definition {
         self.source.is_empty()
     }
 
-    /// Returns what the script selects.
+    /// Returns what the script selects in the log of this store.
     ///
     /// # Errors
     /// The definition is damaged.
-    pub(crate) fn filter(&self) -> Result<SourceFilter, Failure> {
+    pub(crate) fn filter(&self, store: &Store) -> Result<SourceFilter, Failure> {
         let bytes = STANDARD
             .decode(&self.source)
             .map_err(|error| Failure::broken("reading a definition", &error))?;
         let source = Source::decode(&bytes[..])
             .map_err(|error| Failure::broken("reading a definition", &error))?;
-        SourceFilter::of(source, Inline::is_definition(&self.query))
+        SourceFilter::of(
+            source,
+            Inline::is_definition(&self.query),
+            store.category_rule(),
+        )
     }
 
     /// Returns the same definition with what its script selects.

@@ -62,7 +62,8 @@ impl Feed {
         kind: Kind,
     ) -> Result<Feed, Failure> {
         let owner = Reader::Owner(definition.run_as.clone());
-        Feed::open_filtered(projections, owner, definition.filter()?, after, kind).await
+        let filter = definition.filter(projections.log.store())?;
+        Feed::open_filtered(projections, owner, filter, after, kind).await
     }
 
     /// As [`Feed::open`], for any reader and any source.

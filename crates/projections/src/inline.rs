@@ -103,7 +103,7 @@ fn is_held(options: &Fold, partition: &str, position: u64) -> bool {
 
 /// Returns the partition of an event, or `None` if it has no key, or the projection does not select it.
 fn partition_of(inline: &Inline, event: &Event) -> Option<Partition> {
-    inline.handler(&event.stream, &event.r#type)?;
+    inline.handler(&event.stream, event.category.as_deref(), &event.r#type)?;
     inline.partition(&Inline::scan([inline], inline_event(event)))
 }
 
@@ -115,7 +115,8 @@ fn fold_into(
 ) -> (Vec<Change>, u64) {
     let mut missed = 0;
     for (partition, event) in routed {
-        let Some(handler) = inline.handler(&event.stream, &event.r#type) else {
+        let Some(handler) = inline.handler(&event.stream, event.category.as_deref(), &event.r#type)
+        else {
             continue;
         };
         missed += match partition
@@ -144,6 +145,7 @@ fn fold_into(
 fn inline_event(event: &Event) -> InlineEvent<'_> {
     InlineEvent {
         stream: &event.stream,
+        category: event.category.as_deref(),
         revision: event.revision,
         position: Position::new(event.position),
         event_type: &event.r#type,

@@ -135,7 +135,7 @@ fn source_of(projections: &Projections, projection: &Projection) -> Result<Cache
     let definition = Definition::load(store, &projection.name, projection.definition)?;
     let source = CachedSource {
         definition: projection.definition,
-        filter: Arc::new(definition.filter()?),
+        filter: Arc::new(definition.filter(store)?),
         run_as: definition.run_as,
     };
     let registry = store.projections();

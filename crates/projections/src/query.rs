@@ -88,7 +88,7 @@ impl LiveQuery {
         } else {
             before_last(projections, &reader, &definition, as_of, last).await?
         };
-        let mut filter = definition.filter()?;
+        let mut filter = definition.filter(projections.log.store())?;
         if let Some(partition) = partition.clone() {
             let store = projections.log.store().clone();
             let owner = reader.principal(projections)?;
@@ -244,7 +244,7 @@ async fn before_last(
     let mut throttled = Duration::ZERO;
     while length < end.get().saturating_mul(4) {
         let after = Position::new(end.get().saturating_sub(length));
-        let filter = definition.filter()?;
+        let filter = definition.filter(projections.log.store())?;
         let mut feed =
             Feed::open_filtered(projections, reader.clone(), filter, after, Kind::Scan).await?;
         let mut latest = VecDeque::new();

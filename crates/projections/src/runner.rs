@@ -214,7 +214,7 @@ async fn watch_inline_owner(proposer: &mut Proposer) -> Result<Interruption, Fai
     let name = projection.name.clone();
     let revision = projection.definition;
     let definition = blocking(move || Definition::load(&store, &name, revision)).await?;
-    let filter = Arc::new(definition.filter()?);
+    let filter = Arc::new(definition.filter(proposer.store())?);
 
     loop {
         if let Ok(changed) = tokio::time::timeout(OWNER_CHECK_INTERVAL, proposer.changed()).await {

@@ -14,6 +14,7 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use annals_core::conventions::CategoryRule;
 use annals_core::system_streams::names;
 use annals_core::tag::Tag;
 use annals_core::{EventType, Permission, Position, Principal, Revision, StreamName, Timestamp};
@@ -38,6 +39,8 @@ const STREAMS_MAX: usize = 1_000;
 #[derive(Clone, Debug)]
 pub(crate) struct SourceFilter {
     source: Source,
+    /// The rule of the log. It does not change while a projection exists.
+    category_rule: CategoryRule,
     /// True if events are selected as in `apply`: links are not resolved, and metadata is not converted.
     pub(crate) is_inline: bool,
     /// The streams and indexes to read, or `None` for the whole log.
@@ -84,7 +87,17 @@ impl SourceFilter {
     ///
     /// # Errors
     /// [`Failure::Invalid`]: it names a stream that cannot exist, or that projections may not read.
-    pub(crate) fn of(source: Source, is_inline: bool) -> Result<SourceFilter, Failure> {
+    /// [`Failure::InvalidScript`]: no stream can have the category of an inline projection.
+    pub(crate) fn of(
+        source: Source,
+        is_inline: bool,
+        category_rule: CategoryRule,
+    ) -> Result<SourceFilter, Failure> {
+        let is_possible = |category: &String| category_rule.is_category(category);
+        if is_inline && !source.categories.iter().all(is_possible) {
+            let reason = format!("invalid category: a category is {category_rule}");
+            return Err(Failure::invalid_script(reason));
+        }
         let mut lists = match stream_names(source.event_lists()) {
             Ok(lists) => lists,
             // An event type that is too long for an index name is found only in the log.
@@ -122,6 +135,7 @@ impl SourceFilter {
         };
         Ok(SourceFilter {
             source,
+            category_rule,
             is_inline,
             lists,
         })
@@ -151,7 +165,9 @@ impl SourceFilter {
             let has_metadata = store.head(&stream.metastream())?.last.is_some();
             !has_metadata && !store.head(&stream)?.tombstoned
         } else {
-            source.selected_category(partition).is_some()
+            source
+                .selected_category(self.category_rule, partition)
+                .is_some()
         };
         // An owner who may read the log receives the events of a stream whatever its ACL says.
         let may_read = match owner {
@@ -226,7 +242,10 @@ impl SourceFilter {
         }
         let stream = record.stream();
         let event_type = record.event_type();
-        match self.source.select(stream, event_type, stream) {
+        match self
+            .source
+            .select(self.category_rule, stream, event_type, stream)
+        {
             Selection::Selected => true,
             // The type of a link's target is unknown, so the script may have a handler for it.
             Selection::NoHandler => event_type == EventType::LINK && self.resolves_links(),
@@ -252,7 +271,7 @@ impl SourceFilter {
             && resolved.link.is_none()
             && let Some((stream, kind)) = deletion(record)
         {
-            if !source.selects_deletion_of(stream.as_str()) {
+            if !source.selects_deletion_of(self.category_rule, stream.as_str()) {
                 return None;
             }
             return Some(Event {
@@ -265,7 +284,13 @@ impl SourceFilter {
         let original = resolved.original();
         let original_stream = original.stream();
         let found_in = original_stream.as_str();
-        if source.select(record.stream(), record.event_type(), found_in) != Selection::Selected {
+        if source.select(
+            self.category_rule,
+            record.stream(),
+            record.event_type(),
+            found_in,
+        ) != Selection::Selected
+        {
             return None;
         }
         // Only `fromAll()` delivers a tombstone as an ordinary event.
@@ -274,8 +299,8 @@ impl SourceFilter {
         }
 
         // A link determines where and when the event appears in the source. The target supplies the rest.
-        let category = source.selected_category(found_in);
-        let category_stream = if source.reads_through_category(found_in) {
+        let category = source.selected_category(self.category_rule, found_in);
+        let category_stream = if source.reads_through_category(self.category_rule, found_in) {
             Some(found_in.to_owned())
         } else {
             None
@@ -334,6 +359,7 @@ fn event(record: &Record, kind: EventKind) -> Event {
         metadata,
         created_ticks: record.created().ticks(),
         created_by: record.created_by().map(str::to_owned),
+        correlation_key: record.custom_correlation_key().map(str::to_owned),
         category: None,
         link_metadata: None,
         category_stream: None,
@@ -598,7 +624,8 @@ mod tests {
 
     /// Returns the number of lists that are read, or `None` for the whole log.
     fn list_count(source: Source) -> Option<usize> {
-        let filter = SourceFilter::of(source, false).expect("a valid source");
+        let filter =
+            SourceFilter::of(source, false, CategoryRule::DEFAULT).expect("a valid source");
         filter.lists.map(|lists| lists.len())
     }
 
@@ -619,7 +646,7 @@ mod tests {
             ..Source::default()
         };
         assert_eq!(list_count(streams(STREAMS_MAX)), Some(STREAMS_MAX));
-        assert!(SourceFilter::of(streams(STREAMS_MAX + 1), false).is_err());
+        assert!(SourceFilter::of(streams(STREAMS_MAX + 1), false, CategoryRule::DEFAULT).is_err());
     }
 
     #[test]

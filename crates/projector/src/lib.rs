@@ -34,6 +34,7 @@ mod cpu_limit;
 mod created;
 mod engine;
 pub mod frames;
+mod json_field;
 pub mod messages;
 pub mod process;
 mod projection;

@@ -290,6 +290,9 @@ pub struct Event {
     /// The authenticated author of the event, not that of a link to it.
     #[prost(string, optional, tag = "15")]
     pub created_by: Option<String>,
+    /// The log's custom key for correlation ids, if the metadata may have it. Emitted events inherit its value.
+    #[prost(string, optional, tag = "16")]
+    pub correlation_key: Option<String>,
 }
 
 /// The kinds of input to a projection.
@@ -408,7 +411,7 @@ pub struct Emitted {
     /// Data.
     #[prost(bytes = "bytes", tag = "4")]
     pub data: Bytes,
-    /// A JSON object with the script's fields, `$causedBy` and `$correlationId`. It never contains
+    /// A JSON object with the script's fields, `$causedBy` and the correlation id. It never contains
     /// the fields that only the server knows (`$v`, the location of the cause, the lineage), even
     /// if the script set them. The server can insert those at the front, because a key always
     /// follows the `{`.

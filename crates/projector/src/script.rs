@@ -22,6 +22,7 @@ use serde_json::value::RawValue;
 
 use crate::cpu_limit::CpuLimit;
 use crate::created;
+use crate::json_field::json_field;
 use crate::messages::{Define, Emitted, Event, Problem, ProblemKind, Source};
 
 /// The memory limit for a script and its states.
@@ -87,6 +88,8 @@ pub(crate) struct Outbox {
 struct Cause {
     id: String,
     metadata: Bytes,
+    /// See [`Event::correlation_key`].
+    correlation_key: Option<String>,
 }
 
 /// The state that Rust shares with the host functions that the prelude calls.
@@ -173,6 +176,7 @@ impl Script {
             let mut cause = self.host.cause.borrow_mut();
             cause.id.clone_from(&event.id);
             cause.metadata.clone_from(&event.metadata);
+            cause.correlation_key.clone_from(&event.correlation_key);
         }
         let data = String::from_utf8_lossy(&event.data);
         let metadata = String::from_utf8_lossy(&event.metadata);
@@ -466,8 +470,8 @@ fn host_functions<'js>(ctx: &Ctx<'js>, host: &Rc<ScriptHost>) -> rquickjs::Resul
 
 impl Cause {
     /// Builds the metadata of an emitted event. `fields` are the script's JSON members, each
-    /// followed by a comma. The cause's `$correlationId` is inherited unless the script has set one
-    /// (`is_correlated`).
+    /// followed by a comma. The cause's correlation id is inherited unless the script has set one.
+    /// `is_correlated` is true if it has set `$correlationId`.
     fn complete(&self, fields: &str, is_correlated: bool) -> String {
         #[derive(Deserialize)]
         struct Metadata<'a> {
@@ -484,15 +488,26 @@ impl Cause {
             metadata.push_str(cause.correlation_id.get());
         }
         metadata.push('}');
+
+        // A custom key takes precedence over `$correlationId`, so it must not override the script's choice.
+        if !is_correlated
+            && let Some(key) = &self.correlation_key
+            && let Some(id) = json_field(&self.metadata, key)
+            && json_field(metadata.as_bytes(), key).is_none()
+        {
+            let member = format!(",{}:{}", serde_json::Value::from(key.as_str()), id.get());
+            metadata.insert_str(metadata.len() - 1, &member);
+        }
         metadata
     }
 }
 
-/// Returns a JSON object with `$causedBy` and `$correlationId`, for an event that this one has caused.
+/// Returns a JSON object with `$causedBy` and the correlation id, for an event that this one has caused.
 pub fn causation_metadata(cause: &Event) -> String {
     Cause {
         id: cause.id.clone(),
         metadata: cause.metadata.clone(),
+        correlation_key: cause.correlation_key.clone(),
     }
     .complete("", false)
 }

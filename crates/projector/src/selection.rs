@@ -1,9 +1,10 @@
 //! The rules by which a script's [`Source`] selects events.
 //!
 //! The server applies them to stored records, and `annals projection test` applies them to events
-//! from a client or a file. They depend only on stream names and event types. Permissions, retention
-//! and link resolution are up to the caller.
+//! from a client or a file. They depend only on stream names, event types and the log's rule
+//! for categories. Permissions, retention and link resolution are up to the caller.
 
+use annals_system_streams::conventions::CategoryRule;
 use annals_system_streams::names;
 
 use crate::messages::Source;
@@ -26,16 +27,6 @@ pub enum Selection {
     NoHandler,
     /// The script receives the event.
     Selected,
-}
-
-/// Returns the category of a stream: the part of its name before the first `-`. System streams have
-/// no category.
-pub fn category_of(stream: &str) -> Option<&str> {
-    let (category, _) = stream.split_once('-')?;
-    if category.is_empty() || is_system(stream) {
-        return None;
-    }
-    Some(category)
 }
 
 fn is_system(stream: &str) -> bool {
@@ -78,7 +69,13 @@ impl Source {
     ///
     /// `stream` and `event_type` describe the event. `found_in` is the stream of the link that led to
     /// the event, or `stream` if there was no link.
-    pub fn select(&self, stream: &str, event_type: &str, found_in: &str) -> Selection {
+    pub fn select(
+        &self,
+        rule: CategoryRule,
+        stream: &str,
+        event_type: &str,
+        found_in: &str,
+    ) -> Selection {
         if self.all {
             // The metadata of an ordinary stream counts as an ordinary event.
             let subject = stream.strip_prefix(METADATA_PREFIX).unwrap_or(stream);
@@ -89,7 +86,7 @@ impl Source {
         }
 
         // The log and the deletion lists contain events of every category.
-        if !self.categories.is_empty() && self.selected_category(found_in).is_none() {
+        if !self.categories.is_empty() && self.selected_category(rule, found_in).is_none() {
             return Selection::OtherCategory;
         }
         if !self.handles_type(event_type) {
@@ -99,14 +96,14 @@ impl Source {
     }
 
     /// Returns true if the script is notified when this stream is deleted.
-    pub fn selects_deletion_of(&self, stream: &str) -> bool {
+    pub fn selects_deletion_of(&self, rule: CategoryRule, stream: &str) -> bool {
         if !self.handles_deletions {
             return false;
         }
         if self.all {
             !is_system(stream)
         } else {
-            self.selected_category(stream).is_some()
+            self.selected_category(rule, stream).is_some()
         }
     }
 
@@ -116,24 +113,25 @@ impl Source {
     }
 
     /// Returns the category of a stream if the script names it in `fromCategory()`.
-    pub fn selected_category<'a>(&self, stream: &'a str) -> Option<&'a str> {
-        category_of(stream).filter(|category| self.categories.iter().any(|name| name == category))
+    pub fn selected_category<'a>(&self, rule: CategoryRule, stream: &'a str) -> Option<&'a str> {
+        rule.category_of(stream)
+            .filter(|category| self.categories.iter().any(|name| name == category))
     }
 
     /// Returns true if the script reads this stream through its category, either with
     /// `fromCategory()` or by naming the category index as a stream.
-    pub fn reads_through_category(&self, stream: &str) -> bool {
-        let Some(category) = category_of(stream) else {
+    pub fn reads_through_category(&self, rule: CategoryRule, stream: &str) -> bool {
+        let Some(category) = rule.category_of(stream) else {
             return false;
         };
         let is_its_index = |name: &String| name.strip_prefix(names::CATEGORY) == Some(category);
-        self.streams.iter().any(is_its_index) || self.selected_category(stream).is_some()
+        self.streams.iter().any(is_its_index) || self.selected_category(rule, stream).is_some()
     }
 
     /// Returns true if an event is in a stream, index or category that the script reads. This is for
     /// callers that have no indexes to read from.
-    pub fn reads(&self, stream: &str, event_type: &str) -> bool {
-        if self.all || self.reads_through_category(stream) {
+    pub fn reads(&self, rule: CategoryRule, stream: &str, event_type: &str) -> bool {
+        if self.all || self.reads_through_category(rule, stream) {
             return true;
         }
         self.streams.iter().any(|name| {
@@ -152,6 +150,8 @@ fn type_index(event_type: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const RULE: CategoryRule = CategoryRule::DEFAULT;
 
     fn strings(names: &[&str]) -> Vec<String> {
         names.iter().map(|name| (*name).to_owned()).collect()
@@ -175,11 +175,11 @@ mod tests {
     }
 
     #[test]
-    fn a_category_ends_at_the_first_hyphen() {
-        assert_eq!(category_of("order-1-a"), Some("order"));
-        for stream in ["order", "-1", "$ce-order", "$$order-1"] {
-            assert_eq!(category_of(stream), None, "{stream}");
-        }
+    fn categories_follow_the_rule_of_the_log() {
+        let rule = CategoryRule::new(":", "first").expect("a valid rule");
+        let source = placed_orders();
+        assert_eq!(source.selected_category(rule, "order:A-1"), Some("order"));
+        assert_eq!(source.selected_category(rule, "order-1"), None);
     }
 
     #[test]
@@ -199,7 +199,7 @@ mod tests {
     fn from_all_omits_system_streams_and_links() {
         let mut source = whole_log();
         let select =
-            |source: &Source, stream, event_type| source.select(stream, event_type, stream);
+            |source: &Source, stream, event_type| source.select(RULE, stream, event_type, stream);
         assert_eq!(select(&source, "order-1", "Placed"), Selection::Selected);
         assert_eq!(
             select(&source, "$$order-1", "$metadata"),
@@ -220,15 +220,15 @@ mod tests {
     fn a_link_determines_the_category_and_its_target_the_type() {
         let source = placed_orders();
         assert_eq!(
-            source.select("cart-1", "Placed", "order-1"),
+            source.select(RULE, "cart-1", "Placed", "order-1"),
             Selection::Selected
         );
         assert_eq!(
-            source.select("order-1", "Placed", "cart-1"),
+            source.select(RULE, "order-1", "Placed", "cart-1"),
             Selection::OtherCategory
         );
         assert_eq!(
-            source.select("order-1", "Paid", "order-1"),
+            source.select(RULE, "order-1", "Paid", "order-1"),
             Selection::NoHandler
         );
     }
@@ -236,12 +236,12 @@ mod tests {
     #[test]
     fn deletions_are_selected_only_for_streams_of_the_source() {
         let mut source = placed_orders();
-        assert!(!source.selects_deletion_of("order-1"));
+        assert!(!source.selects_deletion_of(RULE, "order-1"));
         assert!(source.deletion_lists().is_empty());
 
         source.handles_deletions = true;
-        assert!(source.selects_deletion_of("order-1"));
-        assert!(!source.selects_deletion_of("cart-1"));
+        assert!(source.selects_deletion_of(RULE, "order-1"));
+        assert!(!source.selects_deletion_of(RULE, "cart-1"));
         assert_eq!(
             source.deletion_lists(),
             ["$et-$metadata", "$et-$streamDeleted"]
@@ -254,12 +254,12 @@ mod tests {
             streams: strings(&["$ce-order", "$et-Paid", "cart-1"]),
             ..Source::default()
         };
-        assert!(source.reads("order-1", "Placed"));
-        assert!(source.reads("invoice-1", "Paid"));
-        assert!(source.reads("cart-1", "Added"));
-        assert!(!source.reads("cart-2", "Added"));
+        assert!(source.reads(RULE, "order-1", "Placed"));
+        assert!(source.reads(RULE, "invoice-1", "Paid"));
+        assert!(source.reads(RULE, "cart-1", "Added"));
+        assert!(!source.reads(RULE, "cart-2", "Added"));
 
-        assert!(source.reads_through_category("order-1"));
-        assert!(!source.reads_through_category("cart-1"));
+        assert!(source.reads_through_category(RULE, "order-1"));
+        assert!(!source.reads_through_category(RULE, "cart-1"));
     }
 }

@@ -257,6 +257,7 @@ fn redaction_if_selected(run: &Run, input: &Input, inputs: &Inputs) -> Option<Po
 
 #[cfg(test)]
 mod tests {
+    use annals_core::conventions::CategoryRule;
     use annals_core::erasure::RedactedEvent;
     use annals_core::projection::{Reason, RunStatus};
     use annals_projector::messages::Source;
@@ -274,7 +275,7 @@ mod tests {
             ..Source::default()
         };
         Some(Arc::new(Script {
-            filter: SourceFilter::of(source, false).expect("a valid source"),
+            filter: SourceFilter::of(source, false, CategoryRule::DEFAULT).expect("a valid source"),
             is_by_stream,
         }))
     }

@@ -51,8 +51,8 @@ pub(super) struct Script {
 }
 
 impl Script {
-    pub(super) fn of(definition: &Definition) -> Result<Script, Failure> {
-        let filter = definition.filter()?;
+    pub(super) fn of(store: &Store, definition: &Definition) -> Result<Script, Failure> {
+        let filter = definition.filter(store)?;
         let source = filter.source();
         let is_by_stream = if filter.is_inline {
             Inline::parse(&definition.query).is_ok_and(|inline| inline.is_keyed_by_stream())
@@ -154,7 +154,7 @@ impl History {
                 continue;
             };
             if let Ok(definition) = serde_json::from_slice::<Definition>(record.data_slice())
-                && let Ok(script) = Script::of(&definition)
+                && let Ok(script) = Script::of(store, &definition)
             {
                 let script = Arc::new(script);
                 scripts.insert(run.definition, Arc::clone(&script));

@@ -162,7 +162,7 @@ async fn finish(
 ) -> Result<Correction, Failure> {
     let store = projections.log.store();
     let clean_after = store.tail();
-    let script = Script::of(&live_definition(projections, entry).await?)?;
+    let script = Script::of(store, &live_definition(projections, entry).await?)?;
     let writes_results = |current: &Arc<Projection>| {
         current.definition == entry.definition && current.is_running() && current.live.results_due
     };

@@ -128,7 +128,7 @@ pub(super) async fn first_missing(
     let streams = reach.streams.keys().take(PREVIEW_PARTITIONS_MAX);
     let readers: Vec<_> = streams.map(PartitionReader::new).collect();
     with_store(projections, move |store| {
-        let filter = Definition::load(store, &name, revision)?.filter()?;
+        let filter = Definition::load(store, &name, revision)?.filter(store)?;
         let mut missing = Vec::new();
         for mut reader in readers {
             // Retention removes the oldest events, so the first page shows it.
@@ -183,7 +183,7 @@ impl<'p> Refolder<'p> {
             Definition::load(store, &name, revision)
         })
         .await?;
-        let script = Script::of(&definition)?;
+        let script = Script::of(projections.log.store(), &definition)?;
         if !script.is_by_stream {
             let why = "its new definition is not partitioned by stream";
             return Err(Stop::Impossible(why.to_owned()));

@@ -152,7 +152,7 @@ impl StaleSearch {
         let mut current = None;
         if let Some(entry) = store.projections().get(history.entry.id) {
             let definition = Definition::load(store, &entry.name, entry.definition)?;
-            current = Some((Arc::clone(entry), Script::of(&definition)?));
+            current = Some((Arc::clone(entry), Script::of(store, &definition)?));
         }
         Ok(StaleSearch {
             history,

@@ -28,7 +28,9 @@ impl SourceFilter {
             return true;
         }
         let name = stream.as_str();
-        self.source.select(name, event_type, name) == Selection::Selected
+        self.source
+            .select(self.category_rule, name, event_type, name)
+            == Selection::Selected
             && self.may_list(stream, event_type)
     }
 
@@ -54,7 +56,9 @@ impl SourceFilter {
                 Some(IndexName::Correlation(_) | IndexName::Streams)
             )
         };
-        let is_listed = self.source.reads(stream.as_str(), event_type)
+        let is_listed = self
+            .source
+            .reads(self.category_rule, stream.as_str(), event_type)
             || (!self.source.streams.is_empty() && self.lists.iter().flatten().any(may_list_any));
         is_listed && !is_off_limits(stream)
     }

@@ -62,6 +62,27 @@ fn a_correlation_of_the_script_wins_and_a_cause_does_not() {
 }
 
 #[test]
+fn a_custom_correlation_key_is_inherited_unless_the_script_sets_an_id() {
+    for (metadata, expected) in [
+        ("{}", format!(r#"{{"$causedBy":"{CAUSE}","flow":7}}"#)),
+        (
+            "{ flow: 'mine' }",
+            format!(r#"{{"flow":"mine","$causedBy":"{CAUSE}"}}"#),
+        ),
+        (
+            "{ $correlationId: 'mine' }",
+            format!(r#"{{"$correlationId":"mine","$causedBy":"{CAUSE}"}}"#),
+        ),
+    ] {
+        let mut cause = correlated();
+        cause.metadata = r#"{"flow": 7}"#.into();
+        cause.correlation_key = Some("flow".to_owned());
+        let emitted = emitted(&format!("emit('out', 'B', {{}}, {metadata})"), cause);
+        assert_eq!(text(&emitted[0].metadata), expected);
+    }
+}
+
+#[test]
 fn links_name_events_and_streams() {
     let emitted = emitted(
         "linkTo('out', e); linkTo('out', e, { a: 1 }); linkStreamTo('out', 'x', { a: 1 })",
