@@ -6,6 +6,7 @@ use std::time::Duration;
 use annals_client::{
     Client, Cursor, Direction, Filter, Item, ReadOptions, Reading, Recorded, Source,
 };
+use annals_core::conventions::{self, Conventions};
 use annals_core::erasure::Holds;
 use annals_core::system_streams::{StreamKind, SystemStream, Writers, kind_of, names};
 use annals_core::{Timestamp, metadata, snapshot};
@@ -41,6 +42,10 @@ impl EventSelection {
     /// True if all events of a stream are selected. The metadata and the snapshots of a stream go with
     /// it: a snapshot can be all that is left of truncated events.
     pub fn includes(&self, stream: &str) -> bool {
+        // The naming conventions go with the log and with its parts by prefix, but not with single entities.
+        if stream == names::CONVENTIONS && self.streams.is_empty() && self.correlations.is_empty() {
+            return true;
+        }
         let described = stream.strip_prefix("$$").unwrap_or(stream);
         if snapshot_parts(described).is_some_and(|(_, covered)| self.includes(covered)) {
             return true;
@@ -56,15 +61,15 @@ impl EventSelection {
     }
 
     /// True if an event is selected, by its stream or by its correlation id.
-    fn includes_event(&self, event: &Recorded) -> bool {
+    fn includes_event(&self, event: &Recorded, conventions: &Conventions) -> bool {
         if self.includes(&event.stream) {
             return true;
         }
         if self.correlations.is_empty() || !self.admits(&event.stream) {
             return false;
         }
-        let correlation = metadata::correlation_id(&event.metadata)
-            .or_else(|| metadata::correlation_number(&event.metadata));
+        let mut keys = conventions.correlation_keys();
+        let correlation = keys.find_map(|key| metadata::id_under(&event.metadata, key));
         correlation.is_some_and(|correlation| self.correlations.contains(&correlation))
     }
 
@@ -91,7 +96,7 @@ impl EventSelection {
         if wanted.is_empty() || !self.correlations.is_empty() {
             return None;
         }
-        wanted.push(snapshot::PREFIX);
+        wanted.extend([snapshot::PREFIX, names::CONVENTIONS]);
         Some(Filter::StreamPrefix(
             wanted
                 .iter()
@@ -111,6 +116,8 @@ pub(crate) fn snapshot_parts(stream: &str) -> Option<(&str, &str)> {
 pub struct Reader {
     client: Client,
     selection: EventSelection,
+    /// The conventions of the server. They are read only for a selection by correlation id.
+    conventions: Conventions,
     after: Option<u64>,
     reading: Option<Reading>,
     failures: u32,
@@ -122,6 +129,7 @@ impl Reader {
         Reader {
             client,
             selection,
+            conventions: Conventions::default(),
             after,
             reading: None,
             failures: 0,
@@ -141,7 +149,11 @@ impl Reader {
                 Ok(Some(event)) => {
                     self.after = Some(event.position);
                     self.failures = 0;
-                    if self.selection.includes_event(&event) {
+                    // The conventions may be set after the read has started.
+                    if let Some(set) = conventions_in(&event.stream, &event.data) {
+                        self.conventions = set;
+                    }
+                    if self.selection.includes_event(&event, &self.conventions) {
                         return Ok(Some(event));
                     }
                     continue;
@@ -162,6 +174,9 @@ impl Reader {
         let reading = match &mut self.reading {
             Some(reading) => reading,
             none @ None => {
+                if !self.selection.correlations.is_empty() {
+                    self.conventions = self.client.conventions().await?.conventions;
+                }
                 let from = self.after.map_or(Cursor::Start, Cursor::At);
                 let source = Source::All {
                     from,
@@ -203,6 +218,14 @@ pub fn is_never_imported(stream: &str) -> bool {
 /// True for the streams that define identity providers or revoke their identities.
 pub fn configures_providers(stream: &str) -> bool {
     kind_of(stream) == Some(StreamKind::Provider)
+}
+
+/// Returns the naming conventions that an event sets, if it is a valid one of `$conventions`.
+pub fn conventions_in(stream: &str, data: &[u8]) -> Option<Conventions> {
+    if stream != names::CONVENTIONS {
+        return None;
+    }
+    conventions::parse(data).ok()
 }
 
 /// Returns the names of the legal holds that are in force after an event, if it is one of `$holds`.

@@ -9,6 +9,7 @@ mod cluster;
 mod conditions;
 pub mod connection_string;
 pub mod connectors;
+pub mod conventions;
 pub mod csv;
 pub mod erasures;
 pub mod error;

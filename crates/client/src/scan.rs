@@ -51,11 +51,11 @@ pub const EVENT_FIELDS: [Field; 10] = [
 pub struct ScanQuery {
     /// Names of streams. Indexes such as `$ce-order` are not streams, and match nothing.
     pub streams: Vec<String>,
-    /// Categories: the text before the first `-` of a stream's name.
+    /// Categories, by the [conventions](crate::Client::conventions) of the log.
     pub categories: Vec<String>,
     /// Event types.
     pub types: Vec<String>,
-    /// Values of `$correlationId` in the metadata.
+    /// Correlation ids.
     pub correlations: Vec<String>,
     /// Names of authors. They have no index, so the other conditions determine the cost.
     pub created_by: Vec<String>,

@@ -1,6 +1,7 @@
 //! The TOML document that defines a connector. Parsing validates it and compiles its expressions.
 
 mod beginning;
+mod categories;
 mod on_erase;
 mod system;
 
@@ -9,6 +10,7 @@ use std::num::NonZero;
 use std::str::FromStr;
 
 use annals_client::connectors::EventSelection;
+use annals_client::conventions::CategoryRule;
 use annals_client::system_streams;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -80,7 +82,7 @@ pub(crate) enum AfterRejection {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LogSource {
-    /// Prefixes of stream names. Parsing adds one for each of `categories`.
+    /// Prefixes of stream names.
     #[serde(default)]
     pub(crate) streams: Vec<String>,
     #[serde(default)]
@@ -90,9 +92,11 @@ pub(crate) struct LogSource {
     pub(crate) types: Vec<String>,
     pub(crate) from: Beginning,
     pub(crate) r#where: Option<JqExpression>,
-    /// The streams and types that the settings above select.
+    /// The streams and types that the settings above select. It has a prefix for each of `categories`.
     #[serde(skip)]
     pub(crate) selection: EventSelection,
+    #[serde(skip)]
+    category_rule: CategoryRule,
 }
 
 pub(crate) enum TargetSettings {
@@ -449,19 +453,17 @@ impl ConnectorDefinition {
 impl LogSource {
     fn parse(table: toml::Table) -> Result<Self, InvalidConnector> {
         let mut source: LogSource = section("source", table)?;
-        source
-            .streams
-            .extend(source.categories.drain(..).map(|category| category + "-"));
+        source.select_by(CategoryRule::DEFAULT);
         let is_stream = |name: &String| !name.is_empty() && !system_streams::is_derived(name);
         require(
-            source.streams.iter().chain(&source.stream).all(is_stream),
+            source
+                .selection
+                .prefixes
+                .iter()
+                .chain(&source.stream)
+                .all(is_stream),
             "stream names must not be empty or name an index: use `categories` or `types` instead",
         )?;
-        source.selection = EventSelection {
-            prefixes: source.streams.clone(),
-            stream: source.stream.clone(),
-            types: source.types.clone(),
-        };
         Ok(source)
     }
 }

@@ -149,7 +149,13 @@ impl<'a> LazyInput<'a> {
 impl LogSource {
     /// Returns a server-side filter that matches a superset of the selected events.
     pub(crate) fn filter(&self) -> Filter {
-        let prefixes: Vec<_> = self.streams.iter().chain(&self.stream).cloned().collect();
+        let prefixes: Vec<_> = self
+            .selection
+            .prefixes
+            .iter()
+            .chain(&self.stream)
+            .cloned()
+            .collect();
         if !prefixes.is_empty() {
             Filter::StreamPrefix(prefixes)
         } else if !self.types.is_empty() {
@@ -162,6 +168,7 @@ impl LogSource {
     /// True if the event's stream and type are selected. This does not evaluate `where`.
     pub(crate) fn selects(&self, event: &Recorded) -> bool {
         self.selection.selects(&event.stream, &event.event_type)
+            && !self.is_in_longer_category(&event.stream)
     }
 }
 

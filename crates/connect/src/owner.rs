@@ -145,8 +145,8 @@ async fn run_version(
     if outcome == LoadOutcome::Outdated {
         return;
     }
-    let definition = match entry.definition.parse::<ConnectorDefinition>() {
-        Ok(definition) => Arc::new(definition.with_access(access)),
+    let mut definition = match entry.definition.parse::<ConnectorDefinition>() {
+        Ok(definition) => definition.with_access(access),
         Err(_) if outcome == LoadOutcome::Idle => return,
         Err(error) => {
             progress.apply(Transition::Failed {
@@ -158,7 +158,7 @@ async fn run_version(
     };
 
     // The reports of erasures need the history of an idle connector too.
-    while let Err(fault) = erasure::record_system(progress, &definition, entry).await {
+    while let Err(fault) = prepare(progress, &mut definition, entry).await {
         if outcome == LoadOutcome::Start {
             progress.apply(Transition::Failed {
                 state: fault.state(),
@@ -176,8 +176,19 @@ async fn run_version(
 
     if outcome == LoadOutcome::Start {
         // The future is large, and a worker on standby does not need it.
+        let definition = Arc::new(definition);
         Box::pin(run_with_retries(progress, &definition, entry, stop)).await;
     }
+}
+
+/// Adapts a definition to the log, and records the external system with the events that it may receive.
+async fn prepare(
+    progress: &ConnectorProgress,
+    definition: &mut ConnectorDefinition,
+    entry: &ConnectorEntry,
+) -> Result<()> {
+    definition.load_conventions(&progress.client).await?;
+    erasure::record_system(progress, definition, entry).await
 }
 
 /// Makes attempts until `stop` is cancelled, or a fault requires an operator.

@@ -122,7 +122,12 @@ impl From<Error> for HttpProblem {
                 _,
             ) => StatusCode::BAD_REQUEST,
             (
-                Some(ErrorCode::LegalHold | ErrorCode::EventProtected | ErrorCode::SnapshotsPaused),
+                Some(
+                    ErrorCode::LegalHold
+                    | ErrorCode::EventProtected
+                    | ErrorCode::SnapshotsPaused
+                    | ErrorCode::ConventionsFixed,
+                ),
                 _,
             ) => StatusCode::CONFLICT,
             (Some(ErrorCode::DiskFull), _) => StatusCode::INSUFFICIENT_STORAGE,

@@ -6,11 +6,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use annals_client::conventions::CategoryRule;
 use annals_client::system_streams::names;
 use annals_client::{
     Client, Direction, Error, Filter, Item, Place, Query, Recorded, Resolved, Subscription,
 };
 use bytes::Bytes;
+use tokio::sync::OnceCell;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
@@ -42,8 +44,10 @@ pub(crate) struct EventSelection {
     /// Only events up to this position or time.
     pub(crate) until: Option<Place>,
     pub(crate) event_type: Option<String>,
-    /// The text before the first `-` of the stream name.
+    /// The category that the stream must have.
     pub(crate) category: Option<String>,
+    /// The rule of the log, once [`EventSelection::load_category_rule`] has needed it.
+    pub(crate) category_rule: OnceCell<CategoryRule>,
     /// A prefix that the stream name must have.
     pub(crate) prefix: String,
     /// A string that the data or the metadata must contain.
@@ -123,6 +127,7 @@ impl EventSelection {
             && let Some(item) = reading.next().await?
         {
             if let Item::Event(resolved) = item {
+                self.load_category_rule(client, &resolved).await?;
                 builder.add(*resolved, started.elapsed());
             }
         }
@@ -151,6 +156,7 @@ impl EventSelection {
         resolved: Resolved,
         render: fn(u64, &Recorded) -> Vec<u8>,
     ) -> Result<Option<(u64, Bytes)>> {
+        self.load_category_rule(client, &resolved).await?;
         let number = self.number_of(&resolved);
         let is_content_omitted = resolved
             .original()
@@ -207,6 +213,21 @@ impl EventSelection {
             Ok(None)
         };
         default_if_stream_missing(first.await)
+    }
+
+    /// Reads the rule for categories at the first application event, if there is a filter by category.
+    /// Until the log has such an event, the rule can still change.
+    async fn load_category_rule(&self, client: &Client, resolved: &Resolved) -> Result<()> {
+        let mut records = resolved.event.iter().chain(&resolved.link);
+        let is_of_application = records.any(|record| !record.stream.starts_with('$'));
+        if self.category.is_some() && is_of_application {
+            let load = || async {
+                let in_force = client.conventions().await?;
+                Ok::<_, Error>(in_force.conventions.category())
+            };
+            self.category_rule.get_or_try_init(load).await?;
+        }
+        Ok(())
     }
 
     fn is_filtered(&self) -> bool {
@@ -289,8 +310,10 @@ impl EventSelection {
         {
             return false;
         }
+        // The rule is missing only for system streams, which have no category by any rule.
+        let rule = self.category_rule.get().copied().unwrap_or_default();
         if let Some(category) = &self.category
-            && category_of(&event.stream) != Some(category)
+            && rule.category_of(&event.stream) != Some(category)
         {
             return false;
         }
@@ -326,16 +349,6 @@ impl EventSelection {
 pub(crate) fn contains_text(event: &Recorded, text: &str) -> bool {
     let contains = |content: &[u8]| String::from_utf8_lossy(content).contains(text);
     contains(&event.data) || contains(&event.metadata)
-}
-
-/// Returns the category of a stream, as the index `$ce-…` defines it.
-fn category_of(stream: &str) -> Option<&str> {
-    let (category, _) = stream.split_once('-')?;
-    if stream.starts_with('$') {
-        None
-    } else {
-        Some(category)
-    }
 }
 
 /// Collects the events of one read into a page, and decides where the next page starts.

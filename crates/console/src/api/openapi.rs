@@ -149,12 +149,12 @@ const SCAN: &[ApiParameter] = &[
     repeatable("stream", "Return only events of one of these streams."),
     repeatable(
         "category",
-        "Return only events of one of these categories. The category of order-1 is order.",
+        "Return only events of one of these categories. By default, the category of order-1 is order.",
     ),
     repeatable("type", "Return only events of one of these types."),
     repeatable(
         "correlation",
-        "Return only events with one of these values of $correlationId.",
+        "Return only events with one of these correlation ids.",
     ),
     repeatable("createdBy", "Return only events of one of these authors."),
     query(
@@ -168,7 +168,7 @@ const FILTERS: &[ApiParameter] = &[
     query(
         "category",
         Type::String,
-        "Return only events of this category. The category of order-1 is order.",
+        "Return only events of this category. By default, the category of order-1 is order.",
     ),
     query(
         "system",

@@ -1,11 +1,12 @@
 //! `/correlations/<id>`: a diagram of the events that share a correlation id.
 //!
-//! Each event has a row below its cause (`$causationId`), and a dot on a time axis. The colours are SVG
+//! Each event has a row below its cause (its causation id), and a dot on a time axis. The colours are SVG
 //! attributes instead of CSS, so that the exported file looks the same.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant, SystemTime};
 
+use annals_client::conventions::Conventions;
 use annals_client::system_streams::names;
 use annals_client::{Error, Item, Place, Query, Recorded};
 use axum::response::{IntoResponse as _, Response};
@@ -15,7 +16,7 @@ use uuid::Uuid;
 use crate::context::RequestContext;
 use crate::parameters::url;
 use crate::problem::Result;
-use crate::view::content::json_field;
+use crate::view::content::first_id;
 use crate::view::format::{clip, count, counted, duration, seconds_between, shell_quote, time};
 use crate::view::layout::WebPage;
 use crate::view::links;
@@ -56,6 +57,7 @@ struct FlowEvent {
 
 #[derive(Default)]
 struct Flow {
+    conventions: Conventions,
     /// In log order.
     events: Vec<FlowEvent>,
     index_by_id: HashMap<Uuid, usize>,
@@ -78,7 +80,7 @@ pub(super) async fn page(context: &RequestContext, id: &str) -> Result<WebPage> 
 
     let body = html! {
         #flow data-live {
-            @if flow.events.is_empty() { (empty_flow(id)) } @else {
+            @if flow.events.is_empty() { (empty_flow(flow.conventions.correlation_key(), id)) } @else {
                 (flow.summary())
                 .scroll.flow role="region" aria-label="Flow diagram" tabindex="0" { (flow.diagram()) }
                 @if flow.events.len() <= LIST_EVENTS_MAX { (flow.list()) }
@@ -109,8 +111,8 @@ pub(super) async fn export(context: &RequestContext, id: &str) -> Result<Respons
     Ok((headers, body).into_response())
 }
 
-fn empty_flow(id: &str) -> Markup {
-    let metadata = serde_json::json!({ "$correlationId": id }).to_string();
+fn empty_flow(key: &str, id: &str) -> Markup {
+    let metadata = serde_json::json!({ key: id }).to_string();
     let command = format!(
         "annals stream append order-1 --type Noted --metadata {}",
         shell_quote(&metadata)
@@ -132,7 +134,10 @@ impl Flow {
             ..Query::default()
         };
         let mut reading = context.client.events().read(&query).await?;
-        let mut flow = Flow::default();
+        let mut flow = Flow {
+            conventions: context.client.conventions().await?.conventions,
+            ..Flow::default()
+        };
         let started = Instant::now();
         loop {
             let resolved = match reading.next().await {
@@ -152,9 +157,7 @@ impl Flow {
     }
 
     fn push(&mut self, event: Recorded) {
-        // Events that a projection has emitted use `$causedBy`.
-        let cause_id = json_field(&event.metadata, "$causationId")
-            .or_else(|| json_field(&event.metadata, "$causedBy"));
+        let cause_id = first_id(&event.metadata, self.conventions.causation_keys());
         if self.events.is_empty() {
             self.origin = cause_id.clone();
         }

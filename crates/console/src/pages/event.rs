@@ -1,5 +1,6 @@
 //! `/events/<id>`: one event, with links to related events.
 
+use annals_client::conventions::{CategoryRule, Conventions};
 use annals_client::system_streams::names;
 use annals_client::{Direction, Filter, Item, Place, Query, Recorded};
 use axum::response::{IntoResponse as _, Response};
@@ -11,7 +12,7 @@ use crate::context::RequestContext;
 use crate::parameters::url;
 use crate::problem::{HttpProblem, Result};
 use crate::selection::{self, EventSearch};
-use crate::view::content::{self, ContentView, json_field};
+use crate::view::content::{self, ContentView, first_id};
 use crate::view::format::{NO_VALUE, count, shell_quote, size, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
@@ -31,7 +32,7 @@ const VIEWS: [(&str, &str); 3] = [("", "Tree"), ("text", "Text"), ("hex", "Hex")
 pub(super) async fn page(context: &RequestContext, id_or_position: &str) -> Result<WebPage> {
     let from = context.params.number("from")?;
     match selection::find(&context.client, id_or_position, from).await? {
-        EventSearch::Found(event) => Ok(show(context, &event).await),
+        EventSearch::Found(event) => show(context, &event).await,
         EventSearch::Unfinished(next) => {
             let next_url = context.url_with(&[("from", &next.to_string())]);
             let body = html! {
@@ -52,7 +53,7 @@ pub(super) async fn at_revision(
     revision: u64,
 ) -> Result<WebPage> {
     match selection::at_revision(&context.client, stream, revision).await? {
-        Some(event) => Ok(show(context, &event).await),
+        Some(event) => show(context, &event).await,
         None => Err(HttpProblem::not_found(
             "the event does not exist, or has been removed",
         )),
@@ -79,9 +80,16 @@ pub(super) async fn download(
     Ok((headers, body).into_response())
 }
 
-async fn show(context: &RequestContext, event: &Recorded) -> WebPage {
-    let correlation = json_field(&event.metadata, "$correlationId");
-    let neighbours = neighbours(context, event, correlation.as_deref()).await;
+async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
+    let conventions = context.client.conventions().await?.conventions;
+    let correlation = first_id(&event.metadata, conventions.correlation_keys());
+    let neighbours = neighbours(
+        context,
+        event,
+        conventions.category(),
+        correlation.as_deref(),
+    )
+    .await;
     let incoming_links = incoming_links(context, event).await;
 
     let view_name = context.params.text("as");
@@ -94,7 +102,7 @@ async fn show(context: &RequestContext, event: &Recorded) -> WebPage {
     let is_copyable = event.is_json() && event.data.len() + event.metadata.len() <= COPY_BYTES_MAX;
 
     let body = html! {
-        (facts(event, correlation.as_deref()))
+        (facts(event, &conventions, correlation.as_deref()))
         .heading {
             h2 { "Data" small { (event.content_type) } }
             .buttons {
@@ -130,10 +138,10 @@ async fn show(context: &RequestContext, event: &Recorded) -> WebPage {
             (action_button(context, "Redact", "redact", &[("event", &position)]))
         }
     };
-    WebPage::new(&event.event_type, actions, body)
+    Ok(WebPage::new(&event.event_type, actions, body))
 }
 
-fn facts(event: &Recorded, correlation: Option<&str>) -> Markup {
+fn facts(event: &Recorded, conventions: &Conventions, correlation: Option<&str>) -> Markup {
     let position = event.position.to_string();
     let stream_url = url(&links::path("streams", &event.stream), &[("at", &position)]);
     let log_url = format!("/all?system=true&from={position}");
@@ -157,7 +165,7 @@ fn facts(event: &Recorded, correlation: Option<&str>) -> Markup {
             @if let Some(id) = correlation {
                 (fact("Correlation id", html! { a href=(links::path("correlations", id)) { (id) } }))
             }
-            @if let Some(cause) = json_field(&event.metadata, "$causationId") {
+            @if let Some(cause) = first_id(&event.metadata, conventions.causation_keys()) {
                 @if Uuid::parse_str(&cause).is_ok() { (fact("Caused by", id_link(&cause))) }
                 @else { (fact("Caused by", &cause)) }
             }
@@ -167,12 +175,13 @@ fn facts(event: &Recorded, correlation: Option<&str>) -> Markup {
 }
 
 /// Returns the kind and the name of each index that contains an event.
-fn indexes(event: &Recorded, correlation: Option<&str>) -> Vec<(&'static str, String)> {
+fn indexes(
+    event: &Recorded,
+    rule: CategoryRule,
+    correlation: Option<&str>,
+) -> Vec<(&'static str, String)> {
     let mut indexes = Vec::new();
-    if let Some((category, _)) = event.stream.split_once('-')
-        && !category.is_empty()
-        && !category.starts_with('$')
-    {
+    if let Some(category) = rule.category_of(&event.stream) {
         indexes.push(("category", format!("{}{category}", names::CATEGORY)));
     }
     if event.event_type != LINK {
@@ -188,10 +197,11 @@ fn indexes(event: &Recorded, correlation: Option<&str>) -> Vec<(&'static str, St
 async fn neighbours(
     context: &RequestContext,
     event: &Recorded,
+    rule: CategoryRule,
     correlation: Option<&str>,
 ) -> Markup {
     let mut sources = vec![("stream", event.stream.clone())];
-    sources.extend(indexes(event, correlation));
+    sources.extend(indexes(event, rule, correlation));
 
     let mut rows = Vec::new();
     for (kind, name) in sources {

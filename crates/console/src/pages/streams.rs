@@ -100,9 +100,10 @@ async fn categories(context: &RequestContext) -> Result<Markup> {
     if found.matches.is_empty() {
         return Ok(html! {});
     }
+    let rule = context.client.conventions().await?.conventions.category();
     let rows = html! {
         @for category in &found.matches {
-            @let prefix = format!("{}-", category.name);
+            @let prefix = rule.prefix_of(&category.name);
             @let index = format!("{}{}", names::CATEGORY, category.name);
             tr {
                 td.wrap { a href=(url("/streams", &[("prefix", &prefix)])) { (clip(&category.name, 60)) } }

@@ -82,6 +82,12 @@ pub(crate) fn json_field(json: &[u8], name: &str) -> Option<String> {
     Some(clip(&text, 1_000))
 }
 
+/// Returns the first of these fields of an event's metadata that has an id.
+pub(crate) fn first_id<'k>(metadata: &[u8], keys: impl Iterator<Item = &'k str>) -> Option<String> {
+    let mut values = keys.filter_map(|key| json_field(metadata, key));
+    values.find(|id| !id.is_empty())
+}
+
 /// Returns a field of a JSON object, unparsed. Of duplicate fields, the last one counts.
 ///
 /// Never parse untrusted JSON as a `serde_json::Value`: a special key resets its recursion limit.

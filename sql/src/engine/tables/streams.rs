@@ -43,8 +43,9 @@ impl StreamScan {
         predicate.offer(|test| {
             self.prefix = match (predicate.column, test) {
                 (STREAM, Test::Prefix(prefix)) => prefix.clone(),
-                (STREAM, Test::In(names)) if names.len() == 1 => names[0].str().to_owned(),
-                (CATEGORY, Test::In(names)) if names.len() == 1 => format!("{}-", names[0].str()),
+                (STREAM | CATEGORY, Test::In(names)) if names.len() == 1 => {
+                    names[0].str().to_owned()
+                }
                 _ => return Pushed::Nothing,
             };
             Pushed::Inexact
@@ -92,9 +93,10 @@ fn page(matches: &[Match], indexes: &[usize]) -> Page {
 /// Returns `None` for a stream that has no event in the table `events`.
 fn row(found: &Match) -> Option<[Value<'_>; 6]> {
     let last = found.last.as_ref().filter(|_| !found.tombstoned)?;
-    let category = match found.name.split_once('-') {
-        Some((category, _)) if !category.is_empty() => Value::text(category),
-        _ => Value::Null,
+    let category = if found.category.is_empty() {
+        Value::Null
+    } else {
+        Value::text(found.category.as_str())
     };
     Some([
         Value::text(found.name.as_str()),

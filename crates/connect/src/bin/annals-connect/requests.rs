@@ -46,7 +46,8 @@ async fn respond(client: &Client, request: Request) -> Response<Value> {
             }))
         }
         Request::Try { definition, limit } => {
-            let Some(tried) = parse(&definition)?.try_on(client, limit).await? else {
+            let definition = parse_for_log(&definition, client).await?;
+            let Some(tried) = definition.try_on(client, limit).await? else {
                 return Err(usage("only a connector that reads the log can be tried"));
             };
             let results: Vec<TrialResult> = tried.into_iter().map(trial_result).collect();
@@ -56,7 +57,8 @@ async fn respond(client: &Client, request: Request) -> Response<Value> {
             definition,
             access: flags,
         } => {
-            let definition = parse(&definition)?.with_access(&access(flags));
+            let definition = parse_for_log(&definition, client).await?;
+            let definition = definition.with_access(&access(flags));
             let warnings = definition.warnings(client).await?;
             Ok(json!(warnings))
         }
@@ -64,7 +66,8 @@ async fn respond(client: &Client, request: Request) -> Response<Value> {
             definition,
             access: flags,
         } => {
-            let definition = parse(&definition)?.with_access(&access(flags));
+            let definition = parse_for_log(&definition, client).await?;
+            let definition = definition.with_access(&access(flags));
             let warnings = definition
                 .check(client)
                 .await
@@ -88,6 +91,16 @@ async fn respond(client: &Client, request: Request) -> Response<Value> {
             Ok(json!(position))
         }
     }
+}
+
+/// Parses a definition for which events will be read.
+async fn parse_for_log(
+    definition: &str,
+    client: &Client,
+) -> Result<ConnectorDefinition, CommandError> {
+    let mut definition = parse(definition)?;
+    definition.load_conventions(client).await?;
+    Ok(definition)
 }
 
 fn parse(definition: &str) -> Result<ConnectorDefinition, CommandError> {
