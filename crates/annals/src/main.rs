@@ -44,8 +44,8 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::engine::ArgValueCandidates;
 
 use crate::commands::{
-    all, auth, backup, bench, certs, cluster, completion, config, connector, context, doctor,
-    erasure, event, explain, export, hold, import, log, login, metrics, new, node, policy,
+    all, auth, backup, bench, certs, cluster, completion, config, connector, context, conventions,
+    doctor, erasure, event, explain, export, hold, import, log, login, metrics, new, node, policy,
     projection, provider, psub, reference, scavenge, sql, stream, user, verify, version, whoami,
 };
 use crate::failure::Failure;
@@ -106,6 +106,8 @@ enum Command {
     All(all::Arguments),
     /// Find the log position of a point in time.
     Log(log::Arguments),
+    /// Show and set the rule for categories, and the keys of correlation and causation ids.
+    Conventions(conventions::Arguments),
     /// Manage consumer groups (persistent subscriptions).
     Psub(psub::Arguments),
     /// Manage projections, which fold events into states with scripts.
@@ -256,6 +258,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Logout(arguments) => login::logout(arguments).await,
         Command::Token(arguments) => login::token(arguments).await,
         Command::Whoami(arguments) => whoami::run(arguments).await,
+        Command::Conventions(arguments) => conventions::run(arguments).await,
         Command::Policy(arguments) => policy::run(arguments).await,
         Command::Auth(arguments) => auth::run(arguments).await,
         Command::Cluster(arguments) => cluster::run(arguments).await,

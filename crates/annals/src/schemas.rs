@@ -10,9 +10,9 @@ use schemars::{JsonSchema, Schema};
 use serde_json::Value;
 
 use crate::commands::{
-    auth, backup, bench, cluster, connector, context, doctor, erasure, explain, export, hold,
-    import, log, logs, metrics, node, policy, projection, provider, psub, scavenge, sql, stream,
-    user, verify, version, whoami,
+    auth, backup, bench, cluster, connector, context, conventions, doctor, erasure, explain,
+    export, hold, import, log, logs, metrics, node, policy, projection, provider, psub, scavenge,
+    sql, stream, user, verify, version, whoami,
 };
 use crate::events;
 
@@ -159,6 +159,8 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<policy::AppliedPolicies>("policy apply", Shape::Once, "policies-applied"),
     of::<policy::AppliedPolicies>("policy clear", Shape::Once, "policies-applied"),
     of::<policy::ShownPolicies>("policy show", Shape::Once, "policies"),
+    of::<conventions::ShownConventions>("conventions show", Shape::Once, "conventions"),
+    of::<conventions::ShownConventions>("conventions set", Shape::Once, "conventions"),
     of::<auth::CheckedPermission>("auth check", Shape::Once, "permission"),
     of::<backup::BackupSummary>("backup create", Shape::Once, "backup"),
     of::<backup::Listed>("backup ls", Shape::Lines, "backup-listed"),

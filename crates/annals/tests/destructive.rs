@@ -150,6 +150,9 @@ const KEEP: &[&str] = &[
     // The previous document stays in the stream.
     "policy apply",
     "policy show",
+    "conventions show",
+    // It is rejected once there are events that it would affect.
+    "conventions set",
     "auth check",
     "backup create",
     "backup ls",

@@ -381,6 +381,9 @@ fn policies(commands: &mut Commands, server: &str) {
     commands.at(server, "policy show", &[]);
     commands.at(server, "auth check", &["admin", "read", "vault-1"]);
     commands.at(server, "policy clear", &["--yes"]);
+
+    commands.at(server, "conventions show", &[]);
+    commands.at(server, "conventions set", &[]);
 }
 
 /// It runs before there are backups and connectors, so that every copy ends as done.

@@ -88,7 +88,7 @@ pub(crate) struct IndexedNames {
     #[arg(long = "stream", value_name = "NAME")]
     streams: Vec<String>,
 
-    /// Print only events of this category, that is, of streams named NAME-…. May be repeated.
+    /// Print only events of this category, by default of streams named NAME-…. May be repeated.
     #[arg(long = "category", value_name = "NAME")]
     categories: Vec<String>,
 
@@ -96,7 +96,7 @@ pub(crate) struct IndexedNames {
     #[arg(long = "type", value_name = "TYPE")]
     types: Vec<String>,
 
-    /// Print only events with this $correlationId. May be repeated.
+    /// Print only events with this correlation id. May be repeated.
     #[arg(long = "correlation", value_name = "ID")]
     correlations: Vec<String>,
 

@@ -25,8 +25,9 @@ Each event is one line with the fields stream, revision, position, id, type, cre
 createdBy (if it has an author), json (whether the data is marked as JSON), data and metadata.
 Data and metadata are written as JSON if that preserves every byte, and otherwise in base64 as
 dataBase64 and metadataBase64. System streams, whose names start with $, are omitted unless
---system is given. Stream metadata is exported with its stream. The event count, last position
-and hash go to standard error.
+--system is given. Stream metadata is exported with its stream. The naming conventions are
+exported unless --stream or --correlation is given. The event count, last position and hash go
+to standard error.
 
 With --stream, --prefix or --correlation, only the events that match at least one of them are
 exported. Deleted, truncated and expired events are included until a scavenge removes them.
@@ -55,7 +56,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "PREFIX")]
     prefix: Vec<String>,
 
-    /// Export the events with this $correlationId, from any stream. May be repeated.
+    /// Export the events with this correlation id, from any stream. May be repeated.
     #[arg(long, value_name = "ID")]
     correlation: Vec<String>,
 

@@ -1,5 +1,7 @@
 //! `annals import`: imports events from newline-delimited JSON or from another server.
 
+mod conventions;
+
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
@@ -19,6 +21,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
+use self::conventions::ConventionsFilter;
 use crate::Connection;
 use crate::commands::export::warn_about_holds;
 use crate::commands::last_position;
@@ -61,6 +64,8 @@ events have been written. The error names its line. Use --rename to rename a str
 System streams, whose names start with $, are omitted unless --system is given. Stream metadata
 is imported with its stream, and $tb is adjusted if the stream's revisions change. Erasures,
 legal holds, sessions, identity providers and revoked identities are never imported.
+
+The naming conventions of the source are imported, unless those of the target were set.
 
 Examples:
   annals import --file events.ndjson
@@ -199,10 +204,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Placing::FromTheBeginning
     };
 
+    let conventions = ConventionsFilter::for_target(&target).await?;
+
     // Validate the whole source before anything is written, unless it is a pipe.
     let gaps = if can_be_read_twice {
         let mut gaps = GapFinder::for_preview(&target, placing, arguments.allow_incomplete);
-        preview(&arguments, state.after, &mut gaps).await?;
+        preview(&arguments, state.after, &conventions, &mut gaps).await?;
         gaps.restart()
     } else {
         GapFinder::new(&target, placing, arguments.allow_incomplete)
@@ -221,6 +228,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         skips_silently: false,
         holds: Arc::clone(&holds),
         has_providers: Arc::clone(&has_providers),
+        conventions: conventions.clone(),
     };
     let SourceEvents { incoming, end } = read_source(&arguments, state.after, validator).await?;
     let mut import = Import::new(&target, placing, state.moved.clone(), gaps);
@@ -282,6 +290,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         );
     }
     warn_about_holds(&lock(&holds));
+    conventions.report(result.as_ref().err());
     if has_providers.load(Ordering::Relaxed) {
         eprintln!(
             "warning: the identity providers of the source were not imported. Use `annals provider apply` in the \
@@ -365,6 +374,7 @@ async fn read_source(
 async fn preview(
     arguments: &Arguments,
     after: u64,
+    conventions: &ConventionsFilter,
     gaps: &mut GapFinder<'_>,
 ) -> Result<(), Failure> {
     let skips_silently = arguments.skip_rejected.is_some();
@@ -374,6 +384,7 @@ async fn preview(
         skips_silently,
         holds: SourceHolds::default(),
         has_providers: Arc::default(),
+        conventions: conventions.clone(),
     };
     let SourceEvents { mut incoming, end } = read_source(arguments, after, validator).await?;
     let unit = if arguments.from.is_some() {
@@ -509,6 +520,7 @@ struct EventValidator {
     holds: SourceHolds,
     /// Set when an event about an identity provider is omitted.
     has_providers: Arc<AtomicBool>,
+    conventions: ConventionsFilter,
 }
 
 impl EventValidator {
@@ -526,6 +538,12 @@ impl EventValidator {
             if history::configures_providers(&event.stream) {
                 self.has_providers.store(true, Ordering::Relaxed);
             }
+            return Ok(None);
+        }
+        if event
+            .as_ref()
+            .is_ok_and(|event| self.conventions.omits(event))
+        {
             return Ok(None);
         }
         let error = match event.and_then(|event| self.renames.admit(&event)) {

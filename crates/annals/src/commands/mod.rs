@@ -10,6 +10,7 @@ pub(crate) mod completion;
 pub(crate) mod config;
 pub(crate) mod connector;
 pub(crate) mod context;
+pub(crate) mod conventions;
 pub(crate) mod doctor;
 pub(crate) mod erasure;
 pub(crate) mod event;

@@ -30,7 +30,7 @@ pub(crate) struct DryRun {
     #[arg(long, value_name = "NAME", conflicts_with_all = ["category", "events"],
           add = ArgValueCompleter::new(complete::streams))]
     stream: Option<String>,
-    /// Fold the events of this category instead, that is, of all streams named NAME-….
+    /// Fold the events of this category instead, by default of all streams named NAME-….
     #[arg(long, value_name = "NAME", conflicts_with = "events")]
     category: Option<String>,
     /// Read events from this file, one JSON object per line. No server is needed.

@@ -5,15 +5,16 @@
 use std::collections::HashMap;
 use std::time::UNIX_EPOCH;
 
-use annals_backup::history::{TOMBSTONE, TOMBSTONE_TYPE};
+use annals_backup::history::{TOMBSTONE, TOMBSTONE_TYPE, conventions_in};
 use annals_backup::line;
+use annals_client::conventions::{CategoryRule, Conventions};
 use annals_client::system_streams::is_hidden_from_projections;
 use annals_client::system_streams::names;
 use annals_client::{
     Client, Cursor, Direction, Error, Item, ReadOptions, Recorded, Resolved, Source as ReadSource,
 };
 use annals_projector::messages::{Event, EventKind, Source};
-use annals_projector::selection::{Selection, category_of};
+use annals_projector::selection::Selection;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use uuid::Uuid;
@@ -33,8 +34,9 @@ pub(super) async fn from_server(
     stream: Option<String>,
     limit: usize,
 ) -> Result<Vec<Event>, Failure> {
+    let conventions = &client.conventions().await?.conventions;
     if let Some(name) = stream {
-        return Ok(read(client, source, stream_of(name), limit).await?);
+        return Ok(read(client, source, conventions, stream_of(name), limit).await?);
     }
     let mut lists = source.event_lists();
     lists.extend(source.deletion_lists());
@@ -44,11 +46,11 @@ pub(super) async fn from_server(
             filter: None,
             resolve_links: false,
         };
-        return Ok(read(client, source, all, limit).await?);
+        return Ok(read(client, source, conventions, all, limit).await?);
     }
     let mut events = Vec::new();
     for name in lists {
-        match read(client, source, stream_of(name), limit).await {
+        match read(client, source, conventions, stream_of(name), limit).await {
             Ok(found) => events.extend(found),
             Err(Error::StreamNotFound(_) | Error::StreamDeleted(_)) => {}
             Err(error) => return Err(error.into()),
@@ -70,6 +72,7 @@ fn stream_of(name: String) -> ReadSource {
 async fn read(
     client: &Client,
     source: &Source,
+    conventions: &Conventions,
     from: ReadSource,
     limit: usize,
 ) -> Result<Vec<Event>, Error> {
@@ -84,7 +87,7 @@ async fn read(
         && let Some(item) = reading.next().await?
     {
         if let Item::Event(resolved) = item {
-            events.extend(event(*resolved).and_then(|event| choose(source, event)));
+            events.extend(event(*resolved).and_then(|event| choose(source, conventions, event)));
         }
     }
     Ok(events)
@@ -127,6 +130,7 @@ fn event(Resolved { event, link }: Resolved) -> Option<Event> {
         r#type: event.event_type,
         data: event.data,
         metadata: event.metadata,
+        correlation_key: None,
         category: None,
         link_metadata: link.map(|link| link.metadata),
         category_stream,
@@ -149,14 +153,15 @@ fn indexed_stream(entry: &Recorded, target: &Recorded) -> String {
 }
 
 /// Returns the event as the script receives it, or `None` if the script does not receive it.
-fn choose(source: &Source, event: Event) -> Option<Event> {
+fn choose(source: &Source, conventions: &Conventions, event: Event) -> Option<Event> {
+    let rule = conventions.category();
     if is_hidden_from_projections(&event.stream) {
         return None;
     }
     if source.handles_deletions
         && let Some((stream, kind)) = deletion(&event)
     {
-        if !source.selects_deletion_of(&stream) {
+        if !source.selects_deletion_of(rule, &stream) {
             return None;
         }
         return Some(Event {
@@ -167,7 +172,7 @@ fn choose(source: &Source, event: Event) -> Option<Event> {
     }
 
     let found_in = event.category_stream.as_ref().unwrap_or(&event.stream);
-    match source.select(&event.stream, &event.r#type, found_in) {
+    match source.select(rule, &event.stream, &event.r#type, found_in) {
         Selection::Excluded => return None,
         // Unlike the server, a test run keeps these. `--stream` and `--category` override the
         // script's categories, and the output lists the events that have no handler.
@@ -176,9 +181,14 @@ fn choose(source: &Source, event: Event) -> Option<Event> {
     let category = if source.categories.is_empty() {
         None
     } else {
-        category_of(found_in).map(str::to_owned)
+        rule.category_of(found_in).map(str::to_owned)
     };
-    Some(Event { category, ..event })
+    let correlation_key = conventions.custom_correlation_key().map(str::to_owned);
+    Some(Event {
+        category,
+        correlation_key,
+        ..event
+    })
 }
 
 /// If an event marks a stream as deleted, returns that stream and the kind of deletion.
@@ -196,11 +206,13 @@ fn deletion(event: &Event) -> Option<(String, EventKind)> {
     (truncate_before == TOMBSTONE).then(|| (described.to_owned(), EventKind::SoftDeleted))
 }
 
-/// Returns at most `limit` events that a script selects from lines of JSON.
+/// Returns at most `limit` events that a script selects from lines of JSON. The default naming
+/// conventions apply, unless a line sets others, as in an export.
 ///
 /// # Errors
 /// A line is not a valid event. The message includes its number.
 pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Vec<Event>, Failure> {
+    let mut conventions = Conventions::default();
     let mut lengths = HashMap::new();
     let mut earlier: HashMap<String, Event> = HashMap::new();
     let mut events = Vec::new();
@@ -210,14 +222,18 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
         }
         let event = parse_line(line, number, &mut lengths);
         let event = event.map_err(|error| Failure::usage(format!("line {number}: {error}")))?;
+        if let Some(set) = conventions_in(&event.stream, &event.data) {
+            conventions = set;
+        }
         earlier.insert(
             format!("{}@{}", event.revision, event.stream),
             event.clone(),
         );
-        if is_read(source, &event)
-            && let Some(resolved) = resolve(source, event, &earlier)
+        let rule = conventions.category();
+        if is_read(source, rule, &event)
+            && let Some(resolved) = resolve(source, rule, event, &earlier)
         {
-            events.extend(choose(source, resolved));
+            events.extend(choose(source, &conventions, resolved));
         }
         if events.len() == limit {
             break;
@@ -228,11 +244,16 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
 
 /// Follows a link in a file as a server would. `earlier` has the preceding events by `revision@stream`.
 /// Returns `None` if the target is not among them.
-fn resolve(source: &Source, original: Event, earlier: &HashMap<String, Event>) -> Option<Event> {
+fn resolve(
+    source: &Source,
+    rule: CategoryRule,
+    original: Event,
+    earlier: &HashMap<String, Event>,
+) -> Option<Event> {
     if source.all {
         return Some(original);
     }
-    let category_stream = if source.reads_through_category(&original.stream) {
+    let category_stream = if source.reads_through_category(rule, &original.stream) {
         Some(original.stream.clone())
     } else {
         None
@@ -294,6 +315,7 @@ fn parse_line(
         r#type: event.event_type,
         data: event.data,
         metadata: event.metadata,
+        correlation_key: None,
         category: None,
         link_metadata: None,
         category_stream: None,
@@ -302,7 +324,7 @@ fn parse_line(
 }
 
 /// True if a script reads the stream or the index that has the event.
-fn is_read(source: &Source, event: &Event) -> bool {
+fn is_read(source: &Source, rule: CategoryRule, event: &Event) -> bool {
     let is_handled_deletion = source.handles_deletions && deletion(event).is_some();
-    is_handled_deletion || source.reads(&event.stream, &event.r#type)
+    is_handled_deletion || source.reads(rule, &event.stream, &event.r#type)
 }
