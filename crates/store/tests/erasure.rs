@@ -2,6 +2,8 @@
 //! reach the same state whether it applies them, catches up, or recovers from a crash.
 
 mod common;
+#[path = "erasure/conventions.rs"]
+mod conventions;
 
 use std::io;
 use std::path::Path;

@@ -2,6 +2,7 @@
 //! binary.
 
 mod boundaries;
+mod conventions;
 mod import_gaps;
 mod import_times;
 mod incomplete;
