@@ -43,20 +43,22 @@ pub fn warning(
     if definition.is_empty() || may_read(&StreamName::new(names::ALL)?)? {
         return Ok(None);
     }
-    let Ok(filter) = definition.filter() else {
+    let Ok(filter) = definition.filter(store) else {
         return Ok(None);
     };
 
+    let rule = store.category_rule();
     let mut left = EXAMINED_MAX;
     'categories: for category in filter.categories() {
         // The prefix itself stands for a new stream, to which the rule or the defaults apply.
-        let prefix = format!("{category}-");
+        let prefix = rule.prefix_of(category);
         if left == 0 || may_read(&StreamName::new(prefix.clone())?)? {
             continue;
         }
         for (stream, _) in store.list_streams(&prefix, "", left, false)? {
             left -= 1;
-            if may_read(&stream)? {
+            let is_in_category = rule.category_of(stream.as_str()) == Some(category);
+            if is_in_category && may_read(&stream)? {
                 continue 'categories;
             }
         }
