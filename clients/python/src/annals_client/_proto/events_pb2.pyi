@@ -154,6 +154,24 @@ class LocateReply(_message.Message):
     cut: LocateReply.Cut
     def __init__(self, position: _Optional[int] = ..., created: _Optional[int] = ..., final: bool = ..., revision: _Optional[int] = ..., scavenged: _Optional[int] = ..., cut: _Optional[_Union[LocateReply.Cut, _Mapping]] = ...) -> None: ...
 
+class GetConventionsRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class GetConventionsReply(_message.Message):
+    __slots__ = ("category_separator", "category_ends_at", "correlation_key", "causation_key", "revision")
+    CATEGORY_SEPARATOR_FIELD_NUMBER: _ClassVar[int]
+    CATEGORY_ENDS_AT_FIELD_NUMBER: _ClassVar[int]
+    CORRELATION_KEY_FIELD_NUMBER: _ClassVar[int]
+    CAUSATION_KEY_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    category_separator: str
+    category_ends_at: str
+    correlation_key: str
+    causation_key: str
+    revision: int
+    def __init__(self, category_separator: _Optional[str] = ..., category_ends_at: _Optional[str] = ..., correlation_key: _Optional[str] = ..., causation_key: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
+
 class FindRequest(_message.Message):
     __slots__ = ("id", "position")
     ID_FIELD_NUMBER: _ClassVar[int]
@@ -201,16 +219,18 @@ class SearchRequest(_message.Message):
 class SearchReply(_message.Message):
     __slots__ = ("matches", "next")
     class Match(_message.Message):
-        __slots__ = ("name", "events", "last", "tombstoned")
+        __slots__ = ("name", "events", "last", "tombstoned", "category")
         NAME_FIELD_NUMBER: _ClassVar[int]
         EVENTS_FIELD_NUMBER: _ClassVar[int]
         LAST_FIELD_NUMBER: _ClassVar[int]
         TOMBSTONED_FIELD_NUMBER: _ClassVar[int]
+        CATEGORY_FIELD_NUMBER: _ClassVar[int]
         name: str
         events: int
         last: EventHeader
         tombstoned: bool
-        def __init__(self, name: _Optional[str] = ..., events: _Optional[int] = ..., last: _Optional[_Union[EventHeader, _Mapping]] = ..., tombstoned: bool = ...) -> None: ...
+        category: str
+        def __init__(self, name: _Optional[str] = ..., events: _Optional[int] = ..., last: _Optional[_Union[EventHeader, _Mapping]] = ..., tombstoned: bool = ..., category: _Optional[str] = ...) -> None: ...
     MATCHES_FIELD_NUMBER: _ClassVar[int]
     NEXT_FIELD_NUMBER: _ClassVar[int]
     matches: _containers.RepeatedCompositeFieldContainer[SearchReply.Match]
