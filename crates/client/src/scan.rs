@@ -59,6 +59,8 @@ pub struct ScanQuery {
     pub correlations: Vec<String>,
     /// Names of authors. They have no index, so the other conditions determine the cost.
     pub created_by: Vec<String>,
+    /// Tags. Unlike with the other lists, an event must have all of them. At most 16.
+    pub tags: Vec<String>,
     /// A prefix that the stream's name must have.
     pub stream_prefix: String,
     /// Only events after this position or time.
@@ -93,6 +95,7 @@ impl Default for ScanQuery {
             types: Vec::new(),
             correlations: Vec::new(),
             created_by: Vec::new(),
+            tags: Vec::new(),
             stream_prefix: String::new(),
             after: None,
             until: None,
@@ -116,6 +119,7 @@ impl ScanQuery {
             types: self.types.clone(),
             correlations: self.correlations.clone(),
             created_by: self.created_by.clone(),
+            tags: self.tags.clone(),
             stream_prefix: self.stream_prefix.clone(),
             after: self.after.map(Into::into),
             until: self.until.map(Into::into),
@@ -350,6 +354,7 @@ fn check_columns(page: &ScanPage, fields: &[Field]) -> Result<(), Error> {
             Field::Created => page.created.len() == rows,
             Field::CreatedBy => is_complete(&page.created_by),
             Field::Correlation => is_complete(&page.correlations),
+            Field::Tags => is_complete(&page.tags),
             Field::IsJson => page.is_json.len() == rows,
             Field::Data => is_complete(&page.data),
             Field::Metadata => is_complete(&page.metadata),

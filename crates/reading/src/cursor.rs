@@ -22,8 +22,8 @@ use annals_store::{
 
 pub use self::backlog::Backlog;
 use self::matching::Matching;
-pub(crate) use self::union::Slice;
 use self::union::Union;
+pub(crate) use self::union::{Slice, tag_positions};
 use crate::event::reported_deletion;
 use crate::merged::{self, Part, Stretch};
 use crate::span::Bounds;

@@ -11,6 +11,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use annals_core::query::Query;
+use annals_core::tag::Tag;
 use annals_core::{Position, StreamName};
 use annals_store::{Direction, Store};
 
@@ -22,12 +24,23 @@ use crate::{Error, Page, Sink};
 /// The fewest positions that are fetched from a list at once, however many lists there are.
 const FETCHED_MIN: usize = 32;
 
-/// Consecutive entries of a stream or an index.
+/// Consecutive entries of a stream, an index or a tag.
 #[derive(Clone, Debug)]
-pub(crate) struct Slice {
-    pub(crate) list: Part,
-    /// Revisions of the stream, or numbers in the index. All of them exist.
-    pub(crate) numbers: Range<u64>,
+pub(crate) enum Slice {
+    /// Of a list that numbers its entries.
+    Numbered {
+        list: Part,
+        /// Revisions of the stream, or numbers in the index. All of them exist.
+        numbers: Range<u64>,
+    },
+    /// Of a tag, whose entries can only be counted by reading them.
+    Tagged {
+        tag: Tag,
+        /// Unless it is empty, the event at the end at which a read finishes has the tag.
+        positions: Range<u64>,
+        /// An upper bound of the number of entries.
+        entries_max: u64,
+    },
 }
 
 /// The entries of some slices that have not been read yet.
@@ -45,41 +58,95 @@ struct Input {
 }
 
 impl Slice {
-    /// Returns the number of its entries.
+    /// Returns the number of its entries. For a tag it is an upper bound, which is 0 if there are none.
     pub(crate) fn entries(&self) -> u64 {
-        self.numbers.end.saturating_sub(self.numbers.start)
+        let length = |range: &Range<u64>| range.end.saturating_sub(range.start);
+        match self {
+            Slice::Numbered { numbers, .. } => length(numbers),
+            Slice::Tagged {
+                positions,
+                entries_max,
+                ..
+            } => length(positions).min(*entries_max),
+        }
     }
 
     /// Returns the name under which its list is read.
     pub(crate) fn name(&self) -> StreamName {
-        match &self.list {
-            Part::Stream(name) => name.clone(),
-            Part::Index(index) => index.name(),
+        match self {
+            Slice::Numbered { list, .. } => match list {
+                Part::Stream(name) => name.clone(),
+                Part::Index(index) => index.name(),
+            },
+            Slice::Tagged { tag, .. } => tag.stream(),
         }
     }
 
     /// Removes at most `count` entries from the end at which a read starts, and returns their
-    /// positions.
+    /// positions. The slice must not be empty.
     fn fetch(
         &mut self,
         store: &Store,
         direction: Direction,
         count: u64,
     ) -> Result<Vec<Position>, Error> {
-        let Range { start, end } = self.numbers;
         let count = count.min(self.entries());
-        let (fetched, rest) = match direction {
-            Direction::Forward => (start..start + count, start + count..end),
-            Direction::Backward => (end - count..end, start..end - count),
-        };
-        let positions = match &self.list {
-            Part::Stream(name) => store.stream_positions(name, fetched, direction)?,
-            Part::Index(index) => store.index_positions(index, fetched, direction)?,
-        };
-        assert_eq!(positions.len() as u64, count, "lists are dense");
-        self.numbers = rest;
-        Ok(positions)
+        match self {
+            Slice::Numbered { list, numbers } => {
+                let Range { start, end } = *numbers;
+                let (fetched, rest) = match direction {
+                    Direction::Forward => (start..start + count, start + count..end),
+                    Direction::Backward => (end - count..end, start..end - count),
+                };
+                let positions = match list {
+                    Part::Stream(name) => store.stream_positions(name, fetched, direction)?,
+                    Part::Index(index) => store.index_positions(index, fetched, direction)?,
+                };
+                assert_eq!(positions.len() as u64, count, "lists are dense");
+                *numbers = rest;
+                Ok(positions)
+            }
+            Slice::Tagged {
+                tag,
+                positions,
+                entries_max,
+            } => {
+                let found = tag_positions(store, tag, positions, direction, count as usize)?;
+                let last = found.last().expect("the slice ends with an entry").get();
+                match direction {
+                    Direction::Forward => positions.start = last + 1,
+                    Direction::Backward => positions.end = last,
+                }
+                *entries_max -= found.len() as u64;
+                Ok(found)
+            }
+        }
     }
+}
+
+/// Returns the first `count` positions in a range whose events have a tag, in the direction of a read. The
+/// range must be within the log. Blocking.
+pub(crate) fn tag_positions(
+    store: &Store,
+    tag: &Tag,
+    range: &Range<u64>,
+    direction: Direction,
+    count: usize,
+) -> Result<Vec<Position>, Error> {
+    if range.is_empty() {
+        return Ok(Vec::new());
+    }
+    let lowest = Position::new(range.start);
+    let highest = Position::new(range.end - 1);
+    let (start, end) = match direction {
+        Direction::Forward => (lowest, highest),
+        Direction::Backward => (highest, lowest),
+    };
+
+    // With one tag, every lookup finds an event, so `count` bounds the lookups too.
+    let query = Query::of_tag(tag.clone());
+    let found = store.query_candidates(&query, start, end, direction, count, usize::MAX)?;
+    Ok(found.positions)
 }
 
 /// Returns a key that ascends in the direction of a read.
@@ -99,7 +166,8 @@ impl Input {
 }
 
 impl Union {
-    /// Returns the number of entries that a cursor at this position has yet to read.
+    /// Returns the number of entries that a cursor at this position has yet to read. With a tag it is an
+    /// upper bound, which is 0 if none remains.
     pub(super) fn remaining(&self, next: u64) -> u64 {
         let of_input = |input: &Input| {
             let buffered = input.buffer.len() - input.passed(self.direction, next);
@@ -110,7 +178,16 @@ impl Union {
 
     /// True if it reads exactly one stream.
     pub(super) fn is_of_stream(&self) -> bool {
-        matches!(&self.inputs[..], [only] if matches!(only.unfetched.list, Part::Stream(_)))
+        let [only] = &self.inputs[..] else {
+            return false;
+        };
+        matches!(
+            only.unfetched,
+            Slice::Numbered {
+                list: Part::Stream(_),
+                ..
+            }
+        )
     }
 
     /// Returns at most `count` positions from `next` on, and at least one if any remains.

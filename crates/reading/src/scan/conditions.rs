@@ -19,6 +19,8 @@ pub struct Conditions {
     pub correlations: BTreeSet<String>,
     /// The names of authors. They have no index, so they do not shorten the plan.
     pub created_by: BTreeSet<String>,
+    /// Tags, of which a row must have all. They need not be valid.
+    pub tags: BTreeSet<String>,
     /// The start of the stream's name.
     pub stream_prefix: String,
     /// The revisions of events in their streams.
@@ -38,6 +40,7 @@ impl Default for Conditions {
             types: BTreeSet::new(),
             correlations: BTreeSet::new(),
             created_by: BTreeSet::new(),
+            tags: BTreeSet::new(),
             stream_prefix: String::new(),
             revisions: 0..=u64::MAX,
             system: false,
@@ -53,6 +56,7 @@ impl Conditions {
         let is_among = |names: &BTreeSet<String>, name: Option<&str>| {
             name.is_some_and(|name| names.contains(name))
         };
+        let has_tag = |wanted: &String| record.tags().any(|tag| tag == wanted);
         // The correlation id comes last, because finding it means parsing the metadata.
         stream.starts_with('$') == self.system
             && stream.starts_with(&self.stream_prefix)
@@ -61,6 +65,7 @@ impl Conditions {
             && (self.types.is_empty() || self.types.contains(record.event_type()))
             && (self.categories.is_empty() || is_among(&self.categories, rule.category_of(stream)))
             && (self.created_by.is_empty() || is_among(&self.created_by, record.created_by()))
+            && self.tags.iter().all(has_tag)
             && (self.correlations.is_empty()
                 || is_among(&self.correlations, record.correlation_id().as_deref()))
     }

@@ -2,6 +2,7 @@
 //!
 //! Each condition that has lists is a candidate, and so is the log. The candidate with the fewest
 //! entries in the range wins. The numbers are exact: finding them takes two binary searches per list.
+//! Only a frequent tag is estimated, because the entries of a tag have no numbers.
 //!
 //! # Invariant
 //! The lists of a candidate contain every event of the range that meets its condition.
@@ -11,28 +12,37 @@ use std::time::SystemTime;
 
 use annals_core::conventions::CategoryRule;
 use annals_core::system_streams::names;
+use annals_core::tag::Tag;
 use annals_core::{State, StreamName, Timestamp};
 use annals_store::{Direction, IndexName, Store};
 
 use super::{Conditions, ScanRange};
-use crate::cursor::Slice;
+use crate::cursor::{Slice, tag_positions};
 use crate::merged::Part;
 use crate::{Bound, Cursor, Error, ReadScope, Source, Span, Start, view};
+
+/// The most entries of a tag that are counted. The unit tests reach this with small logs.
+const TAG_ENTRIES_COUNTED: usize = if cfg!(test) { 8 } else { 4_096 };
 
 /// The lists that a scan reads.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// `None` for the log.
     slices: Option<Vec<Slice>>,
+    /// An upper bound of the entries of the lists.
     entries: u64,
+    /// The entries by which plans are compared. Less than `entries` only for a frequent tag.
+    estimate: u64,
 }
 
 impl Plan {
     /// Returns the plan that reads the whole range of the log. It fits any conditions.
     pub fn of_log(range: ScanRange) -> Plan {
+        let entries = range.until.get() - range.after.get();
         Plan {
             slices: None,
-            entries: range.until.get() - range.after.get(),
+            entries,
+            estimate: entries,
         }
     }
 
@@ -62,21 +72,65 @@ impl Plan {
             candidates.push(Plan::of_slices(slices));
         }
 
+        for tag in &conditions.tags {
+            candidates.push(Plan::of_tag(store, range, tag)?);
+        }
+
         // The first of equally long candidates wins. A short read of a stream is foreground work.
         candidates.push(Plan::of_log(range));
-        let shortest = candidates.into_iter().min_by_key(Plan::entries);
+        let shortest = candidates.into_iter().min_by_key(|plan| plan.estimate);
         Ok(shortest.expect("the log is a candidate"))
     }
 
     fn of_slices(mut slices: Vec<Slice>) -> Plan {
         slices.retain(|slice| slice.entries() > 0);
+        let entries = slices.iter().map(Slice::entries).sum();
         Plan {
-            entries: slices.iter().map(Slice::entries).sum(),
             slices: Some(slices),
+            entries,
+            estimate: entries,
         }
     }
 
-    /// Returns the number of entries of its lists within the range.
+    fn of_tag(store: &Store, range: ScanRange, tag: &str) -> Result<Plan, Error> {
+        let Ok(tag) = Tag::new(tag) else {
+            return Ok(Plan::of_slices(Vec::new()));
+        };
+        let positions = range.after.get() + 1..range.until.get() + 1;
+
+        // Count the first entries, and find the last one.
+        let counted = tag_positions(
+            store,
+            &tag,
+            &positions,
+            Direction::Forward,
+            TAG_ENTRIES_COUNTED,
+        )?;
+        let newest = tag_positions(store, &tag, &positions, Direction::Backward, 1)?;
+        if counted.is_empty() {
+            return Ok(Plan::of_slices(Vec::new()));
+        }
+        let first = counted[0].get();
+        let last_counted = counted[counted.len() - 1].get();
+        let last = newest.first().expect("the range has an entry").get();
+
+        // At most all positions after the counted entries have the tag. Assume that it stays as frequent.
+        let count = counted.len() as u64;
+        let uncounted_positions = last - last_counted;
+        let positions_per_entry = (last_counted - first + 1) / count;
+        let slice = Slice::Tagged {
+            tag,
+            positions: first..last + 1,
+            entries_max: count + uncounted_positions,
+        };
+        Ok(Plan {
+            estimate: count + uncounted_positions / positions_per_entry,
+            ..Plan::of_slices(vec![slice])
+        })
+    }
+
+    /// Returns the number of entries of its lists within the range. For a frequent tag it is an upper
+    /// bound.
     pub fn entries(&self) -> u64 {
         self.entries
     }
@@ -147,7 +201,7 @@ fn index_candidates(conditions: &Conditions, rule: CategoryRule) -> Vec<Vec<Inde
 fn index_slice(store: &Store, range: ScanRange, index: IndexName) -> Result<Slice, Error> {
     let first = store.index_len_at(&index, range.after)?;
     let end = store.index_len_at(&index, range.until)?;
-    Ok(Slice {
+    Ok(Slice::Numbered {
         list: Part::Index(index),
         numbers: first..end,
     })
@@ -180,7 +234,7 @@ fn stream_slice(
         };
         first = first.max(store.first_shown(&view)?.get());
     }
-    Ok(Some(Slice {
+    Ok(Some(Slice::Numbered {
         list: Part::Stream(name),
         numbers: first..end,
     }))

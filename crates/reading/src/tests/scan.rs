@@ -40,6 +40,14 @@ fn correlations() -> Vec<String> {
     vec!["c".to_owned(), "7".to_owned(), "\t".to_owned(), unindexed()]
 }
 
+/// Returns the tags of an event: a frequent one, a less frequent one, and a rare one.
+fn tags_of_event(id: u128) -> Vec<String> {
+    let divisors = [2, 3, 40]
+        .into_iter()
+        .filter(|divisor| id.is_multiple_of(*divisor));
+    divisors.map(|divisor| format!("by:{divisor}")).collect()
+}
+
 /// A change of the log.
 #[derive(Clone, Debug)]
 enum Write {
@@ -115,7 +123,11 @@ fn perform(store: &Store, write: Write, stamped: Timestamp) {
         Write::Append(stream, events) => {
             let events = events.into_iter().zip(first_id..);
             let events = events.map(|((event_type, correlation), id)| {
-                event(id, &event_type, correlated(correlation), "0@a-1")
+                let metadata = serde_json::json!({
+                    "$correlationId": correlation,
+                    "$tags": tags_of_event(id),
+                });
+                event(id, &event_type, metadata.to_string(), "0@a-1")
             });
             append(&stream, events.collect())
         }
@@ -190,6 +202,7 @@ fn any_conditions() -> impl Strategy<Value = Conditions> {
         some_of(categories, &["a", "ab", "b", "", "plain", "$snapshot"]),
         some_of(types(), &["", "$streamDeleted"]),
         some_of(correlations(), &[""]),
+        some_of(tags_of_event(0), &["by:", ""]),
     );
     let prefix = prop_oneof![4 => Just(""), 1 => select(vec!["a", "a-", "a-1", "-", "$$a-"])];
     let revisions = prop_oneof![
@@ -199,12 +212,13 @@ fn any_conditions() -> impl Strategy<Value = Conditions> {
     ];
     let flag = || prop::bool::weighted(0.25);
     (names, prefix, revisions, flag(), flag()).prop_map(
-        |((streams, categories, types, correlations), prefix, revisions, system, hidden)| {
+        |((streams, categories, types, correlations, tags), prefix, revisions, system, hidden)| {
             Conditions {
                 streams,
                 categories,
                 types,
                 correlations,
+                tags,
                 stream_prefix: prefix.to_owned(),
                 revisions,
                 system,
@@ -300,7 +314,12 @@ fn meets(conditions: &Conditions, record: &Record) -> bool {
     let allows = |names: &BTreeSet<String>, value: Option<&str>| {
         names.is_empty() || names.iter().any(|name| Some(name.as_str()) == value)
     };
+    let tags = metadata["$tags"].as_array().cloned().unwrap_or_default();
     is_system == conditions.system
+        && conditions
+            .tags
+            .iter()
+            .all(|tag| tags.contains(&tag.as_str().into()))
         && stream.starts_with(&conditions.stream_prefix)
         && conditions.revisions.contains(&record.revision().get())
         && allows(&conditions.streams, Some(stream))
@@ -457,6 +476,40 @@ fn the_plan_has_the_shortest_lists_that_contain_all_matching_events() {
     assert_eq!(plan(&["a-1", "c"], &["U"], ""), "1 in $et-U");
     assert_eq!(plan(&[], &["U", "$>"], ""), "6 in $all");
     assert_eq!(plan(&[], &["none"], ""), "0 in ");
+}
+
+#[test]
+fn the_plan_reads_the_rarest_tag_unless_another_list_is_shorter() {
+    let (store, _directory) = store(&[]);
+    let raise = Housekeeping::RaiseClusterVersion {
+        to: ClusterVersion::THIRD,
+    };
+    next(&store, Command::Housekeeping(raise));
+    for (stream, event_type, count) in [("a-1", "T", 200), ("b-1", "U", 3), ("c-1", "V", 100)] {
+        let events = vec![(event_type.to_owned(), None); count];
+        let append = Write::Append(stream.to_owned(), events);
+        perform(&store, append, Timestamp::from_ticks(1));
+    }
+    let plan = |tags: &[&str], types: &[&str]| {
+        let conditions = Conditions {
+            tags: set_of(tags),
+            types: set_of(types),
+            ..Conditions::default()
+        };
+        let plan = Plan::shortest(&store, &ReadScope::ALL, &conditions, whole_range(&store));
+        plan.expect("planned")
+    };
+
+    assert_eq!(plan(&["by:2"], &[]).lists(), ["$tag-by:2"]);
+    assert_eq!(plan(&["by:2", "by:40"], &[]).lists(), ["$tag-by:40"]);
+    assert_eq!(plan(&["by:40"], &[]).entries(), 7);
+    assert_eq!(plan(&["by:2"], &["U"]).lists(), ["$et-U"]);
+    assert_eq!(plan(&["by:2", "none"], &[]).entries(), 0);
+
+    // A frequent tag is chosen by its estimate, although its upper bound exceeds the other list.
+    let frequent = plan(&["by:3"], &["T"]);
+    assert_eq!(frequent.lists(), ["$tag-by:3"]);
+    assert!(frequent.entries() > 200);
 }
 
 #[test]

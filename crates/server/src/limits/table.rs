@@ -668,6 +668,13 @@ fn reads(config: &Config) -> Vec<Limit> {
             "INVALID_ARGUMENT",
         ),
         limit(
+            "tags of a scan",
+            count(annals_core::query::TAGS_MAX as u64),
+            None,
+            "`server/grpc/streams/scan/request`",
+            "INVALID_ARGUMENT",
+        ),
+        limit(
             "page of a scan, unless it has only one row",
             bytes(columns::PAGE_BYTES_MAX as u64),
             None,

@@ -82,7 +82,7 @@ async fn a_page_has_the_requested_columns() {
     let channel = shared().await;
     let category = word("columns");
     let stream = format!("{category}-1");
-    let metadata = r#"{"$correlationId":"flow"}"#;
+    let metadata = r#"{"$correlationId":"flow","$tags":["a","b"]}"#;
     let correlated = ProposedMessage {
         custom_metadata: metadata.into(),
         ..event("Placed")
@@ -94,7 +94,7 @@ async fn a_page_has_the_requested_columns() {
     let id = |event| Uuid::parse_str(&id_of(event)).expect("a UUID").into_bytes();
 
     let request = ScanRequest {
-        fields: (1..=12).collect(),
+        fields: (1..=13).collect(),
         ..scan_of(&stream, &[])
     };
     let pages = scan(&channel, request).await.expect("scanned");
@@ -119,6 +119,7 @@ async fn a_page_has_the_requested_columns() {
         created: vec![created.expect("ticks"); 2],
         created_by: values(&["", ""]),
         correlations: values(&["flow", ""]),
+        tags: values(&["a\0b", ""]),
         is_json: vec![true, false],
         data: values(&["{}", "0@other"]),
         metadata: values(&[metadata, ""]),
@@ -186,9 +187,10 @@ async fn bounds_are_resolved_and_limited_to_the_position_of_the_scan() {
 async fn invalid_scans_are_rejected() {
     let channel = shared().await;
     let last = must_append(&channel, &fresh("invalid"), &events(2)).await;
-    let changes: [&dyn Fn(&mut ScanRequest); 6] = [
+    let changes: [&dyn Fn(&mut ScanRequest); 7] = [
         &|request| request.fields = vec![0],
-        &|request| request.fields = vec![13],
+        &|request| request.fields = vec![14],
+        &|request| request.tags = vec!["t".to_owned(); 17],
         &|request| request.types = vec!["T".to_owned(); 1_000],
         &|request| request.stream_prefix = "x".repeat(256 * 1024),
         &|request| request.after = place(At::Revision(1)),

@@ -70,6 +70,7 @@ struct Values {
     created: Vec<u64>,
     created_by: ByteStrings,
     correlations: ByteStrings,
+    tags: ByteStrings,
     is_json: Vec<bool>,
     data: ByteStrings,
     metadata: ByteStrings,
@@ -88,6 +89,7 @@ struct Strings<'r> {
     event_type: Option<&'r [u8]>,
     created_by: Option<&'r [u8]>,
     correlation: Option<Vec<u8>>,
+    tags: Option<Vec<u8>>,
     data: Option<&'r [u8]>,
     metadata: Option<Cow<'r, [u8]>>,
 }
@@ -148,6 +150,7 @@ impl Columns {
             created: values.created,
             created_by: values.created_by.into_column(),
             correlations: values.correlations.into_column(),
+            tags: values.tags.into_column(),
             is_json: values.is_json,
             data: values.data.into_column(),
             metadata: values.metadata.into_column(),
@@ -199,6 +202,7 @@ impl Rows for Columns {
         values.types.push(strings.event_type);
         values.created_by.push(strings.created_by);
         values.correlations.push(strings.correlation.as_deref());
+        values.tags.push(strings.tags.as_deref());
         values.data.push(strings.data);
         values.metadata.push(strings.metadata.as_deref());
         if fields.has(Field::Position) {
@@ -230,12 +234,14 @@ impl<'r> Strings<'r> {
         };
         let created_by = || record.created_by_slice().unwrap_or_default();
         let correlation = || record.correlation_id().unwrap_or_default().into_bytes();
+        let tags = || record.tags().collect::<Vec<_>>().join("\0").into_bytes();
         Strings {
             stream: fields.has(Field::Stream).then(|| record.stream_slice()),
             category: fields.has(Field::Category).then(category),
             event_type: fields.has(Field::Type).then(|| record.event_type_slice()),
             created_by: fields.has(Field::CreatedBy).then(created_by),
             correlation: fields.has(Field::Correlation).then(correlation),
+            tags: fields.has(Field::Tags).then(tags),
             data: fields.has(Field::Data).then(|| record.data_slice()),
             metadata: fields.has(Field::Metadata).then(|| custom_metadata(record)),
         }
@@ -248,6 +254,7 @@ impl<'r> Strings<'r> {
             self.event_type,
             self.created_by,
             self.correlation.as_deref(),
+            self.tags.as_deref(),
             self.data,
             self.metadata.as_deref(),
         ];

@@ -1,5 +1,6 @@
 //! Parsed scan requests.
 
+use annals_core::query::TAGS_MAX;
 use annals_log::Failure;
 use annals_proto::annals::v1::scan_request::Field;
 use annals_proto::annals::v1::{Place, ScanRequest};
@@ -14,6 +15,9 @@ pub(crate) const NAMES_MAX: usize = 1_000;
 
 /// The most bytes of those names and the prefix. They stay in memory as long as the scan.
 pub(crate) const NAME_BYTES_MAX: usize = 256 * 1024;
+
+/// Planning counts some thousand entries of each tag, which costs about as much as this many other names.
+const NAMES_PER_TAG: usize = 16;
 
 /// A valid scan request.
 #[derive(Debug)]
@@ -77,6 +81,7 @@ impl ScanQuery {
             types: request.types.into_iter().collect(),
             correlations: request.correlations.into_iter().collect(),
             created_by: request.created_by.into_iter().collect(),
+            tags: request.tags.into_iter().collect(),
             stream_prefix: request.stream_prefix,
             revisions: revisions.min..=revisions.max.unwrap_or(u64::MAX),
             system: request.system,
@@ -97,23 +102,30 @@ impl ScanQuery {
         })
     }
 
-    /// Returns the number of distinct names that planning looks up.
+    /// Returns the number of distinct names that planning looks up. A tag counts as several.
     pub(super) fn names(&self) -> usize {
         let conditions = &self.conditions;
         conditions.streams.len()
             + conditions.categories.len()
             + conditions.types.len()
             + conditions.correlations.len()
+            + conditions.tags.len() * NAMES_PER_TAG
     }
 }
 
 fn check_names(request: &ScanRequest) -> Result<(), Failure> {
+    let tags = request.tags.len();
+    if tags > TAGS_MAX {
+        let why = format!("a scan can have at most {TAGS_MAX} tags, not {tags}");
+        return Err(Failure::invalid("tags", why));
+    }
     let lists = [
         &request.streams,
         &request.categories,
         &request.types,
         &request.correlations,
         &request.created_by,
+        &request.tags,
     ];
     let names: usize = lists.iter().map(|list| list.len()).sum();
     if names > NAMES_MAX {
