@@ -31,7 +31,7 @@ fromCategory("flight").foreachStream().when({ FlightChanged: (state, event) => e
 SCHEMA = """
 CREATE TABLE events (position bigint, stream text, category text, revision bigint, type text, id uuid,
                      created timestamptz, correlation_id text, data json, metadata json, bytes bytea,
-                     created_by text);
+                     created_by text, tags text[]);
 CREATE VIEW streams AS
   SELECT stream, category, count(*) AS events, max(revision) AS last_revision, max(position) AS last_position,
          max(created) AS last_created
@@ -51,7 +51,9 @@ def generate():
     chance = random.Random(39)
     for _ in range(600):
         order = chance.randrange(40)
-        correlation = json.dumps({"$correlationId": f"c{order % 25}", "user": chance.choice(["ann", "bob"])})
+        user = chance.choice(["ann", "bob"])
+        tags = [f"user:{user}", f"order:{order}", 'odd, "ü" {}'][: order % 4]
+        correlation = json.dumps({"$correlationId": f"c{order % 25}", "user": user, "$tags": tags})
         match chance.randrange(10):
             case 0 | 1 | 2:
                 items = [{"sku": f"s{chance.randrange(6)}", "n": chance.randint(1, 4)} for _ in range(order % 4)]
@@ -130,6 +132,7 @@ def row_of(event):
         *(event.recorded_at, json.loads(metadata or "{}").get("$correlationId"), data, metadata),
         event.data if data is None else None,
         None,  # A node without accounts records no author.
+        json.loads(metadata or "{}").get("$tags", []),
     )
 
 

@@ -22,7 +22,7 @@ SCRIPT = """
 
 EVENT_COLUMNS = """position bigint PRIMARY KEY, stream text NOT NULL, category text, revision bigint NOT NULL,
     type text NOT NULL, id uuid NOT NULL, created timestamptz NOT NULL, correlation_id text, data json, metadata json,
-    bytes bytea, created_by text"""
+    bytes bytea, created_by text, tags text[] NOT NULL"""
 
 STATE_COLUMNS = "partition text PRIMARY KEY, status text, delay bigint, state json NOT NULL, as_of bigint NOT NULL"
 
@@ -44,7 +44,7 @@ def ours(single, single_sql, postgres):
     single.annals("projection", "create", "departures", "--file", "-", stdin=SCRIPT)
     postgres.execute(TABLES)
     for table in "events", "system_events":
-        for columns in "stream, revision", "category", "type", "correlation_id", "created":
+        for columns in "stream, revision", "category", "type", "correlation_id", "created", "tags":
             postgres.execute(f"CREATE INDEX ON {table} ({columns})")
     for table in "events", "system_events", "streams", "departures":
         postgres.execute(f"COMMENT ON TABLE {table} IS 'described'")

@@ -75,3 +75,16 @@ WITH RECURSIVE n(i) AS (VALUES (0) UNION SELECT (i + step) % 7 FROM n, (VALUES (
 WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT * FROM n LIMIT 4;
 SELECT count(*), sum(a.n) FROM generate_series(1, 20000) a(n) JOIN generate_series(1, 40000, 2) b(n) USING (n);
 SELECT (SELECT * FROM (SELECT 1 AS a) t), (SELECT t.* FROM (SELECT 1 AS b) t)::text, (SELECT 1 AS c UNION SELECT 1);
+SELECT position, tags FROM events WHERE 'user:ann' = ANY (tags) ORDER BY position DESC LIMIT 7;
+SELECT position FROM events WHERE tags @> ARRAY['user:bob', 'odd, "ü" {}'] AND type = 'OrderPlaced';
+SELECT position FROM events WHERE tags && ARRAY['order:2', 'order:3'];
+SELECT position FROM events WHERE 'order:2' = ANY (tags) OR 'order:3' = ANY (tags);
+SELECT position FROM events WHERE tags <@ ARRAY['user:ann'];
+SELECT position FROM events WHERE tags = ARRAY['user:ann'];
+SELECT position FROM events WHERE 'user:ann' = ALL (tags);
+SELECT position FROM events WHERE NOT 'user:ann' = ANY (tags);
+SELECT count(*) FROM events WHERE tags @> '{}';
+SELECT count(*) FROM events WHERE tags @> ARRAY['user:ann', NULL];
+SELECT count(*) FROM events WHERE '' = ANY (tags);
+SELECT count(*) FROM events WHERE tags @> string_to_array('a,b,c,d,e,f,g,h,i,j,k,l,m,n,o,p,q', ',');
+SELECT tag, count(*) FROM events, unnest(tags) tag GROUP BY tag;

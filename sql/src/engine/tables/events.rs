@@ -15,7 +15,7 @@ use crate::engine::plan::{Comparison, Direction};
 use crate::engine::types::{Type, Value, arrays, json};
 
 /// Each column, with the field that it is made from.
-const COLUMNS: [(&str, Type, Field); 12] = [
+const COLUMNS: [(&str, Type, Field); 13] = [
     ("position", Type::Int8, Field::Position),
     ("stream", Type::Text, Field::Stream),
     ("category", Type::Text, Field::Category),
@@ -28,6 +28,7 @@ const COLUMNS: [(&str, Type, Field); 12] = [
     ("metadata", Type::Json, Field::Metadata),
     ("bytes", Type::Bytea, Field::Data),
     ("created_by", Type::Text, Field::CreatedBy),
+    ("tags", Type::Array(&Type::Text), Field::Tags),
 ];
 /// The fields for which a request has a list of names.
 const LISTED: [Field; 5] = [
@@ -39,6 +40,8 @@ const LISTED: [Field; 5] = [
 ];
 /// The node's limit for the names of all lists.
 const NAMES_MAX: usize = 1000;
+/// The node's limit for tags.
+const TAGS_MAX: usize = 16;
 
 pub(super) fn definition(name: &str, kind: Kind) -> Definition {
     let indexes = [
@@ -47,6 +50,7 @@ pub(super) fn definition(name: &str, kind: Kind) -> Definition {
         &["type"],
         &["correlation_id"],
         &["created"],
+        &["tags"],
     ];
     let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     Definition {
@@ -118,6 +122,8 @@ pub(super) struct EventScan {
     is_system: bool,
     /// The names that each of the [`LISTED`] fields must have one of.
     names: [Option<BTreeSet<String>>; 5],
+    /// The tags of which an event must have all.
+    tags: BTreeSet<String>,
     stream_prefix: String,
     positions: Bounds,
     /// In microseconds. At each end, either this or `positions` is bounded, as in the request.
@@ -132,6 +138,7 @@ impl EventScan {
         EventScan {
             is_system,
             names: Default::default(),
+            tags: BTreeSet::new(),
             stream_prefix: String::new(),
             positions: Bounds::ALL,
             times: Bounds::ALL,
@@ -163,6 +170,11 @@ impl EventScan {
                 self.stream_prefix.clone_from(prefix);
                 Pushed::Exact
             }
+            (Field::Tags, Test::Contains(values)) => {
+                let tags = values.iter().map(|tag| tag.str().to_owned());
+                self.tags.extend(tags);
+                Pushed::Exact
+            }
             (_, Test::In(values)) => {
                 let Some(list) = LISTED.iter().position(|listed| *listed == field) else {
                     return Pushed::Nothing;
@@ -187,7 +199,8 @@ impl EventScan {
         let names: usize = self.names.iter().flatten().map(BTreeSet::len).sum();
         let has_one_start = self.positions.min == 0 || self.times.min == 0;
         let has_one_end = self.positions.max == i64::MAX || self.times.max == i64::MAX;
-        names <= NAMES_MAX && has_one_start && has_one_end
+        let has_few_names = names + self.tags.len() <= NAMES_MAX && self.tags.len() <= TAGS_MAX;
+        has_few_names && has_one_start && has_one_end
     }
 
     /// Takes an order if that of the log satisfies it. Along the log, positions increase, times
@@ -255,6 +268,7 @@ impl EventScan {
             types,
             correlations,
             created_by,
+            tags: self.tags.iter().cloned().collect(),
             stream_prefix: self.stream_prefix.clone(),
             after,
             until,
@@ -359,6 +373,7 @@ fn column(page: &ScanPage, index: usize) -> ArrayRef {
         Field::Category => split(&page.categories).map(optional_text).collect(),
         Field::Correlation => split(&page.correlations).map(optional_text).collect(),
         Field::CreatedBy => split(&page.created_by).map(optional_text).collect(),
+        Field::Tags => split(&page.tags).map(tag_array).collect(),
         Field::Metadata => split(&page.metadata).map(as_json).collect(),
         Field::Data if ty == Type::Json => split(&page.data).map(as_json).collect(),
         Field::Data => split(&page.data)
@@ -385,6 +400,13 @@ fn optional_text(bytes: &[u8]) -> Value<'_> {
     } else {
         text(bytes)
     }
+}
+
+/// Converts the tags of one event, which are separated by U+0000.
+fn tag_array(bytes: &[u8]) -> Value<'static> {
+    let joined = String::from_utf8_lossy(bytes);
+    let tags = joined.split_terminator('\0');
+    Value::Array(tags.map(|tag| Value::text(tag.to_owned())).collect())
 }
 
 fn split(column: &Option<Values>) -> impl Iterator<Item = &[u8]> {

@@ -13,6 +13,8 @@ pub(crate) enum Test {
     Compare(Comparison, Value<'static>),
     In(Vec<Value<'static>>),
     Prefix(String),
+    /// The column is an array that has all of these elements. There is at least one.
+    Contains(Vec<Value<'static>>),
     IsNull,
     IsNotNull,
 }
@@ -78,6 +80,28 @@ impl Predicate {
                     _ => on(operand, Test::Compare(comparison, value.clone())),
                 }
             }
+            (
+                Op::Quantified {
+                    comparison: Comparison::Equal,
+                    is_all: false,
+                },
+                [element, operand],
+            ) => {
+                let elements = std::slice::from_ref(element.as_constant()?);
+                on(operand, contains(elements)?)
+            }
+            (Op::Call(function), [left, right]) if matches!(left.ty, Type::Array(_)) => {
+                let (operand, elements) =
+                    match (function.name, left.as_constant(), right.as_constant()) {
+                        ("@>", _, Some(Value::Array(elements))) => (left, elements),
+                        ("<@", Some(Value::Array(elements)), _) => (right, elements),
+                        ("&&", _, Some(Value::Array(elements))) if elements.len() == 1 => {
+                            (left, elements)
+                        }
+                        _ => return None,
+                    };
+                on(operand, contains(elements)?)
+            }
             (Op::Call(function), [operand, pattern]) => {
                 let Some(Value::Text(pattern)) = pattern.as_constant() else {
                     return None;
@@ -130,6 +154,14 @@ impl Predicate {
             is_equivalent: true,
         })
     }
+}
+
+/// Returns the test that an array has all of these elements, unless there are none or one is NULL.
+fn contains(elements: &[Value<'static>]) -> Option<Test> {
+    if elements.is_empty() || elements.iter().any(Value::is_null) {
+        return None;
+    }
+    Some(Test::Contains(elements.to_vec()))
 }
 
 /// For a comparison of `x::date` or `date_trunc(unit, x)`, returns `x` and a range that contains

@@ -114,6 +114,7 @@ impl StateScan {
             Test::In(values) => (Operator::In, values.clone()),
             Test::Compare(comparison, value) => (operator(*comparison), vec![value.clone()]),
             Test::Prefix(prefix) => (Operator::Prefix, vec![Value::text(prefix.clone())]),
+            Test::Contains(_) => return None,
             Test::IsNull => (Operator::IsNull, Vec::new()),
             Test::IsNotNull => (Operator::IsNotNull, Vec::new()),
         };
