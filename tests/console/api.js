@@ -35,6 +35,105 @@ module.exports = (shop) => {
     assert.equal((await append("api/ü-1", event(2), { headers: { "if-match": '"1"' } })).json.revision, 2);
   });
 
+  test("API: a condition rejects an append exactly if a later event matches its query", async () => {
+    const query = { items: [{ types: ["Even"], tags: ["seat:1"] }] };
+    const send = (n, tags, after, options) => {
+      const events = [{ stream: "seats-1", tags, ...event(n) }];
+      return call("/api/append", { json: { events, condition: { failIfEventsMatch: query, after } }, ...options });
+    };
+    const { asOf } = (await call("/api/query", { json: query })).json;
+    await append("seats-2", [
+      { ...event(1), tags: ["seat:1"] },
+      { ...event(2), tags: ["seat:2"] },
+    ]);
+
+    const headers = { "idempotency-key": "k" };
+    const first = await send(4, ["seat:1", "ü"], asOf, { headers });
+    assert.deepEqual([first.status, first.json.revisions], [201, { "seats-1": 0 }], first.text);
+    for (const node of NODES) assert.equal((await send(4, ["seat:1", "ü"], asOf, { headers, node })).text, first.text);
+    for (const after of [asOf, undefined]) {
+      const late = await send(6, ["seat:1"], after, { node: NODES[1] });
+      assert.deepEqual([late.status, late.json.code, late.json.position], [412, "ANN-2026", first.json.position]);
+    }
+
+    const read = await call("/api/query", { json: query, node: NODES[2] });
+    assert.deepEqual([numbers(read), read.json.events[0].tags], [[4], ["seat:1", "ü"]]);
+    assert.equal((await send(6, ["seat:1"], read.json.asOf)).status, 201);
+  });
+
+  test("API: an append to several streams is written only if all checks hold", async () => {
+    const events = [0, 1].map((n) => ({ stream: `checked-${n}`, ...event(n) }));
+    const send = (expected) => call("/api/append", { json: { events, checks: [{ stream: "checked-1", expected }] } });
+    assert.equal((await send("exists")).status, 412);
+    assert.deepEqual((await send("no-stream")).json.revisions, { "checked-0": 0, "checked-1": 0 });
+    const { status, json } = await send(5);
+    assert.deepEqual([status, json.code, json.stream, json.actualRevision], [412, "ANN-2002", "checked-1", 0]);
+    assert.deepEqual((await send(0)).json.revisions, { "checked-0": 1, "checked-1": 1 });
+  });
+
+  test("API: the pages of a query and of a tag have each event once", async () => {
+    const tagged = (n) => ({ ...event(n), tags: n % 3 ? ["page:a", `page:${n}`] : [] });
+    await append("queried-1", [0, 1, 2, 3, 4, 5, 6, 7, 8, 9].map(tagged));
+    const items = [{ types: ["Even"], tags: ["page:a"] }, { tags: ["page:a", "page:7"] }];
+    const queried = (direction) => (from) => call("/api/query", { json: { items, direction, from, limit: 2 } });
+    const fetched = (path) => (from) => call(`/api/${path}&limit=2&from=${from ?? ""}`);
+    for (const [read, expected] of [
+      [queried("forwards"), [2, 4, 7, 8]],
+      [queried("backwards"), [8, 7, 4, 2]],
+      [fetched("streams/$tag-page:a?"), [1, 2, 4, 5, 7, 8]],
+      [fetched("streams/$tag-page:a?direction=backwards"), [8, 7, 5, 4, 2, 1]],
+      [fetched("events?tag=page:a&type=Odd"), [1, 5, 7]],
+      [fetched("events?tag=page:a&tag=page:7"), [7]],
+    ]) {
+      const found = [];
+      for (let from; from !== null;) {
+        const page = await read(from);
+        assert.equal(page.status, 200, page.text);
+        found.push(...numbers(page));
+        from = page.json.next;
+      }
+      assert.deepEqual(found, expected);
+    }
+
+    // A decision that is based on the first page alone does not succeed.
+    const condition = { failIfEventsMatch: { items }, after: (await queried("forwards")()).json.asOf };
+    const hasty = await call("/api/append", { json: { events: [{ stream: "queried-1", ...event(0) }], condition } });
+    assert.equal(hasty.status, 412);
+  });
+
+  test("API: queries and conditions have the limits of gRPC", async () => {
+    const names = (count) => Array.from({ length: count }, (_, n) => `limit:${n}`);
+    const events = (fields) => [{ stream: "limited-1", ...event(0), ...fields }];
+    const status = async (path, json, headers) => (await call(`/api/${path}`, { json, headers })).status;
+    for (const [max, items] of [
+      [64, (count) => names(count).map((tag) => ({ tags: [tag] }))],
+      [64, (count) => [{ types: names(count) }]],
+      [16, (count) => [{ tags: names(count) }]],
+    ]) {
+      const query = (count) => status("query", { items: items(count) });
+      const send = (count) => status("append", { events: events(), condition: { failIfEventsMatch: { items: items(count) } } });
+      assert.deepEqual(await Promise.all([query(max), query(max + 1), send(max), send(max + 1)]), [200, 400, 201, 400]);
+    }
+    const { position } = (await call("/api/append", { json: { events: events({ tags: names(32) }) } })).json;
+
+    const large = events({ data: "x".repeat(9 << 20) });
+    for (const [json, expected, headers] of [
+      [{ events: [] }, 400],
+      [{ events: events({ tags: names(33) }) }, 400],
+      [{ events: events({ tags: [""] }) }, 400],
+      [{ events: events({ metadata: { $tags: 5 } }) }, 400],
+      [{ events: events({ tags: ["a"], metadata: { $tags: ["b"] } }) }, 400],
+      [{ events: events({ tags: ["a"], metadata: 5 }) }, 400],
+      [{ events: events({ tags: ["a"], stream: "$limited" }) }, 400],
+      [{ events: events(), condition: { failIfEventsMatch: { items: [] }, after: 2 ** 40 } }, 400],
+      [{ events: events() }, 400, { "if-match": '"0"' }],
+      [{ events: events() }, 415, { "content-type": "text/plain" }],
+      [{ events: [...large, ...large] }, 413],
+    ])
+      assert.equal(await status("append", json, headers), expected, JSON.stringify(json).slice(0, 200));
+    assert.equal((await call("/api/streams/limited-1?direction=backwards")).json.events[0].position, position);
+  });
+
   test("API: pages have each event once, in both directions, filtered and in the past", async () => {
     const { position } = (await append("paged-1", [0, 1, 2].map(event))).json;
     await append("paged-1", [3, 4].map(event));

@@ -1,9 +1,12 @@
 //! The HTTP API, as documented in `docs/reference/http-api.md`.
 
 mod append;
+mod append_if;
+mod bounded;
 pub(crate) mod erasures;
 pub(crate) mod json;
 pub(crate) mod openapi;
+mod query;
 mod sql;
 mod states;
 mod subscribe;
@@ -99,13 +102,22 @@ pub(crate) async fn handle(
             let selection = EventSelection::parse(Some(name), &params, Direction::Forwards)?;
             read_events(console, &client, selection.into(), &params).await
         }
+        ["append"] => append_if::append(console, &client, &request.headers, body).await,
+        ["query"] => query::read(console, &client, &params, &request.headers, body).await,
         ["all"] => {
             let selection = EventSelection::parse(None, &params, Direction::Forwards)?;
             read_events(console, &client, selection.into(), &params).await
         }
         ["events"] => {
             // A form sends its empty fields. From a script, an empty name is more likely a mistake.
-            for name in ["stream", "category", "type", "correlation", "createdBy"] {
+            for name in [
+                "stream",
+                "category",
+                "type",
+                "correlation",
+                "tag",
+                "createdBy",
+            ] {
                 if params.iter().any(|parameter| parameter == (name, "")) {
                     return Err(HttpProblem::invalid(format!("`{name}` must not be empty")));
                 }
@@ -167,6 +179,15 @@ async fn read_events(
     }
 
     let page = source.page(client, limit(params)?).await?;
+    respond_with_page(console, client, page).await
+}
+
+/// Returns a page as JSON, charged to the budget. The caller must hold a response slot.
+async fn respond_with_page(
+    console: &Console,
+    client: &Client,
+    page: EventPage,
+) -> Result<Response> {
     let as_of = page.as_of;
     let first_missing = page.first_missing.unwrap_or(0);
     let sizes = page
@@ -289,7 +310,11 @@ pub(crate) fn mark_selected(response: Response, summary: &Summary) -> Response {
 }
 
 fn limit(params: &Parameters) -> Result<usize> {
-    let limit = params.number("limit")?.unwrap_or(LIMIT_DEFAULT);
+    checked_limit(params.number("limit")?)
+}
+
+fn checked_limit(requested: Option<usize>) -> Result<usize> {
+    let limit = requested.unwrap_or(LIMIT_DEFAULT);
     if !(1..=LIMIT_MAX).contains(&limit) {
         return Err(HttpProblem::invalid(format!(
             "`limit` must be between 1 and {LIMIT_MAX}"

@@ -25,7 +25,13 @@ pub(crate) struct HttpProblem {
     #[serde(serialize_with = "serialize_code")]
     #[schemars(with = "Option<String>")]
     pub(crate) code: Option<ErrorCode>,
-    /// With status 412: the revision of the stream's last event. Absent if the stream has no events.
+    /// With ANN-2026: the position of the newest known event that matches the condition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    position: Option<u64>,
+    /// With ANN-2002: the stream or index that is not in the expected state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stream: Option<String>,
+    /// With ANN-2002: the revision of the stream's last event. Absent if the stream has no events.
     #[serde(skip_serializing_if = "Option::is_none")]
     actual_revision: Option<u64>,
     /// Present if `annals-sql` has rejected a statement.
@@ -58,6 +64,8 @@ impl HttpProblem {
             title: status.canonical_reason().unwrap_or_default(),
             detail: detail.into(),
             code: Some(code),
+            position: None,
+            stream: None,
             actual_revision: None,
             sql: None,
         }
@@ -107,7 +115,9 @@ impl HttpProblem {
 impl From<Error> for HttpProblem {
     fn from(error: Error) -> Self {
         let status = match (error.code(), error.kind()) {
-            (Some(ErrorCode::WrongExpectedRevision), _) => StatusCode::PRECONDITION_FAILED,
+            (Some(ErrorCode::WrongExpectedRevision | ErrorCode::ConditionFailed), _) => {
+                StatusCode::PRECONDITION_FAILED
+            }
             (Some(ErrorCode::StreamDeleted), _) => StatusCode::GONE,
             (Some(ErrorCode::AccessDenied), _) => StatusCode::FORBIDDEN,
             // The client's own message is about connection strings, which HTTP callers do not use.
@@ -136,18 +146,25 @@ impl From<Error> for HttpProblem {
             (_, Kind::Unavailable) => StatusCode::SERVICE_UNAVAILABLE,
             (_, Kind::Failed) => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        let actual_revision = match &error {
-            Error::WrongExpectedVersion { actual, .. } => *actual,
-            _ => None,
-        };
-        HttpProblem {
+        let mut problem = HttpProblem {
             status: status.as_u16(),
             title: status.canonical_reason().unwrap_or_default(),
             detail: error.to_string(),
             code: error.code(),
-            actual_revision,
+            position: None,
+            stream: None,
+            actual_revision: None,
             sql: None,
+        };
+        match error {
+            Error::ConditionFailed { position } => problem.position = Some(position),
+            Error::WrongExpectedVersion { stream, actual, .. } => {
+                problem.stream = Some(stream);
+                problem.actual_revision = actual;
+            }
+            _ => {}
         }
+        problem
     }
 }
 

@@ -31,6 +31,7 @@ impl ScanSelection {
             categories: names("category"),
             types: names("type"),
             correlations: names("correlation"),
+            tags: names("tag"),
             created_by: names("createdBy"),
             stream_prefix: params.text("prefix").to_owned(),
             after: params.since("since")?,

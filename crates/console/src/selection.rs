@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use annals_client::conventions::CategoryRule;
 use annals_client::system_streams::names;
 use annals_client::{
-    Client, Direction, Error, Filter, Item, Place, Query, Recorded, Resolved, Subscription,
+    Client, Direction, Error, EventQuery, Filter, Item, Place, Query, Recorded, Resolved,
+    Subscription,
 };
 use bytes::Bytes;
 use tokio::sync::OnceCell;
@@ -34,6 +35,8 @@ const RENDERED_BYTES_MAX: usize = 22 * 1024 * 1024;
 pub(crate) struct EventSelection {
     /// `None` selects the log.
     pub(crate) stream: Option<String>,
+    /// In place of the whole log: the events that match a query.
+    pub(crate) matching: Option<EventQuery>,
     /// The number to start at (inclusive).
     pub(crate) from: Option<u64>,
     pub(crate) backwards: bool,
@@ -326,6 +329,7 @@ impl EventSelection {
     fn query(&self) -> Query {
         let mut query = Query {
             stream: self.stream.clone(),
+            matching: self.matching.clone(),
             as_of: self.at,
             after: self.since,
             until: self.until,
@@ -387,7 +391,7 @@ impl<'a> PageBuilder<'a> {
         let limit = self.limit as u64;
         if self.selection.is_filtered() {
             u64::MAX
-        } else if self.selection.stream.is_none() {
+        } else if self.selection.stream.is_none() && self.selection.matching.is_none() {
             // Allow for system events, which are skipped.
             4 * limit + 100
         } else {

@@ -1,6 +1,6 @@
-//! `POST /api/streams/{name}`.
+//! `POST /api/streams/{name}`, and the parts that it shares with `POST /api/append`.
 
-use annals_client::{Client, ErrorCode, Expected, NewEvent, Place};
+use annals_client::{Client, Error, ErrorCode, Expected, NewEvent, Place};
 use axum::body::{Body, HttpBody as _};
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
@@ -13,17 +13,17 @@ use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use super::json::{self, ApiAppended, ApiNewEvent};
-use crate::budget::SMALL_BYTES;
+use crate::budget::{FairPermit, SMALL_BYTES};
 use crate::context::Console;
 use crate::problem::{HttpProblem, Result};
 
 /// The size limit of a request body: the largest event as base64, plus some overhead.
 const BODY_BYTES_MAX: usize = 22 * 1024 * 1024;
 /// The size limit of an event. Together with its id, it fits into the largest gRPC message.
-const EVENT_BYTES_MAX: usize = 16_760_000;
-const EVENTS_MAX: usize = 10_000;
+pub(super) const EVENT_BYTES_MAX: usize = 16_760_000;
+pub(super) const EVENTS_MAX: usize = 10_000;
 /// The gRPC protocol interprets revisions from this one up as other expectations.
-const REVISION_END: u64 = 1 << 63;
+pub(super) const REVISION_END: u64 = 1 << 63;
 
 #[derive(Deserialize)]
 struct Base64Data {
@@ -40,35 +40,21 @@ pub(super) async fn append(
     require_json(headers)?;
     let expected = expected_revision(headers)?;
 
-    // Unauthenticated callers must not use up the memory budget. Any request verifies the credentials.
-    let size_max = body.size_hint().upper();
-    if size_max.is_none_or(|bytes| bytes > SMALL_BYTES as u64) {
-        client.events().locate(Place::Position(0), None).await?;
-    }
-    let body = console.budget.receive(client, body, BODY_BYTES_MAX).await?;
-    let _slot = console.budget.append_slot(client, body.len()).await;
+    let (body, _slot) = receive(console, client, body).await?;
 
-    let idempotency_key = header_text(headers, "idempotency-key")?.filter(|key| !key.is_empty());
+    let idempotency_key = idempotency_key(headers)?;
     let mut events = Vec::new();
     for (index, event) in parse_body(&body)?.into_iter().enumerate() {
         let default_id = event_id(stream, idempotency_key, index);
-        events.push(new_event(&body, event, default_id)?);
+        events.push(new_event(&body, stream, event, default_id)?);
     }
     let ids: Vec<Uuid> = events.iter().map(|event| event.id).collect();
     assert!(!ids.is_empty(), "`parse_body` rejects an empty array");
 
-    let appended = match client.append(stream, expected, events).await {
-        Ok(appended) => appended,
-        Err(error) => {
-            let mut problem = HttpProblem::from(error);
-            // Without an expected revision, only reused ids can cause a conflict.
-            if expected == Expected::Any && problem.status() == StatusCode::PRECONDITION_FAILED {
-                problem.detail =
-                    "this Idempotency-Key, or one of these event ids, was already used with different events".into();
-            }
-            return Err(problem);
-        }
-    };
+    let appended = client
+        .append(stream, expected, events)
+        .await
+        .map_err(problem)?;
 
     let revision = appended.revision.unwrap_or_default();
     let position = appended.position.unwrap_or_default();
@@ -93,6 +79,44 @@ pub(super) async fn append(
         .into_response())
 }
 
+/// Receives the body of an append, and waits for a slot in which to pass it on.
+pub(super) async fn receive(
+    console: &Console,
+    client: &Client,
+    body: Body,
+) -> Result<(Bytes, FairPermit)> {
+    // Unauthenticated callers must not use up the memory budget. Any request verifies the credentials.
+    let size_max = body.size_hint().upper();
+    if size_max.is_none_or(|bytes| bytes > SMALL_BYTES as u64) {
+        client.events().locate(Place::Position(0), None).await?;
+    }
+    let body = console.budget.receive(client, body, BODY_BYTES_MAX).await?;
+    let slot = console.budget.append_slot(client, body.len()).await;
+    Ok((body, slot))
+}
+
+/// Converts the error of an append.
+pub(super) fn problem(error: Error) -> HttpProblem {
+    // Without an expected revision, only reused ids can make a stream conflict.
+    let reuses_ids = matches!(
+        error,
+        Error::WrongExpectedVersion {
+            expected: Expected::Any,
+            ..
+        }
+    );
+    let mut problem = HttpProblem::from(error);
+    if reuses_ids {
+        problem.detail =
+            "this Idempotency-Key, or one of these event ids, was already used with different events".into();
+    }
+    problem
+}
+
+pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>> {
+    Ok(header_text(headers, "idempotency-key")?.filter(|key| !key.is_empty()))
+}
+
 /// Browsers do not let pages of other sites send this content type, so requiring it prevents CSRF.
 pub(super) fn require_json(headers: &HeaderMap) -> Result<()> {
     let content_type = header_text(headers, "content-type")?.unwrap_or_default();
@@ -108,7 +132,7 @@ pub(super) fn require_json(headers: &HeaderMap) -> Result<()> {
 }
 
 /// Returns the id for an event that has none. With an idempotency key, a retry gets the same ids.
-fn event_id(stream: &str, idempotency_key: Option<&str>, index: usize) -> Uuid {
+pub(super) fn event_id(stream: &str, idempotency_key: Option<&str>, index: usize) -> Uuid {
     match idempotency_key {
         Some(key) => {
             let name = format!("{stream}\n{key}\n{index}");
@@ -140,8 +164,19 @@ fn parse_body(body: &[u8]) -> Result<Vec<ApiNewEvent<'_>>> {
     serde_json::from_slice(body).map_err(invalid)
 }
 
-/// Converts an event that was parsed from `body`. JSON is shared with `body`, not copied.
-fn new_event(body: &Bytes, event: ApiNewEvent<'_>, default_id: Uuid) -> Result<NewEvent> {
+/// Converts an event that was parsed from `body`. JSON is shared with `body`, not copied, unless it
+/// is metadata to which tags are added.
+pub(super) fn new_event(
+    body: &Bytes,
+    stream: &str,
+    event: ApiNewEvent<'_>,
+    default_id: Uuid,
+) -> Result<NewEvent> {
+    if stream.starts_with('$') && !event.tags.is_empty() {
+        return Err(HttpProblem::invalid(
+            "events of system streams have no tags",
+        ));
+    }
     let data = if event.binary {
         decode_binary(event.data)?
     } else {
@@ -151,18 +186,20 @@ fn new_event(body: &Bytes, event: ApiNewEvent<'_>, default_id: Uuid) -> Result<N
         Some(metadata) => body.slice_ref(metadata.get().as_bytes()),
         None => Bytes::new(),
     };
-    if data.len() + metadata.len() + event.r#type.len() > EVENT_BYTES_MAX {
-        return Err(HttpProblem::too_large(format!(
-            "an event must not exceed {EVENT_BYTES_MAX} bytes"
-        )));
-    }
-    Ok(NewEvent {
+    let untagged = NewEvent {
         id: event.id.unwrap_or(default_id),
         event_type: event.r#type,
         json: !event.binary,
         metadata,
         data,
-    })
+    };
+    let event = untagged.with_tags(event.tags)?;
+    if event.data.len() + event.metadata.len() + event.event_type.len() > EVENT_BYTES_MAX {
+        return Err(HttpProblem::too_large(format!(
+            "an event must not exceed {EVENT_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(event)
 }
 
 fn decode_binary(data: &RawValue) -> Result<Bytes> {
@@ -272,7 +309,7 @@ mod tests {
         let mut data = Vec::new();
         for event in parse_body(&body).expect("two events") {
             data.push(
-                new_event(&body, event, Uuid::nil())
+                new_event(&body, "a", event, Uuid::nil())
                     .expect("a valid event")
                     .data,
             );

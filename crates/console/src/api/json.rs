@@ -10,6 +10,11 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
+use super::bounded::at_most;
+
+/// The node's limit for the tags of an event. It is repeated here to bound the memory for parsing.
+pub(super) const TAGS_MAX: usize = 32;
+
 /// A recorded event.
 #[derive(Serialize, JsonSchema)]
 #[serde(rename = "Event", rename_all = "camelCase")]
@@ -25,6 +30,8 @@ pub(crate) struct ApiEvent<'a> {
     created: String,
     /// The authenticated author. Null if the server has recorded none.
     created_by: Option<&'a str>,
+    /// The tags in `$tags` of the metadata. Events of system streams have none.
+    tags: Vec<String>,
     /// True if `data` is not JSON and is therefore encoded as base64.
     binary: bool,
     data: ApiContent<'a>,
@@ -67,13 +74,16 @@ pub(super) struct ApiNewEvent<'a> {
     pub(super) r#type: String,
     /// If absent, the id is derived from `Idempotency-Key`, or generated.
     pub(super) id: Option<Uuid>,
+    /// At most 32. They are added to the metadata as `$tags`, and cannot be erased.
+    #[serde(default, deserialize_with = "at_most::<_, _, TAGS_MAX>")]
+    pub(super) tags: Vec<String>,
     /// True if `data` is `{"base64": "…"}` and the decoded bytes are to be stored.
     #[serde(default)]
     pub(super) binary: bool,
     /// Any JSON value. It is stored byte for byte.
     #[serde(borrow)]
     pub(super) data: &'a RawValue,
-    /// Any JSON value, usually an object.
+    /// Any JSON value. With `tags`, it must be an object without `$tags`.
     #[serde(borrow)]
     pub(super) metadata: Option<&'a RawValue>,
 }
@@ -155,6 +165,7 @@ impl<'a> ApiEvent<'a> {
             id: event.id,
             created: created.to_rfc3339_opts(SecondsFormat::AutoSi, true),
             created_by: event.created_by.as_deref(),
+            tags: event.tags(),
             binary: matches!(data, ApiContent::Bytes { .. }),
             data,
             metadata,

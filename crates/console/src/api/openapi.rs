@@ -1,7 +1,10 @@
 //! The table of all API endpoints. Requests are validated against it, and `/openapi.json` is
 //! generated from it.
 
+mod conditions;
 mod erasures;
+#[cfg(test)]
+mod tests;
 
 use http::Method;
 use schemars::generate::SchemaSettings;
@@ -21,8 +24,10 @@ use utoipa::openapi::{
     Content, Info, OpenApiBuilder, Paths, Ref, Required, Response, ResponseBuilder,
 };
 
+use super::append_if::ApiConditionalAppend;
 use super::erasures::{ApiNewErasure, ApiNewHold, ApiPreview, ApiRetry};
 use super::json::{ApiAppended, ApiEvent, ApiNewEvent, ApiPage, ApiState};
+use super::query::ApiQueryRequest;
 use super::sql::{ApiSqlResult, ApiStatement};
 use super::states::ApiStatesResponse;
 use crate::parameters::{PARAMETERS_MAX, Parameters};
@@ -47,6 +52,10 @@ enum EndpointKind {
     Subscribe,
     /// `POST`, with events in the request body.
     Append,
+    /// `POST`, with events, checks and a condition in the request body.
+    AppendIf,
+    /// `POST`, with a query in the request body.
+    Query,
     /// `POST`, with a SQL statement in the request body.
     Sql,
     /// `POST`, with an erasure in the request body.
@@ -156,6 +165,7 @@ const SCAN: &[ApiParameter] = &[
         "correlation",
         "Return only events with one of these correlation ids.",
     ),
+    repeatable("tag", "Return only events that have all of these tags."),
     repeatable("createdBy", "Return only events of one of these authors."),
     query(
         "system",
@@ -215,11 +225,6 @@ const CONDITIONS: &[ApiParameter] = &[
         "If-None-Match",
         Type::String,
         "* if the stream must not exist.",
-    ),
-    header(
-        "Idempotency-Key",
-        Type::String,
-        "Event ids are derived from this key, so a retried request is written only once.",
     ),
 ];
 const SUBSCRIPTION: &[ApiParameter] = &[
@@ -312,7 +317,7 @@ const ENDPOINTS: &[Endpoint] = &[
         kind: EndpointKind::Append,
         path: "streams/{name}",
         summary: "Appends an event, or an array of events, atomically.",
-        parameters: &[STREAM, CONDITIONS],
+        parameters: &[STREAM, CONDITIONS, conditions::IDEMPOTENCY],
         response: SchemaGenerator::subschema_for::<ApiAppended>,
     },
     Endpoint {
@@ -394,6 +399,7 @@ impl Endpoint {
         match self.kind {
             EndpointKind::Read | EndpointKind::Subscribe => "GET",
             EndpointKind::Append | EndpointKind::Sql => "POST",
+            EndpointKind::AppendIf | EndpointKind::Query => "POST",
             EndpointKind::StartErasure | EndpointKind::RetryErasure => "POST",
             EndpointKind::PlaceHold => "PUT",
             EndpointKind::LiftHold => "DELETE",
@@ -419,9 +425,11 @@ impl Endpoint {
 
     fn operation(&self, schemas: &mut SchemaGenerator) -> Operation {
         let (status, media_type) = match self.kind {
-            EndpointKind::Read | EndpointKind::Sql => ("200", "application/json"),
+            EndpointKind::Read | EndpointKind::Query | EndpointKind::Sql => {
+                ("200", "application/json")
+            }
             EndpointKind::Subscribe => ("200", "text/event-stream"),
-            EndpointKind::Append => ("201", "application/json"),
+            EndpointKind::Append | EndpointKind::AppendIf => ("201", "application/json"),
             EndpointKind::StartErasure | EndpointKind::RetryErasure => ("202", "application/json"),
             EndpointKind::PlaceHold | EndpointKind::LiftHold => ("200", "application/json"),
         };
@@ -448,6 +456,8 @@ impl Endpoint {
         let body = match self.kind {
             EndpointKind::Read | EndpointKind::Subscribe | EndpointKind::LiftHold => None,
             EndpointKind::Append => Some(append_body(schemas)),
+            EndpointKind::AppendIf => Some(json_body::<ApiConditionalAppend>(schemas)),
+            EndpointKind::Query => Some(json_body::<ApiQueryRequest>(schemas)),
             EndpointKind::Sql => Some(json_body::<ApiStatement>(schemas)),
             EndpointKind::StartErasure => Some(json_body::<ApiNewErasure>(schemas)),
             EndpointKind::RetryErasure => Some(json_body::<ApiRetry>(schemas)),
@@ -481,7 +491,10 @@ impl ApiParameter {
 }
 
 fn endpoints() -> impl Iterator<Item = &'static Endpoint> {
-    ENDPOINTS.iter().chain(erasures::ENDPOINTS)
+    ENDPOINTS
+        .iter()
+        .chain(conditions::ENDPOINTS)
+        .chain(erasures::ENDPOINTS)
 }
 
 /// Returns the method and the path pattern of every endpoint.
@@ -549,6 +562,7 @@ pub fn openapi() -> Value {
         let method = match endpoint.kind {
             EndpointKind::Read | EndpointKind::Subscribe => HttpMethod::Get,
             EndpointKind::Append | EndpointKind::Sql => HttpMethod::Post,
+            EndpointKind::AppendIf | EndpointKind::Query => HttpMethod::Post,
             EndpointKind::StartErasure | EndpointKind::RetryErasure => HttpMethod::Post,
             EndpointKind::PlaceHold => HttpMethod::Put,
             EndpointKind::LiftHold => HttpMethod::Delete,
@@ -628,72 +642,4 @@ fn json_body<T: JsonSchema>(schemas: &mut SchemaGenerator) -> RequestBody {
 fn reference(schema: &Schema) -> Ref {
     let location = schema.get("$ref").and_then(Value::as_str);
     Ref::new(location.expect("schemars refers to structs by name"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::params;
-
-    fn status(method: Method, path: &[&str], query: &str) -> u16 {
-        match validate(&method, path, &params(query)) {
-            Ok(()) => 200,
-            Err(problem) => problem.status,
-        }
-    }
-
-    #[test]
-    fn requests_are_validated_against_the_table() {
-        assert_eq!(
-            status(Method::GET, &["streams", "a"], "limit=1&type=T"),
-            200
-        );
-        assert_eq!(status(Method::GET, &["streams", "a"], "limt=1"), 400);
-        assert_eq!(status(Method::GET, &["streams", "a"], "name=b"), 400);
-        assert_eq!(status(Method::POST, &["streams", "a"], "limit=1"), 400);
-        assert_eq!(status(Method::POST, &["all"], ""), 405);
-        assert_eq!(status(Method::GET, &["streams", "a", "0"], ""), 404);
-    }
-
-    #[test]
-    fn no_filter_is_silently_dropped() {
-        assert_eq!(status(Method::GET, &["events"], "type=A&type=B"), 200);
-        assert_eq!(status(Method::GET, &["all"], "type=A&type=B"), 400);
-        assert_eq!(status(Method::GET, &["events"], "system=yes"), 400);
-        let many = "type=A&".repeat(PARAMETERS_MAX) + "stream=a";
-        assert_eq!(status(Method::GET, &["events"], &many), 400);
-    }
-
-    #[test]
-    fn the_document_describes_every_route() {
-        let document = openapi();
-        for (method, path) in routes() {
-            let operation = &document["paths"][&path][method.to_lowercase()];
-            assert!(operation["operationId"].is_string(), "{method} {path}");
-        }
-    }
-
-    #[test]
-    fn every_reference_in_the_document_resolves() {
-        let document = openapi();
-        let text = document.to_string();
-        let references: Vec<&str> = text.split("\"$ref\":\"#").skip(1).collect();
-        assert!(!references.is_empty());
-        for rest in references {
-            let (pointer, _) = rest.split_once('"').expect("a closing quote");
-            assert!(document.pointer(pointer).is_some(), "{pointer}");
-        }
-    }
-
-    #[test]
-    fn the_document_is_the_one_in_the_manual() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/openapi.json");
-        let checked_in = std::fs::read(path).expect("docs/openapi.json exists");
-        let checked_in: Value = serde_json::from_slice(&checked_in).expect("valid JSON");
-        let document = openapi();
-        assert!(
-            document == checked_in,
-            "docs/openapi.json should contain:\n{document:#}"
-        );
-    }
 }
