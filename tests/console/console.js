@@ -294,6 +294,28 @@ test("a flow grows while it is open, and is folded beyond 1,000 events", async (
   assert.match((await call("/correlations/long/flow.svg", { headers: await session() })).text, /^<svg xmlns/);
 });
 
+test("the tags of an event lead to their events, whose pages skip the gaps", async () => {
+  const tag = "room:<b>/1?";
+  const booked = (_, n) => ({ type: "Booked", data: n, tags: n % 3 ? [] : [tag] });
+  const { position } = (await append("booking-1", Array.from({ length: 300 }, booked), { node: follower })).json;
+  await page.goto(`/events/${position - 2}`);
+  await link(tag);
+  await sees("its position in the log");
+  const data = () => page.locator("#events tbody .excerpt").allInnerTexts();
+  const shown = await data();
+  await link("Next page");
+  await page.waitForURL(/from=/);
+  shown.push(...(await data()));
+  assert.deepEqual(shown, Array.from({ length: 100 }, (_, n) => `${297 - 3 * n}`));
+  assert.equal(await page.getByRole("link", { name: "Next page" }).count(), 0);
+
+  await page.goto("/streams");
+  await page.keyboard.type(`/${tag}\n`);
+  await page.waitForURL(/tag-room/);
+  await page.goto(`/events?tag=${encodeURIComponent(tag)}`);
+  await sees(`$tag-${tag}`);
+});
+
 test("a stream is made, limited, truncated, deleted and ended", async () => {
   const confirm = { typed: "note-1" };
   await page.goto("/streams");

@@ -23,6 +23,8 @@ const LINK: &str = "$>";
 /// Links to an event are not indexed. This many events after it are searched for them.
 const LINK_SEARCH_EVENTS: u64 = 10_000;
 const LINKS_MAX: usize = 20;
+/// The tags for which the previous and the next event are looked up. Each costs two reads.
+const NEIGHBOUR_TAGS_MAX: usize = 4;
 /// Larger events are not offered as code or as a template.
 const COPY_BYTES_MAX: usize = 8 * 1024;
 
@@ -83,11 +85,13 @@ pub(super) async fn download(
 async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
     let conventions = context.client.conventions().await?.conventions;
     let correlation = first_id(&event.metadata, conventions.correlation_keys());
+    let tags = event.tags();
     let neighbours = neighbours(
         context,
         event,
         conventions.category(),
         correlation.as_deref(),
+        &tags,
     )
     .await;
     let incoming_links = incoming_links(context, event).await;
@@ -102,7 +106,7 @@ async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
     let is_copyable = event.is_json() && event.data.len() + event.metadata.len() <= COPY_BYTES_MAX;
 
     let body = html! {
-        (facts(event, &conventions, correlation.as_deref()))
+        (facts(event, &conventions, correlation.as_deref(), &tags))
         .heading {
             h2 { "Data" small { (event.content_type) } }
             .buttons {
@@ -141,7 +145,12 @@ async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
     Ok(WebPage::new(&event.event_type, actions, body))
 }
 
-fn facts(event: &Recorded, conventions: &Conventions, correlation: Option<&str>) -> Markup {
+fn facts(
+    event: &Recorded,
+    conventions: &Conventions,
+    correlation: Option<&str>,
+    tags: &[String],
+) -> Markup {
     let position = event.position.to_string();
     let stream_url = url(&links::path("streams", &event.stream), &[("at", &position)]);
     let log_url = format!("/all?system=true&from={position}");
@@ -159,6 +168,9 @@ fn facts(event: &Recorded, conventions: &Conventions, correlation: Option<&str>)
             (fact("Created", time(event.created)))
             @if let Some(author) = &event.created_by {
                 (fact("Created by", html! { a href=(url("/events", &[("createdBy", author)])) { (author) } }))
+            }
+            @if !tags.is_empty() {
+                (fact("Tags", html! { @for tag in tags { (links::tag(tag)) " " } }))
             }
             (fact("Size", size(bytes as u64)))
             (fact("Id", id_link(&event.id.to_string())))
@@ -199,9 +211,13 @@ async fn neighbours(
     event: &Recorded,
     rule: CategoryRule,
     correlation: Option<&str>,
+    tags: &[String],
 ) -> Markup {
     let mut sources = vec![("stream", event.stream.clone())];
     sources.extend(indexes(event, rule, correlation));
+    for tag in tags.iter().take(NEIGHBOUR_TAGS_MAX) {
+        sources.push(("tag", format!("{}{tag}", names::TAG)));
+    }
 
     let mut rows = Vec::new();
     for (kind, name) in sources {

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 
 use crate::context::RequestContext;
 use crate::problem::Result;
-use crate::selection::{EventPage, EventSelection};
+use crate::selection::{EventPage, EventSelection, is_tag_index};
 use crate::view::format::{count, time};
 use crate::view::listing::{Listing, Progress};
 use crate::view::parts::{ROWS, select, time_field};
@@ -81,7 +81,7 @@ impl<'a> EventRange<'a> {
         Ok(Progress {
             total: self.from.map_or(end.saturating_sub(start), left_at),
             remaining: left_at(next),
-            unit: if self.stream.is_some() {
+            unit: if self.stream.is_some_and(|name| !is_tag_index(name)) {
                 "event"
             } else {
                 "log position"

@@ -32,6 +32,7 @@ pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
             .filters {
                 (param_field(context, "Data or metadata contains", "text"))
                 (param_field(context, "Type", "type"))
+                (param_field(context, "Tag", "tag"))
                 (param_field(context, "Category", "category"))
                 (param_field(context, "Stream", "stream"))
                 (param_field(context, "Stream prefix", "prefix"))
@@ -105,7 +106,7 @@ fn describe_plan(plan: &Plan) -> Markup {
             p #plan.quiet {
                 "The node reads up to " (counted(plan.entries, "event")) " from "
                 @if plan.lists == [names::ALL] {
-                    "the log. A type, category, stream or correlation id lets it use an index."
+                    "the log. A type, tag, category, stream or correlation id lets it use an index."
                 } @else {
                     code { (clip(&plan.lists.join(", "), 200)) } "."
                 }

@@ -96,6 +96,9 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
             #events {
                 @if let Some(at) = selection.at { (point_in_time_notice(context, at)) }
                 @if let Some(first_missing) = page.first_missing { (parts::incomplete(first_missing)) }
+                @if selection::is_tag_index(name) {
+                    p.quiet { "In the index of a tag, the revision of an event is its position in the log." }
+                }
                 (range.describe())
                 (listing.render(context))
             }

@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use crate::context::RequestContext;
 use crate::parameters::url;
 use crate::problem::Result;
-use crate::selection::EventSelection;
+use crate::selection::{self, EventSelection};
 use crate::view::format::{clip, count, from_ticks, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
@@ -158,7 +158,7 @@ async fn recently_changed(context: &RequestContext) -> Markup {
 pub(super) async fn search_target(context: &RequestContext) -> String {
     let text = context.params.text("q").trim();
 
-    // An exact name of a stream, a correlation or an event type.
+    // An exact name of a stream, a correlation, an event type or a tag.
     if has_events(context, text).await {
         return links::path("streams", text);
     }
@@ -168,6 +168,12 @@ pub(super) async fn search_target(context: &RequestContext) -> String {
     let type_index = format!("{}{text}", names::EVENT_TYPE);
     if has_events(context, &type_index).await {
         return links::path("streams", &type_index);
+    }
+
+    // Every position is a revision of a tag's index, so only a read shows whether it has events.
+    let tag_index = format!("{}{text}", names::TAG);
+    if let Ok(Some(_)) = selection::last_event(&context.client, &tag_index).await {
+        return links::path("streams", &tag_index);
     }
 
     // A position, which may have been copied with its thousands separators, or an event id.

@@ -1,5 +1,6 @@
 //! Links between pages.
 
+use annals_client::system_streams::names;
 use maud::{Markup, html};
 
 use super::format::{clip, count};
@@ -28,6 +29,12 @@ pub(crate) fn group(source: &str, name: &str) -> String {
 
 pub(crate) fn stream(name: &str) -> Markup {
     html! { a href=(path("streams", name)) { (clip(name, 80)) } }
+}
+
+/// Links to the events that have a tag.
+pub(crate) fn tag(tag: &str) -> Markup {
+    let index = format!("{}{tag}", names::TAG);
+    html! { a href=(path("streams", &index)) { code { (clip(tag, 80)) } } }
 }
 
 /// Links to the event at a position.
