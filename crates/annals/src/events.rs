@@ -57,6 +57,8 @@ pub(crate) struct Events {
     has_printed_heading: bool,
     /// True if the table has the column of authors.
     shows_authors: bool,
+    /// True if the table has the column of tags.
+    shows_tags: bool,
 }
 
 impl Events {
@@ -69,6 +71,7 @@ impl Events {
             printed: 0,
             has_printed_heading: false,
             shows_authors: false,
+            shows_tags: false,
         }
     }
 
@@ -134,11 +137,16 @@ impl Events {
                     self.shows_authors = true;
                     self.has_printed_heading = false;
                 }
+                let tags = event.map(Recorded::tags).unwrap_or_default();
+                if !tags.is_empty() && !self.shows_tags {
+                    self.shows_tags = true;
+                    self.has_printed_heading = false;
+                }
                 if !self.has_printed_heading {
                     self.has_printed_heading = true;
                     self.print_heading()?;
                 }
-                self.print_row(resolved)
+                self.print_row(resolved, &tags)
             }
         }
     }
@@ -149,8 +157,9 @@ impl Events {
             Numbering::Position => "POSITION",
         };
         let origin = self.origin_cells("CREATED BY", "STREAM");
+        let tags = self.tags_cell("TAGS");
         output::heading(&format!(
-            "{number}  {:<27}  {origin}{:<24}  DATA",
+            "{number}  {:<27}  {origin}{:<24}  {tags}DATA",
             "CREATED", "TYPE"
         ))
     }
@@ -167,7 +176,16 @@ impl Events {
         cells
     }
 
-    fn print_row(&self, resolved: &Resolved) -> io::Result<()> {
+    /// Returns the cell of the tags, if the table has that column.
+    fn tags_cell(&self, text: &str) -> String {
+        match text {
+            _ if !self.shows_tags => String::new(),
+            "" => format!("{:<24}  ", "-"),
+            text => format!("{text:<24}  "),
+        }
+    }
+
+    fn print_row(&self, resolved: &Resolved, tags: &[String]) -> io::Result<()> {
         let Some(original) = resolved.original() else {
             return output::line("(nothing)");
         };
@@ -189,7 +207,7 @@ impl Events {
             &before,
             colour::NAME,
             &format!("{:<24}", event.event_type),
-            &format!("  {}", data(event)),
+            &format!("  {}{}", self.tags_cell(&tags.join(" ")), data(event)),
         )
     }
 }
@@ -234,6 +252,9 @@ pub(crate) struct Event {
     /// Authenticated author, if the server has recorded one.
     #[serde(skip_serializing_if = "Option::is_none")]
     created_by: Option<String>,
+    /// Its tags, if it has any. They are also in the metadata, as $tags.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    tags: Vec<String>,
     /// Content type of the data, such as application/json.
     content_type: String,
     /// The data as JSON, if it is JSON.
@@ -299,6 +320,7 @@ impl Event {
             event_type: event.event_type.clone(),
             created: event.created.into(),
             created_by: event.created_by.clone(),
+            tags: event.tags(),
             content_type: event.content_type.clone(),
             data,
             data_base64,

@@ -22,6 +22,7 @@ mod dev;
 #[cfg(test)]
 mod documented;
 mod duration;
+mod event_query;
 mod events;
 mod failure;
 mod layers;

@@ -1,6 +1,8 @@
 //! One node with the real binary, over the command line and HTTP.
 
 mod support;
+#[path = "one_node/tags.rs"]
+mod tags;
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;

@@ -2,10 +2,11 @@
 
 use annals_client::scan::{self, ScanQuery};
 use annals_client::{
-    Client, Cursor, Direction, Filter, Place, Query, ReadOptions, Resolved, Source,
+    Client, Cursor, Direction, EventQuery, Filter, Place, Query, ReadOptions, Resolved, Source,
 };
 
 use crate::commands::{At, cursor, follow, print};
+use crate::event_query;
 use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::Failure;
 use crate::when::{self, TimeRange};
@@ -18,11 +19,13 @@ pub(crate) enum Command {
     /// Print the events of all streams.
     #[command(after_help = "\
 By default this reads $all, which requires that permission and includes the events of deleted
-streams. With --stream, --category, --type or --correlation it uses the indexes instead, and
-prints only events that you could read in their streams now, outside of system streams.
+streams. With --stream, --category, --type, --tag, --correlation or --query it uses the indexes
+instead, and prints only events that you could read in their streams now, outside of system
+streams.
 
 Examples:
   annals all read --category order --type OrderPaid --since 2024-01 --until 2024-01 -o csv
+  annals all read --tag course:c1 --type StudentEnrolled
   annals all read --backwards --limit 10
   annals all read --since 2h --filter-type '^Order'
   annals all read --filter-stream orders- -o json")]
@@ -31,6 +34,11 @@ Examples:
         selection: EventFilter,
         #[command(flatten)]
         names: IndexedNames,
+        /// Print only events that match any item of this query:
+        /// {"items": [{"types": […], "tags": […]}, …]}.
+        #[arg(long, value_name = "JSON", value_parser = event_query::parse,
+              conflicts_with_all = ["IndexedNames", "filter_type", "resolve_links", "from"])]
+        query: Option<EventQuery>,
         /// Where to start: start, end, or a position.
         #[arg(long, value_parser = cursor, conflicts_with_all = ["at", "since", "until"])]
         from: Option<Cursor>,
@@ -45,12 +53,18 @@ Examples:
     },
     /// Print the events of all streams as they arrive.
     #[command(after_help = "\
+By default this reads $all. With --type, --tag or --query it uses the indexes instead, and prints
+only events that you could read in their streams, outside of system streams.
+
 Examples:
   annals all tail
+  annals all tail --tag course:c1 --type StudentEnrolled
   annals all tail --from start --filter-type '^Order' -o json")]
     Tail {
         #[command(flatten)]
         selection: EventFilter,
+        #[command(flatten)]
+        matching: Matching,
         /// Where to start: start, end, or after a position.
         #[arg(long, value_parser = cursor, default_value = "end")]
         from: Cursor,
@@ -80,7 +94,25 @@ pub(crate) struct EventFilter {
     resolve_links: bool,
 }
 
-/// Flags that select events with a scan. An event must match one value of each flag.
+/// Flags that select events with a query.
+#[derive(clap::Args)]
+#[group(multiple = true, conflicts_with_all = ["filter_type", "resolve_links"])]
+pub(crate) struct Matching {
+    /// Print only events of this type. May be repeated.
+    #[arg(long = "type", value_name = "TYPE")]
+    types: Vec<String>,
+
+    /// Print only events with this tag. If it is repeated, an event must have all of the tags.
+    #[arg(long = "tag", value_name = "TAG")]
+    tags: Vec<String>,
+
+    /// Print only events that match any item of this query:
+    /// {"items": [{"types": […], "tags": […]}, …]}.
+    #[arg(long, value_name = "JSON", value_parser = event_query::parse, conflicts_with_all = ["types", "tags"])]
+    query: Option<EventQuery>,
+}
+
+/// Flags that select events with a scan. An event must match one value of each flag, and every tag.
 #[derive(clap::Args)]
 #[group(multiple = true, conflicts_with_all = ["filter_type", "resolve_links", "from"])]
 pub(crate) struct IndexedNames {
@@ -95,6 +127,10 @@ pub(crate) struct IndexedNames {
     /// Print only events of this type. May be repeated.
     #[arg(long = "type", value_name = "TYPE")]
     types: Vec<String>,
+
+    /// Print only events with this tag. If it is repeated, an event must have all of the tags.
+    #[arg(long = "tag", value_name = "TAG")]
+    tags: Vec<String>,
 
     /// Print only events with this correlation id. May be repeated.
     #[arg(long = "correlation", value_name = "ID")]
@@ -112,6 +148,7 @@ impl IndexedNames {
             &self.streams,
             &self.categories,
             &self.types,
+            &self.tags,
             &self.correlations,
             &self.created_by,
         ];
@@ -161,6 +198,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Read {
             selection,
             names,
+            query: matching,
             from,
             range,
             backwards,
@@ -174,6 +212,16 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             };
             if !names.is_empty() {
                 return print_scan(&client, names, range, direction, events).await;
+            }
+            if matching.is_some() {
+                let query = Query {
+                    matching,
+                    direction,
+                    limit: events.read_limit(),
+                    ..range.query()
+                };
+                let reading = client.events().read(&query).await?;
+                return print(reading, events).await.map(|_| ());
             }
             if !range.is_everything() {
                 let query = selection.query(Query {
@@ -194,13 +242,23 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         }
         Command::Tail {
             selection,
+            matching,
             from,
             since,
             limit,
         } => {
-            let subscription = match since {
-                None => client.subscribe(selection.source(from)).await?,
-                after => {
+            let flags = event_query::of_flags(matching.types, matching.tags);
+            let subscription = match (matching.query.or(flags), since) {
+                (matching @ Some(_), since) => {
+                    let query = Query {
+                        matching,
+                        after: start_of_tail(&client, from, since).await?,
+                        ..Query::default()
+                    };
+                    client.events().watch(query).await?
+                }
+                (None, None) => client.subscribe(selection.source(from)).await?,
+                (None, after) => {
                     let query = selection.query(Query {
                         after,
                         ..Query::default()
@@ -211,6 +269,30 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             follow(subscription, events.only(selection.local_filter(), limit)).await
         }
     }
+}
+
+/// Returns the place after which a subscription to a query starts. `None` is the start of the log.
+async fn start_of_tail(
+    client: &Client,
+    from: Cursor,
+    since: Option<Place>,
+) -> Result<Option<Place>, Failure> {
+    if since.is_some() {
+        return Ok(since);
+    }
+    let position = match from {
+        Cursor::Start => return Ok(None),
+        Cursor::At(position) => position,
+        Cursor::End => {
+            // Unlike a read of the log, a scan without rows needs no permission.
+            let without_rows = ScanQuery {
+                limit: Some(0),
+                ..ScanQuery::default()
+            };
+            client.events().scan(&without_rows).await?.as_of()
+        }
+    };
+    Ok(Some(Place::Position(position)))
 }
 
 /// Prints the events with these names. If the node fails, the scan resumes on another one.
@@ -230,6 +312,7 @@ async fn print_scan(
         streams: names.streams,
         categories: names.categories,
         types: names.types,
+        tags: names.tags,
         correlations: names.correlations,
         created_by: names.created_by,
         after: range.since,

@@ -2,6 +2,7 @@
 
 mod append;
 
+use annals_client::system_streams::names;
 use annals_client::{
     Client, Cursor, Direction, Error, Expected, Item, Place, Query, ReadOptions, Resolved, Source,
 };
@@ -32,12 +33,16 @@ pub(crate) enum Command {
     /// Append one event, or many from standard input.
     #[command(after_help = "\
 Without --type, standard input must contain one JSON object per line:
-  {\"type\": \"OrderPlaced\", \"data\": {…}, \"metadata\": {…}, \"id\": \"…\"}
+  {\"type\": \"OrderPlaced\", \"data\": {…}, \"metadata\": {…}, \"tags\": […], \"id\": \"…\"}
 Only the type is required.
+
+With a condition (--fail-if-…), all events are one atomic append. If an event after the position
+--after matches the condition, nothing is written and the command exits with code 4.
 
 Examples:
   annals stream append orders-1 --type OrderPlaced --data '{\"total\": 42}'
-  annals stream append orders-1 --expect no-stream < events.ndjson")]
+  annals stream append orders-1 --expect no-stream < events.ndjson
+  annals stream append seats --type Reserved --tag seat:4a --fail-if-tag seat:4a --after 41")]
     Append(Append),
     /// Print the events of a stream.
     #[command(after_help = "\
@@ -558,7 +563,13 @@ async fn print_range(client: &Client, query: &Query, events: Events) -> Result<(
         Ok(count) => *count == 0 && !is_filtered,
         Err(failure) => failure.is_not_found(),
     };
+    // Every position is a revision of a tag's index, so its revision does not show that it had events.
+    let is_tag = query
+        .stream
+        .as_ref()
+        .is_some_and(|name| name.starts_with(names::TAG));
     if is_empty
+        && !is_tag
         && !query.hidden
         && let Some(at) = query.as_of
         && let Ok(located) = client.events().locate(at, query.stream.as_deref()).await

@@ -2,7 +2,9 @@
 
 use std::io::IsTerminal as _;
 
-use annals_client::{Client, Error, Expected, NewEvent};
+use annals_client::{
+    Appended, Client, Condition, ConditionalAppend, Error, EventQuery, Expected, NewEvent,
+};
 use anyhow::Context as _;
 use bytes::Bytes;
 use clap_complete::engine::ArgValueCompleter;
@@ -12,14 +14,16 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use uuid::Uuid;
 
 use super::{expected, print_written};
-use crate::complete;
 use crate::failure::Failure;
 use crate::output::Format;
+use crate::{complete, event_query};
 
 /// Maximum number of events in one append when many come from standard input.
 const BATCH_EVENTS: usize = 500;
 /// Size of data and metadata, in bytes, at which a batch is sent.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
+/// Size of the input, in bytes, above which it cannot be one append with a condition.
+const CONDITIONAL_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 #[derive(clap::Args)]
 pub(crate) struct Append {
@@ -40,6 +44,9 @@ pub(crate) struct Append {
     /// The event's metadata: JSON, or @FILE.
     #[arg(long, value_name = "JSON|@FILE", requires = "event_type")]
     metadata: Option<String>,
+    /// A tag of the event. May be repeated. Tags cannot be erased, so hash personal identifiers.
+    #[arg(long = "tag", value_name = "TAG", requires = "event_type")]
+    tags: Vec<String>,
     /// Id of the event. Appending the same id again is idempotent.
     #[arg(long, value_name = "UUID", requires = "event_type")]
     id: Option<Uuid>,
@@ -49,6 +56,38 @@ pub(crate) struct Append {
     /// Expected state of the stream: any, no-stream, exists, or its last revision.
     #[arg(long, value_parser = expected, default_value = "any")]
     expect: Expected,
+    #[command(flatten)]
+    fail_if: FailIf,
+    /// The condition ignores the events up to this position. Without it, no event may match at all.
+    #[arg(long, value_name = "POSITION", requires = "FailIf")]
+    after: Option<u64>,
+}
+
+/// Flags for the query of a condition.
+#[derive(clap::Args)]
+struct FailIf {
+    /// Reject the append if an event has this tag, and a type of --fail-if-type if that is given. If
+    /// it is repeated, only an event with all of the tags counts.
+    #[arg(long, value_name = "TAG")]
+    fail_if_tag: Vec<String>,
+    /// Reject the append if an event has this type, and all tags of --fail-if-tag. May be repeated.
+    #[arg(long, value_name = "TYPE")]
+    fail_if_type: Vec<String>,
+    /// Reject the append if an event matches any item of this query:
+    /// {"items": [{"types": […], "tags": […]}, …]}.
+    #[arg(long, value_name = "JSON", value_parser = event_query::parse,
+          conflicts_with_all = ["fail_if_tag", "fail_if_type"])]
+    fail_if_query: Option<EventQuery>,
+}
+
+impl FailIf {
+    fn condition(self, after: Option<u64>) -> Option<Condition> {
+        let flags = event_query::of_flags(self.fail_if_type, self.fail_if_tag);
+        Some(Condition {
+            fail_if_events_match: self.fail_if_query.or(flags)?,
+            after: after.unwrap_or(0),
+        })
+    }
 }
 
 pub(super) async fn append(
@@ -56,8 +95,9 @@ pub(super) async fn append(
     command: Append,
     format: Format,
 ) -> Result<(), Failure> {
+    let condition = command.fail_if.condition(command.after);
     let Some(event_type) = command.event_type else {
-        return append_lines(client, &command.stream, command.expect, format).await;
+        return append_lines(client, &command.stream, command.expect, condition, format).await;
     };
     let data = match command.data.as_deref() {
         None => Vec::new(),
@@ -78,9 +118,15 @@ pub(super) async fn append(
     if let Some(metadata) = &command.metadata {
         event.metadata = payload(metadata).await?.into();
     }
-    let appended = client
-        .append(&command.stream, command.expect, vec![event])
-        .await?;
+    let event = add_tags(&command.stream, event, command.tags).map_err(Failure::usage)?;
+    let appended = send(
+        client,
+        &command.stream,
+        command.expect,
+        condition,
+        vec![event],
+    )
+    .await?;
     print_written(
         &command.stream,
         "1 event",
@@ -89,6 +135,46 @@ pub(super) async fn append(
         1,
         format,
     )
+}
+
+/// Adds tags to an event. The error is a message for the user.
+fn add_tags(stream: &str, event: NewEvent, tags: Vec<String>) -> Result<NewEvent, String> {
+    // A line that `annals stream read` has printed has its tags in the metadata too.
+    if tags.is_empty() || event.tags() == tags {
+        return Ok(event);
+    }
+    if stream.starts_with('$') {
+        return Err("events of system streams have no tags".to_owned());
+    }
+    event.with_tags(tags).map_err(|error| error.to_string())
+}
+
+/// Sends one append. Without a condition it uses the official protocol, which any server understands.
+async fn send(
+    client: &Client,
+    stream: &str,
+    expect: Expected,
+    condition: Option<Condition>,
+    events: Vec<NewEvent>,
+) -> Result<Appended, Error> {
+    if condition.is_none() {
+        return client.append(stream, expect, events).await;
+    }
+    let mut checks = Vec::new();
+    if expect != Expected::Any {
+        checks.push((stream.to_owned(), expect));
+    }
+    let events = events.into_iter().map(|event| (stream.to_owned(), event));
+    let append = ConditionalAppend {
+        events: events.collect(),
+        checks,
+        condition,
+    };
+    let appended = client.append_if(&append).await?;
+    Ok(Appended {
+        revision: appended.revisions.get(stream).copied(),
+        position: Some(appended.position),
+    })
 }
 
 async fn payload(text: &str) -> Result<Vec<u8>, Failure> {
@@ -112,6 +198,7 @@ struct InputLine {
     event_type: String,
     data: Option<Box<RawValue>>,
     metadata: Option<Box<RawValue>>,
+    tags: Option<Vec<String>>,
     id: Option<Uuid>,
 }
 
@@ -119,6 +206,7 @@ async fn append_lines(
     client: &Client,
     stream: &str,
     expect: Expected,
+    condition: Option<Condition>,
     format: Format,
 ) -> Result<(), Failure> {
     if std::io::stdin().is_terminal() {
@@ -131,16 +219,24 @@ async fn append_lines(
         client,
         stream,
         expect,
+        condition,
         batch: Vec::new(),
         bytes: 0,
         written: 0,
         last: None,
     };
     let mut number = 0u64;
+    let mut input_bytes = 0;
     while let Some(line) = lines.next_line().await? {
         number += 1;
         if line.trim().is_empty() {
             continue;
+        }
+        input_bytes += line.len();
+        if appender.condition.is_some() && input_bytes > CONDITIONAL_BYTES_MAX {
+            return Err(Failure::usage(format!(
+                "with a condition, the input is one append and must not exceed {CONDITIONAL_BYTES_MAX} bytes"
+            )));
         }
         let line: InputLine = serde_json::from_str(&line)
             .map_err(|error| Failure::usage(format!("line {number}: {error}")))?;
@@ -153,10 +249,17 @@ async fn append_lines(
         let mut event = NewEvent::new(line.event_type, !data.is_empty(), data);
         event.metadata = bytes(line.metadata);
         event.id = line.id.unwrap_or(event.id);
+        let event = add_tags(stream, event, line.tags.unwrap_or_default())
+            .map_err(|why| Failure::usage(format!("line {number}: {why}")))?;
         appender
             .push(event)
             .await
             .map_err(|failure| appender.failed(failure))?;
+    }
+    if appender.condition.is_some() && appender.batch.is_empty() {
+        return Err(Failure::usage(
+            "an append with a condition needs at least one event",
+        ));
     }
     appender
         .flush()
@@ -180,17 +283,20 @@ struct Appender<'a> {
     client: &'a Client,
     stream: &'a str,
     expect: Expected,
+    /// With a condition all events are one batch, because it must hold for all of them or none.
+    condition: Option<Condition>,
     batch: Vec<NewEvent>,
     bytes: usize,
     written: usize,
-    last: Option<annals_client::Appended>,
+    last: Option<Appended>,
 }
 
 impl Appender<'_> {
     async fn push(&mut self, event: NewEvent) -> Result<(), Error> {
         self.bytes += event.data.len() + event.metadata.len();
         self.batch.push(event);
-        if self.batch.len() >= BATCH_EVENTS || self.bytes >= BATCH_BYTES {
+        let is_full = self.batch.len() >= BATCH_EVENTS || self.bytes >= BATCH_BYTES;
+        if is_full && self.condition.is_none() {
             self.flush().await
         } else {
             Ok(())
@@ -204,7 +310,14 @@ impl Appender<'_> {
         let batch = std::mem::take(&mut self.batch);
         self.bytes = 0;
         let events = batch.len();
-        let appended = self.client.append(self.stream, self.expect, batch).await?;
+        let appended = send(
+            self.client,
+            self.stream,
+            self.expect,
+            self.condition.clone(),
+            batch,
+        )
+        .await?;
         self.written += events;
         // The expected revision applies to the input as a whole, so each batch must follow the
         // previous one.
