@@ -1,4 +1,4 @@
-//! Tags, queries, and appends with a condition (dynamic consistency boundaries). Annals only.
+//! Queries, and appends with a condition (dynamic consistency boundaries). Annals only.
 //!
 //! To decide on a command, read the events that match a query ([`crate::Query::matching`]), and append
 //! with a [`Condition`] that has the same query and the position of that read ([`crate::Reading::as_of`]).
@@ -6,15 +6,10 @@
 use std::collections::BTreeMap;
 
 use annals_proto::annals::v1 as pb;
-use serde_json::{Map, Value};
-use tonic::Status;
 
 use crate::client::Deadline;
 use crate::events::service;
-use crate::{Client, Error, Expected, NewEvent, Recorded};
-
-/// The key of the tags in the metadata of an event.
-const TAGS: &str = "$tags";
+use crate::{Client, Error, Expected, NewEvent};
 
 /// Matches the events of application streams that match any item. Without items it matches all of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -126,52 +121,5 @@ impl EventQuery {
         pb::Query {
             items: items.collect(),
         }
-    }
-}
-
-impl NewEvent {
-    /// Adds tags to the metadata, as `$tags`. Tags are never erased, so hash personal identifiers.
-    ///
-    /// # Errors
-    /// The metadata is neither empty nor a JSON object, or has tags already.
-    pub fn with_tags(
-        mut self,
-        tags: impl IntoIterator<Item: Into<String>>,
-    ) -> Result<NewEvent, Error> {
-        let tags: Vec<String> = tags.into_iter().map(Into::into).collect();
-        if tags.is_empty() {
-            return Ok(self);
-        }
-        let invalid = || {
-            let why = format!("to get tags, the metadata must be a JSON object without {TAGS}");
-            Error::from(Status::invalid_argument(why))
-        };
-        let object = match self.metadata.trim_ascii() {
-            [] => b"{}",
-            object => object,
-        };
-        let fields: Map<String, Value> = serde_json::from_slice(object).map_err(|_| invalid())?;
-        if fields.contains_key(TAGS) {
-            return Err(invalid());
-        }
-
-        // Keep the bytes of the other fields, because parsing rounds large numbers.
-        let separator = if fields.is_empty() { "" } else { "," };
-        let field = format!(r#"{separator}"{TAGS}":{}}}"#, Value::from(tags));
-        let before_brace = &object[..object.len() - 1];
-        self.metadata = [before_brace, field.as_bytes()].concat().into();
-        Ok(self)
-    }
-}
-
-impl Recorded {
-    /// Returns the strings in `$tags` of the metadata. Events of system streams have none.
-    pub fn tags(&self) -> Vec<String> {
-        if self.stream.starts_with('$') {
-            return Vec::new();
-        }
-        let metadata: Value = serde_json::from_slice(&self.metadata).unwrap_or_default();
-        let tags = metadata[TAGS].as_array().into_iter().flatten();
-        tags.filter_map(Value::as_str).map(str::to_owned).collect()
     }
 }

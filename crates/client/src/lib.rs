@@ -31,6 +31,7 @@ pub mod select;
 mod snapshots;
 pub mod sql;
 mod subscribe;
+mod tags;
 mod token;
 mod users;
 pub mod when;
