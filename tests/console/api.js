@@ -226,6 +226,8 @@ module.exports = (shop) => {
       ["streams/salary-1", { auth, json: event(0) }, 403],
       ["subscribe?stream=salary-1", { auth }, 403],
       ["all", { auth }, 403],
+      ["query", { auth, json: { items: [{ types: ["Raised"] }] } }, 403],
+      ["query", { auth, json: { items: [{ types: ["Raised"] }], failIfUnreadable: false } }, 200],
       [`events/${shop().secret}`, { auth }, 404],
     ])
       assert.equal((await call(`/api/${path}`, options)).status, status, path);

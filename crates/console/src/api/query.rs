@@ -29,7 +29,7 @@ const TAGS_MAX: usize = 16;
 
 /// A query, and the page of its events to return.
 #[derive(Deserialize, JsonSchema)]
-#[serde(rename = "QueryRequest", deny_unknown_fields)]
+#[serde(rename = "QueryRequest", rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct ApiQueryRequest {
     /// An event must match any of these, at most 64. Without items, all events of application streams match.
     #[serde(deserialize_with = "at_most::<_, _, ITEMS_MAX>")]
@@ -42,6 +42,8 @@ pub(super) struct ApiQueryRequest {
     direction: Option<ApiDirection>,
     /// The maximum number of events, from 1 to 1,000. Default: 100.
     limit: Option<usize>,
+    /// By default, the response is 403 if a matching event is in a stream that the caller may not read. With false, such events are omitted.
+    fail_if_unreadable: Option<bool>,
 }
 
 /// Matches events of application streams by their types and tags.
@@ -129,6 +131,7 @@ impl ApiQueryRequest {
         }
         EventSelection {
             matching: Some(ApiQuery { items: self.items }.into()),
+            fail_if_unreadable: self.fail_if_unreadable.unwrap_or(true),
             backwards,
             since: (after > 0).then_some(Place::Position(after)),
             until,
