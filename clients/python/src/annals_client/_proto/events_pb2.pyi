@@ -238,7 +238,7 @@ class SearchReply(_message.Message):
     def __init__(self, matches: _Optional[_Iterable[_Union[SearchReply.Match, _Mapping]]] = ..., next: _Optional[str] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
-    __slots__ = ("streams", "categories", "types", "correlations", "stream_prefix", "after", "until", "revisions", "as_of", "backwards", "limit", "system", "fields", "explain", "hidden", "created_by")
+    __slots__ = ("streams", "categories", "types", "correlations", "stream_prefix", "after", "until", "revisions", "as_of", "backwards", "limit", "system", "fields", "explain", "hidden", "created_by", "tags")
     class Field(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         FIELD_UNSPECIFIED: _ClassVar[ScanRequest.Field]
@@ -254,6 +254,7 @@ class ScanRequest(_message.Message):
         FIELD_DATA: _ClassVar[ScanRequest.Field]
         FIELD_METADATA: _ClassVar[ScanRequest.Field]
         FIELD_CREATED_BY: _ClassVar[ScanRequest.Field]
+        FIELD_TAGS: _ClassVar[ScanRequest.Field]
     FIELD_UNSPECIFIED: ScanRequest.Field
     FIELD_POSITION: ScanRequest.Field
     FIELD_STREAM: ScanRequest.Field
@@ -267,6 +268,7 @@ class ScanRequest(_message.Message):
     FIELD_DATA: ScanRequest.Field
     FIELD_METADATA: ScanRequest.Field
     FIELD_CREATED_BY: ScanRequest.Field
+    FIELD_TAGS: ScanRequest.Field
     class Revisions(_message.Message):
         __slots__ = ("min", "max")
         MIN_FIELD_NUMBER: _ClassVar[int]
@@ -290,6 +292,7 @@ class ScanRequest(_message.Message):
     EXPLAIN_FIELD_NUMBER: _ClassVar[int]
     HIDDEN_FIELD_NUMBER: _ClassVar[int]
     CREATED_BY_FIELD_NUMBER: _ClassVar[int]
+    TAGS_FIELD_NUMBER: _ClassVar[int]
     streams: _containers.RepeatedScalarFieldContainer[str]
     categories: _containers.RepeatedScalarFieldContainer[str]
     types: _containers.RepeatedScalarFieldContainer[str]
@@ -306,10 +309,11 @@ class ScanRequest(_message.Message):
     explain: bool
     hidden: bool
     created_by: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, streams: _Optional[_Iterable[str]] = ..., categories: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., correlations: _Optional[_Iterable[str]] = ..., stream_prefix: _Optional[str] = ..., after: _Optional[_Union[Place, _Mapping]] = ..., until: _Optional[_Union[Place, _Mapping]] = ..., revisions: _Optional[_Union[ScanRequest.Revisions, _Mapping]] = ..., as_of: _Optional[_Union[Place, _Mapping]] = ..., backwards: bool = ..., limit: _Optional[int] = ..., system: bool = ..., fields: _Optional[_Iterable[_Union[ScanRequest.Field, str]]] = ..., explain: bool = ..., hidden: bool = ..., created_by: _Optional[_Iterable[str]] = ...) -> None: ...
+    tags: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, streams: _Optional[_Iterable[str]] = ..., categories: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., correlations: _Optional[_Iterable[str]] = ..., stream_prefix: _Optional[str] = ..., after: _Optional[_Union[Place, _Mapping]] = ..., until: _Optional[_Union[Place, _Mapping]] = ..., revisions: _Optional[_Union[ScanRequest.Revisions, _Mapping]] = ..., as_of: _Optional[_Union[Place, _Mapping]] = ..., backwards: bool = ..., limit: _Optional[int] = ..., system: bool = ..., fields: _Optional[_Iterable[_Union[ScanRequest.Field, str]]] = ..., explain: bool = ..., hidden: bool = ..., created_by: _Optional[_Iterable[str]] = ..., tags: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ScanPage(_message.Message):
-    __slots__ = ("as_of", "after", "until", "through", "done", "rows", "examined", "plan", "positions", "streams", "categories", "revisions", "types", "ids", "created", "correlations", "is_json", "data", "metadata", "created_by")
+    __slots__ = ("as_of", "after", "until", "through", "done", "rows", "examined", "plan", "positions", "streams", "categories", "revisions", "types", "ids", "created", "correlations", "is_json", "data", "metadata", "created_by", "tags")
     class Values(_message.Message):
         __slots__ = ("bytes", "lengths")
         BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -344,6 +348,7 @@ class ScanPage(_message.Message):
     DATA_FIELD_NUMBER: _ClassVar[int]
     METADATA_FIELD_NUMBER: _ClassVar[int]
     CREATED_BY_FIELD_NUMBER: _ClassVar[int]
+    TAGS_FIELD_NUMBER: _ClassVar[int]
     as_of: int
     after: int
     until: int
@@ -364,4 +369,5 @@ class ScanPage(_message.Message):
     data: ScanPage.Values
     metadata: ScanPage.Values
     created_by: ScanPage.Values
-    def __init__(self, as_of: _Optional[int] = ..., after: _Optional[int] = ..., until: _Optional[int] = ..., through: _Optional[int] = ..., done: bool = ..., rows: _Optional[int] = ..., examined: _Optional[int] = ..., plan: _Optional[_Union[ScanPage.Plan, _Mapping]] = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., categories: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., revisions: _Optional[_Iterable[int]] = ..., types: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., ids: _Optional[bytes] = ..., created: _Optional[_Iterable[int]] = ..., correlations: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., is_json: _Optional[_Iterable[bool]] = ..., data: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., metadata: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., created_by: _Optional[_Union[ScanPage.Values, _Mapping]] = ...) -> None: ...
+    tags: ScanPage.Values
+    def __init__(self, as_of: _Optional[int] = ..., after: _Optional[int] = ..., until: _Optional[int] = ..., through: _Optional[int] = ..., done: bool = ..., rows: _Optional[int] = ..., examined: _Optional[int] = ..., plan: _Optional[_Union[ScanPage.Plan, _Mapping]] = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., categories: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., revisions: _Optional[_Iterable[int]] = ..., types: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., ids: _Optional[bytes] = ..., created: _Optional[_Iterable[int]] = ..., correlations: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., is_json: _Optional[_Iterable[bool]] = ..., data: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., metadata: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., created_by: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., tags: _Optional[_Union[ScanPage.Values, _Mapping]] = ...) -> None: ...
