@@ -111,7 +111,8 @@ module.exports = (shop) => {
       [16, (count) => [{ tags: names(count) }]],
     ]) {
       const query = (count) => status("query", { items: items(count) });
-      const send = (count) => status("append", { events: events(), condition: { failIfEventsMatch: { items: items(count) } } });
+      const send = (count) =>
+        status("append", { events: events(), condition: { failIfEventsMatch: { items: items(count) } } });
       assert.deepEqual(await Promise.all([query(max), query(max + 1), send(max), send(max + 1)]), [200, 400, 201, 400]);
     }
     const { position } = (await call("/api/append", { json: { events: events({ tags: names(32) }) } })).json;

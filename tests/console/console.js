@@ -306,7 +306,10 @@ test("the tags of an event lead to their events, whose pages skip the gaps", asy
   await link("Next page");
   await page.waitForURL(/from=/);
   shown.push(...(await data()));
-  assert.deepEqual(shown, Array.from({ length: 100 }, (_, n) => `${297 - 3 * n}`));
+  assert.deepEqual(
+    shown,
+    Array.from({ length: 100 }, (_, n) => `${297 - 3 * n}`),
+  );
   assert.equal(await page.getByRole("link", { name: "Next page" }).count(), 0);
 
   await page.goto("/streams");
