@@ -151,8 +151,8 @@ async fn the_built_in_projections_set_conventions_until_they_are_fixed() {
     assert_eq!(update("$by_category", "fromAll()").await, invalid);
     let rejected = node.run(&SET).exits(4);
     assert!(rejected.err.contains("ANN-2027"), "{rejected:#?}");
-    node.run(&["stream", "delete", "$conventions", "--yes"])
-        .exits(2);
+    let deletion = node.run(&["stream", "delete", "$conventions", "--yes"]);
+    assert!(deletion.exits(1).err.contains("ANN-2009"));
     assert_eq!(shown(&node)["categoryEndsAt"], "last");
 }
 
