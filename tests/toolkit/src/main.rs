@@ -46,10 +46,6 @@ async fn main() -> Outcome {
             queries::rivals(&annals, &follower).boxed_local(),
         ),
         (
-            "a command is a duplicate after its erasure",
-            queries::erased(&annals).boxed_local(),
-        ),
-        (
             "the client appends to several streams",
             client::append_many(follower.client()).boxed_local(),
         ),
@@ -92,6 +88,11 @@ async fn main() -> Outcome {
         (
             "T3, T7 a second version is built",
             postgres::second_version(&annals).boxed_local(),
+        ),
+        // The erasure's job appends in the background, and earlier scenarios need a quiet log.
+        (
+            "a command is a duplicate after its erasure",
+            queries::erased(&annals).boxed_local(),
         ),
         (
             "T1 eight writers, leaders killed",
