@@ -38,6 +38,7 @@ class Proxy(grpc.GenericRpcHandler):
     upstream: grpc.Channel
     url: str
     faults: list[Fault] = field(default_factory=list)
+    dropped_header: str | None = None
 
     def service(self, handler_call_details: grpc.HandlerCallDetails) -> Any:
         method = handler_call_details.method
@@ -50,7 +51,8 @@ class Proxy(grpc.GenericRpcHandler):
             if fault is not None:
                 context.set_trailing_metadata(fault.trailers)
                 context.abort(fault.status, "injected")
-            context.send_initial_metadata(responses.initial_metadata())
+            headers = [header for header in responses.initial_metadata() if header[0] != self.dropped_header]
+            context.send_initial_metadata(tuple(headers))
             yield from messages
 
         return grpc.unary_stream_rpc_method_handler(forward)
@@ -106,6 +108,13 @@ def test_only_a_write_that_was_never_applied_is_reported_as_rejected(
     proxy.faults = list(faults)
     with pytest.raises(error):
         deposit(proxy.url, name)
+
+
+def test_a_node_that_ignores_queries_is_not_trusted(proxy: Proxy, name: str) -> None:
+    proxy.dropped_header = "annals-query"
+    with pytest.raises(RequestError) as rejection:
+        deposit_by_query_async(proxy.url, name)
+    assert rejection.value.status == grpc.StatusCode.UNIMPLEMENTED
 
 
 def test_retries_end_at_the_timeout() -> None:
