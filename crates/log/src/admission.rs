@@ -10,6 +10,7 @@
 //!   which the gate wraps the command with its principal ([`Command::For`]).
 //! - If the principal's account has changed, `apply` rejects the command, and the gate admits it again
 //!   with the new account. So a node that lags cannot use a permission that was revoked.
+//! - No command is checked before a new cluster has raised its version, because many checks depend on it.
 //! - The author of the events is derived from the caller ([`origin`]).
 //! - The audit trail is derived from the admitted command ([`auditing`]).
 //!
@@ -117,6 +118,7 @@ impl Log {
         wait: Wait<'_>,
     ) -> Result<Outcome, Failure> {
         // Wait before the checks, so that their results are not stale when the command is proposed.
+        self.node.settle_version(wait.limits).await?;
         if author.caller().is_some() {
             let is_flushing = || {
                 let store = self.node.store().clone();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Instant, SystemTime};
 
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::projection::{
@@ -106,11 +106,7 @@ async fn check_version(
 ) -> Result<(), Failure> {
     let log = &projections.log;
     let is_too_low = || log.store().registers().cluster_version() < needed;
-    let deadline = Instant::now() + log.request_timeout();
-    // A new cluster is ready a moment before its first event raises the version.
-    while is_too_low() && log.store().tail() == Position::START && Instant::now() < deadline {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    log.settle_version().await?;
     // The version may have been raised through another node just now.
     if is_too_low() {
         log.read_barrier(Instant::now() + log.request_timeout())

@@ -47,6 +47,7 @@ use crate::network::address_book::AddressBook;
 use crate::network::connector::Connector;
 use crate::network::peer::Channels;
 use crate::node::running::Running;
+use crate::request::deadline::WaitLimits;
 use crate::request::forward::Forwarder;
 use crate::request::read_index::leader_of;
 use crate::request::wall_clock::WallClock;
@@ -255,6 +256,50 @@ impl Node {
                 result => return result,
             }
         }
+    }
+
+    /// Waits until a new cluster has raised its version, which it does before its first event. Call this
+    /// before a decision that depends on the version. Returns immediately if the log has an event.
+    ///
+    /// # Errors
+    /// [`BarrierError`]: this node cannot tell whether the cluster is new.
+    pub async fn settle_version(&self, limits: WaitLimits) -> Result<(), BarrierError> {
+        let looks_new = || {
+            if self.store().tail() > Position::START {
+                return false;
+            }
+            let versions = self.store().cluster_versions();
+            versions.log < versions.newest
+        };
+        if !looks_new() {
+            return Ok(());
+        }
+
+        // The cluster may still be forming. Wait for a leader as long as an append would.
+        let deadline = limits.outcome;
+        let leader_by = deadline.min(Instant::now() + limits.leader);
+        while self.known_leader().is_none() {
+            if self.inner.stopping.is_cancelled() {
+                return Err(BarrierError::ShuttingDown);
+            }
+            if Instant::now() + RETRY >= leader_by {
+                return Err(BarrierError::NoLeader);
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+
+        // An empty node may have joined an old cluster, whose version only an operator may raise.
+        Box::pin(self.read_barrier(deadline)).await?;
+        if !looks_new() {
+            return Ok(());
+        }
+
+        // The request is rejected if a member has an older release. The current version then applies.
+        let raise = self.administer(AdminRequest::RaiseClusterVersion, deadline);
+        if let Err(error) = Box::pin(raise).await {
+            tracing::debug!(%error, "the version of the new cluster was not raised");
+        }
+        Box::pin(self.read_barrier(deadline)).await
     }
 
     /// Transfers the leadership of this node to `to`. Returns false if this node is not the leader.

@@ -16,7 +16,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::SystemTime;
 
 use annals_core::access::account_stream;
 use annals_core::{Expected, State, Timestamp};
@@ -36,9 +36,6 @@ const NAME: &str = "$users-file";
 /// How long a changed file may take to reach all nodes. Kubernetes updates a mounted Secret within
 /// about two minutes.
 const PROPAGATION_SECONDS: u64 = 300;
-
-/// The interval at which the version of a new cluster is checked.
-const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The reason why an account cannot be made to match its declaration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -144,7 +141,8 @@ impl<'a> Reconciler<'a> {
             .retain(|login, _| super::contains(accounts, login));
 
         if accounts.iter().any(Declared::has_keys_or_delegates) {
-            self.await_version_of_new_cluster().await;
+            // Otherwise a new cluster would become ready without the declared keys.
+            self.access.log.settle_version().await?;
         }
 
         // Administrators come first, so that a successor exists before another one is demoted.
@@ -169,17 +167,6 @@ impl<'a> Reconciler<'a> {
         }
         self.blocked = blocked;
         Ok(())
-    }
-
-    /// Waits until a new cluster has raised its version. Otherwise the cluster would
-    /// become ready without the declared keys.
-    async fn await_version_of_new_cluster(&self) {
-        let log = &self.access.log;
-        let deadline = Instant::now() + log.request_timeout();
-        let is_too_low = || register::check_keys_supported(log).is_err();
-        while self.access.awaits_admin() && is_too_low() && Instant::now() < deadline {
-            tokio::time::sleep(VERSION_POLL_INTERVAL).await;
-        }
     }
 
     async fn reconcile(
