@@ -189,6 +189,12 @@ impl Feed {
         self.buffer.first_missing(through)
     }
 
+    /// Returns true if the current page has skipped an event after `position` that a later read might deliver.
+    pub(crate) fn has_revocable_skip_after(&self, position: Position) -> bool {
+        let last_skip = self.buffer.page.last_revocable_skip;
+        last_skip.is_some_and(|skipped| skipped > position)
+    }
+
     /// Records that the first pending event is rejected, and therefore missing from the states.
     pub(crate) fn reject_next(&mut self) {
         self.buffer.reject_next();
@@ -313,6 +319,7 @@ mod tests {
             examined: 30,
             at_end: true,
             first_missing,
+            last_revocable_skip: None,
         });
         buffer
     }

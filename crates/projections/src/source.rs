@@ -67,6 +67,9 @@ pub(crate) struct SourcePage {
     /// The first event for the script that was omitted: it is truncated, deleted, expired or scavenged, or it
     /// is a link to such an event, or a link that may not be followed. It may be after `through`.
     pub(crate) first_missing: Option<Position>,
+    /// The last event that was skipped, but that a later read might deliver: the target of a link can
+    /// appear, and permissions and retention can change. It may be after `through`.
+    pub(crate) last_revocable_skip: Option<Position>,
 }
 
 /// Returns the name of the whole log.
@@ -386,11 +389,18 @@ struct Collector<'s> {
     in_scope: HashMap<StreamName, bool>,
     /// See [`SourcePage::first_missing`].
     first_missing: Option<Position>,
+    /// See [`SourcePage::last_revocable_skip`].
+    last_revocable_skip: Option<Position>,
 }
 
 impl Collector<'_> {
     fn record_missing(&mut self, at: Position) {
         self.first_missing = Some(self.first_missing.map_or(at, |first| first.min(at)));
+        self.record_revocable_skip(at);
+    }
+
+    fn record_revocable_skip(&mut self, at: Position) {
+        self.last_revocable_skip = self.last_revocable_skip.max(Some(at));
     }
 
     /// True if the owner may read a record of the source. Otherwise it does not exist for the projection.
@@ -463,6 +473,9 @@ impl Sink for Collector<'_> {
             return Ok(());
         };
         if !self.is_in_scope(original)? {
+            if self.source_scope.is_limited() {
+                self.record_revocable_skip(original.position());
+            }
             return Ok(());
         }
         let target = match (&event.event, &event.link) {
@@ -477,6 +490,8 @@ impl Sink for Collector<'_> {
         let Some(chosen) = self.filter.choose(event) else {
             if self.has_lost_target(event)? {
                 self.record_missing(event.original().position());
+            } else if event.link.is_some() && target.is_none() {
+                self.record_revocable_skip(original.position());
             }
             return Ok(());
         };
@@ -587,6 +602,7 @@ impl SourceReader {
             source_scope,
             in_scope: HashMap::new(),
             first_missing: None,
+            last_revocable_skip: None,
         };
         let mut page = Page::new(store, &options, Some(tail), limit, collector);
         let progress = self.cursor.read(&mut page)?;
@@ -594,6 +610,7 @@ impl SourceReader {
         let Collector {
             events,
             first_missing,
+            last_revocable_skip,
             ..
         } = page.into_sink();
 
@@ -610,6 +627,7 @@ impl SourceReader {
             examined,
             at_end: progress.at_end,
             first_missing,
+            last_revocable_skip,
         })
     }
 }

@@ -238,6 +238,23 @@ mod regressions {
     }
 
     #[test]
+    fn a_projection_does_not_wait_for_a_link_whose_target_appears_later() {
+        assert_agrees(&[
+            CreateProjection(Projection::Lists),
+            Link {
+                list: "list-a",
+                target: "notes",
+                back: 0,
+            },
+            Append {
+                stream: "notes",
+                events: 1,
+                expect: Expect::Any,
+            },
+        ]);
+    }
+
+    #[test]
     fn a_category_reports_a_deletion_after_the_stream_was_recreated_and_scavenged() {
         assert_agrees(&[Delete { stream: CART }, FOUR_EVENTS, Scavenge]);
     }

@@ -121,10 +121,12 @@ impl Pipeline {
         if self.feed.pending().is_empty() {
             let is_gap_recorded = proposer.generation(self.generation).first_missing.is_some();
             let has_gap = self.feed.first_missing(self.feed.position()).is_some();
+            let checkpoint = proposer.generation(self.generation).checkpoint.position;
             let idle = IdlePipeline {
                 uncheckpointed: self.uncheckpointed,
                 is_drained: self.feed.is_drained(),
                 has_unrecorded_gap: has_gap && !is_gap_recorded,
+                has_revocable_skip: self.feed.has_revocable_skip_after(checkpoint),
             };
             if idle.is_checkpoint_due() {
                 self.checkpoint(proposer).await?;
@@ -446,13 +448,19 @@ struct IdlePipeline {
     is_drained: bool,
     /// True if the feed has passed a missing event, and the generation has recorded none yet.
     has_unrecorded_gap: bool,
+    /// True if an event after the checkpoint was skipped for a reason that can change. Once it has, the
+    /// search for the projection's progress would stop at that event, which the runner never reads again.
+    has_revocable_skip: bool,
 }
 
 impl IdlePipeline {
     /// Returns true if a step that only moves the checkpoint is worth a write to the log. At the end of
     /// the source it rarely is: otherwise every unrelated append would cause a step.
     fn is_checkpoint_due(self) -> bool {
-        self.uncheckpointed >= UNCHECKPOINTED_MAX || !self.is_drained || self.has_unrecorded_gap
+        self.uncheckpointed >= UNCHECKPOINTED_MAX
+            || !self.is_drained
+            || self.has_unrecorded_gap
+            || self.has_revocable_skip
     }
 }
 
@@ -518,6 +526,7 @@ mod tests {
             uncheckpointed: UNCHECKPOINTED_MAX - 1,
             is_drained: true,
             has_unrecorded_gap: false,
+            has_revocable_skip: false,
         };
         assert!(!at_the_end.is_checkpoint_due());
 

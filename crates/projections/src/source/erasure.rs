@@ -91,6 +91,7 @@ impl SourceFilter {
             source_scope,
             in_scope: HashMap::new(),
             first_missing: None,
+            last_revocable_skip: None,
         };
 
         // The caller has limited the records.
