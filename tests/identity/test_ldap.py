@@ -93,10 +93,12 @@ def person(cn, *attributes):
     return ldif_entry(f"cn={cn},{USER_BASE}", *fixed, ("memberOf", Directory.group_dn("shop-team")), *attributes)
 
 
-def wait_for_audit(company, why):
+def wait_for_audit(company, login, password, why):
+    """Repeats a rejected login until it is audited. Earlier denials may have used up the rate limit of the trail."""
     with KurrentDBClient(company.url) as admin:
 
         def is_audited():
+            assert log_in(company, login, password) == REJECTED
             return any(why in json.loads(event.data).get("why", "") for event in admin.get_stream("$audit"))
 
         wait_until(f"the audit trail has: {why}", is_audited)
@@ -115,7 +117,7 @@ def test_a_user_gets_the_mapped_groups(company, directory, starttls, search_grou
     assert who_is(company, "bob", directory.passwords["bob"]) == (f"{directory.name}:bob", ["$ops", "orders"])
     assert log_in(company, "bob", directory.passwords["ann"]) == REJECTED
     assert log_in(company, "carol", directory.passwords["carol"]) == REJECTED
-    wait_for_audit(company, "is mapped to a group")
+    wait_for_audit(company, "carol", directory.passwords["carol"], "is mapped to a group")
 
 
 def test_the_whole_filter_applies_and_the_name_comes_from_the_entry(company, directory):
@@ -147,7 +149,7 @@ def test_a_login_that_matches_several_entries_is_rejected(company, directory, co
     reload(directory, USERS, twins + person("single", ("uid", "single")))
     assert log_in(company, "twin", "secret") == REJECTED
     assert log_in(company, "single", "secret") == ACCEPTED
-    wait_for_audit(company, "more than one entry")
+    wait_for_audit(company, "twin", "secret", "more than one entry")
 
 
 def test_an_entry_cannot_take_the_name_of_another(company, directory):
@@ -193,7 +195,7 @@ def test_guesses_are_throttled_whatever_the_spelling(company, directory):
     first_throttled = next(number for number in range(20) if is_throttled(number))
     assert first_throttled > FREE_FAILURES
     assert log_in(company, "ann", password, source="127.0.0.3") == ACCEPTED
-    wait_for_audit(company, "too many wrong passwords")
+    wait_for_audit(company, "ann", f"guess{first_throttled}", "too many wrong passwords")
 
 
 def test_requests_with_the_same_credentials_share_their_binds(company, directory):
