@@ -139,7 +139,8 @@ fn the_example_of_the_guide_gives_each_caller_its_streams_and_names_the_cause_of
     cluster.denies("olga", "stream read order-1", &format!("{rule} $r"));
 
     // An index shows the read model only what it may read.
-    let typed = cluster.run("report", "stream read $et-T -o json").exits(0);
+    let read_index = "stream read $et-T --resolve-links -o json";
+    let typed = cluster.run("report", read_index).exits(0);
     assert!(typed.out.contains("order-1"), "{typed:#?}");
     assert!(!typed.out.contains("payment-1"), "{typed:#?}");
 
