@@ -52,6 +52,11 @@ export class Codec<Event extends DomainEvent> {
     }
   }
 
+  /** Copies a new event. Its data may refer to parts of the state, which `evolve` may modify. */
+  copy(event: Event): Event {
+    return { ...event, data: decodeJson(encodeJson(event.data, `the data of ${event.type}`)) };
+  }
+
   /** Returns a new event as a later load will see it. Throws if that load would fail. */
   roundTrip({ type, data }: Event): Event {
     return this.#parse(type, decodeJson(encodeJson(data, `the data of ${type}`)));

@@ -83,7 +83,7 @@ export class QueryRepository<State, Command, Event extends DomainEvent> {
     if (loaded.executedAt !== undefined) {
       return { state: loaded.state, events: [], duplicate: true, position: loaded.executedAt };
     }
-    const events = this.decider.decide(loaded.state, command);
+    const events = this.decider.decide(loaded.state, command).map((event) => this.#codec.copy(event));
     if (events.length === 0) return { state: loaded.state, events, duplicate: false, position: loaded.asOf };
 
     // Apply the events before they are written, so that none is stored on which a later load would fail.

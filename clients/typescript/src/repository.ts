@@ -124,7 +124,7 @@ export class Repository<State, Command, Event extends DomainEvent> {
     if (options.ifRevision !== undefined && options.ifRevision !== loaded.revision) {
       throw new WrongRevisionError(stream, loaded.revision);
     }
-    const events = this.decider.decide(loaded.state, command);
+    const events = this.decider.decide(loaded.state, command).map((event) => this.#codec.copy(event));
     if (events.length === 0) {
       return { state: loaded.state, events, duplicate: false, revision: loaded.revision, position: loaded.asOf };
     }

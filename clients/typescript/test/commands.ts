@@ -150,3 +150,29 @@ test("a failed check and an invalid request have different errors", async () => 
   await assert.rejects(annals.append([event], { checks: [{ stream: event.stream, expected: -2n }] }), TypeError);
   await assert.rejects(annals.append([{ ...event, type: "" }]), { name: AnnalsError.name, code: "ANN-2009" });
 });
+
+test("events are stored as they were decided, although they refer to a state that evolve modifies", async () => {
+  type Noted = { type: "Noted"; data: { earlier: number[] } };
+  const rules = {
+    name: "notes",
+    events: { Noted: true as const },
+    initial: (): number[] => [],
+    evolve(lengths: number[], { data }: Noted) {
+      lengths.push(data.earlier.length);
+      return lengths;
+    },
+    decide: (earlier: number[]) => [1, 2].map((): Noted => ({ type: "Noted", data: { earlier } })),
+  };
+  const id = unique();
+  const byQuery = annals.queryRepository({ ...rules, query: () => [{ tags: [id] }], tags: () => [id], stream: () => id });
+  const results = [
+    { stream: `notes-${id}`, done: await annals.repository(rules).execute(id, undefined) },
+    { stream: id, done: await byQuery.execute(undefined) },
+  ];
+  for (const { stream, done } of results) {
+    const { events } = await annals.read(stream);
+    const bodies = [...events, ...done.events].map((event) => event.data);
+    assert.deepEqual(bodies, Array(4).fill({ earlier: [] }));
+    assert.deepEqual(done.state, [0, 0]);
+  }
+});

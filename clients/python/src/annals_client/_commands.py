@@ -8,12 +8,14 @@ Invariants:
 - The read that builds a state also looks for the command's id. So a command is never decided on a state that already
   has its events.
 - Only events that can be decoded and applied again are appended.
+- The state and the new events share no objects, because `evolve` may modify the state.
 - No state is kept between attempts or commands, so an erased event is absent from every later decision.
 """
 
 import json
 import logging
 from collections.abc import Iterable, Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any, Generic, TypeVar
@@ -86,7 +88,7 @@ def execute(
 
         # Encode the snapshot now, because `decide` and `evolve` may modify the state.
         snapshot = _snapshot_if_due(decider, stream, entity)
-        events = tuple(decider.decide(loaded.state, command))
+        events = deepcopy(tuple(decider.decide(loaded.state, command)))
         if not events:
             return Done(loaded.state, (), loaded.as_of, loaded.revision, duplicate=False)
 
@@ -95,7 +97,7 @@ def execute(
         records[-1] = replace(records[-1], id=last_id)
         state = loaded.state
         for event in events:
-            state = decider.evolve(state, event)
+            state = decider.evolve(state, deepcopy(event))
 
         expected = StreamState.NO_STREAM if loaded.revision is None else loaded.revision
         try:
@@ -145,7 +147,7 @@ def execute_by_query(
         matches = yield from _load_matches(decider, query, command_tag)
         if matches.executed_at is not None:
             return Done(matches.state, (), matches.executed_at, None, duplicate=True)
-        events = tuple(decider.decide(matches.state, command))
+        events = deepcopy(tuple(decider.decide(matches.state, command)))
         if not events:
             return Done(matches.state, (), matches.as_of, None, duplicate=False)
 
@@ -297,7 +299,7 @@ def _prepare_by_query(
         record = _record(decider.codec, event, stream, decider.tags(event), metadata)
         records.append(record)
         if query.matches(record.type, record.tags):
-            state = decider.evolve(state, event)
+            state = decider.evolve(state, deepcopy(event))
     return records, state
 
 

@@ -1,0 +1,34 @@
+"""Tests of what both kinds of deciders guarantee."""
+
+from dataclasses import dataclass, replace
+from typing import Any
+
+import pytest
+from annals_client import Annals, Codec, Decider, Query, QueryDecider, QueryItem
+from support import Account, account, tagged_account
+
+
+@dataclass(frozen=True)
+class Noted:
+    earlier: list[int]
+
+
+def test_events_are_stored_as_decided_although_they_refer_to_the_state(annals: Annals, name: str) -> None:
+    def evolve(lengths: list[int], event: Noted) -> list[int]:
+        lengths.append(len(event.earlier))
+        return lengths
+
+    rules: dict[str, Any] = {
+        "name": name,
+        "codec": Codec(Noted),
+        "initial": list,
+        "evolve": evolve,
+        "decide": lambda lengths, _command: [Noted(lengths), Noted(lengths)],
+    }
+    query = Query(QueryItem(tags=[name]))
+    by_stream = Decider[list[int], None, Noted](**rules)
+    by_query = QueryDecider[list[int], None, Noted](query=lambda _command: query, tags=lambda _event: [name], **rules)
+    results = {f"{name}-1": annals.execute(by_stream, "1", None), name: annals.execute_by_query(by_query, None)}
+    for stream, done in results.items():
+        assert [event.data for event in annals.read(stream).events] == [b'{"earlier":[]}'] * 2
+        assert (done.events, done.state) == ((Noted([]), Noted([])), [0, 0])
