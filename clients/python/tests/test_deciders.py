@@ -32,3 +32,11 @@ def test_events_are_stored_as_decided_although_they_refer_to_the_state(annals: A
     for stream, done in results.items():
         assert [event.data for event in annals.read(stream).events] == [b'{"earlier":[]}'] * 2
         assert (done.events, done.state) == ((Noted([]), Noted([])), [0, 0])
+
+
+def test_a_command_does_not_inherit_tags_through_its_metadata(annals: Annals, name: str) -> None:
+    with pytest.raises(ValueError):
+        annals.execute(account, name, 1, metadata={"$tags": [name]})
+    with pytest.raises(ValueError):
+        annals.execute_by_query(tagged_account(name), 1, metadata={"$tags": [name]})
+    assert annals.read(Query(QueryItem(tags=[name]))).events == ()

@@ -10,7 +10,7 @@ export interface CommandOptions {
    * has appended events, it is not executed again. Only the id is compared, not the command.
    */
   id?: string | undefined;
-  /** The metadata of its events, such as `$correlationId`. */
+  /** The metadata of its events, such as `$correlationId`. It must not have `$tags`. */
   metadata?: Record<string, unknown> | undefined;
 }
 
@@ -27,6 +27,16 @@ export interface Done<State, Event> {
    * to read your own write.
    */
   position: bigint;
+}
+
+/**
+ * Rejects `$tags` in the metadata of a command. Metadata that is copied from an event has them, and they would
+ * make the new events count in the decisions of other queries.
+ */
+export function checkMetadata(metadata: CommandOptions["metadata"]): void {
+  if (metadata?.$tags !== undefined) {
+    throw new TypeError("the metadata of a command must not have $tags, because its decider sets the tags");
+  }
 }
 
 /** The result of an attempt that another writer has overtaken. Nothing was written. */

@@ -10,7 +10,7 @@
 import { randomUUID } from "node:crypto";
 
 import { Codec } from "./codec.js";
-import { CONFLICT, type CommandOptions, CommandRunner, type Done, type TakeTurn } from "./commands.js";
+import { CONFLICT, type CommandOptions, CommandRunner, type Done, type TakeTurn, checkMetadata } from "./commands.js";
 import type { Connection } from "./connection.js";
 import type { DomainEvent, QueryDecider } from "./decider.js";
 import { ConditionFailedError, WrongRevisionError } from "./errors.js";
@@ -69,6 +69,8 @@ export class QueryRepository<State, Command, Event extends DomainEvent> {
    * {@link UnavailableError} the command may have been executed, so retry it only if it has an id.
    */
   async execute(command: Command, { id = randomUUID(), metadata }: CommandOptions = {}): Promise<Done<State, Event>> {
+    checkMetadata(metadata);
+
     // A command without an id gets one too, because the server remembers event ids only for a limited time.
     const tag = COMMAND_TAG_PREFIX + derivedUuid(uuidOf(id), this.decider.name);
     const execution = { command, query: this.#queryOf(command), tag, metadata };

@@ -10,7 +10,7 @@
 import { randomUUID } from "node:crypto";
 
 import { Codec } from "./codec.js";
-import { CONFLICT, type CommandOptions, CommandRunner, type Done } from "./commands.js";
+import { CONFLICT, type CommandOptions, CommandRunner, type Done, checkMetadata } from "./commands.js";
 import type { Connection, Freshness } from "./connection.js";
 import type { Decider, DomainEvent, Snapshots } from "./decider.js";
 import { AnnalsError, IncompleteHistoryError, WrongRevisionError } from "./errors.js";
@@ -101,6 +101,7 @@ export class Repository<State, Command, Event extends DomainEvent> {
    * {@link UnavailableError} the command may have been executed, so retry it only if it has an id.
    */
   async execute(id: string, command: Command, options: EntityCommandOptions = {}): Promise<EntityDone<State, Event>> {
+    checkMetadata(options.metadata);
     const stream = this.stream(id);
     const lastId = options.id === undefined ? randomUUID() : derivedUuid(uuidOf(options.id), stream);
     return this.#runner.run(async (takeTurn) => {

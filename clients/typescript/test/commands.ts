@@ -176,3 +176,9 @@ test("events are stored as they were decided, although they refer to a state tha
     assert.deepEqual(done.state, [0, 0]);
   }
 });
+
+test("a command does not inherit tags through its metadata", async () => {
+  const id = unique();
+  await assert.rejects(accounts.execute(id, [1], { metadata: { $tags: [id] } }), TypeError);
+  assert.deepEqual((await annals.read([{ tags: [id] }])).events, []);
+});

@@ -191,6 +191,9 @@ def _scoped_id(command_id: UUID | str, scope: str) -> UUID:
 def _record(
     codec: Codec[E], event: E, stream: str, tags: Iterable[str], metadata: Mapping[str, Any] | None
 ) -> TaggedRecord:
+    # Metadata that is copied from an event has its tags, which would make this one count in other decisions.
+    if metadata and "$tags" in metadata:
+        raise ValueError("the metadata of a command must not have $tags, because its decider sets the tags")
     event_type, body = codec.encode(event)
     encoded_metadata = json.dumps(dict(metadata), allow_nan=False).encode() if metadata else b""
     return TaggedRecord(stream, event_type, body, encoded_metadata, tags=tags)
