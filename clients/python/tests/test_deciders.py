@@ -4,7 +4,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
-from annals_client import Annals, Codec, Decider, Query, QueryDecider, QueryItem
+from annals_client import Annals, Codec, Decider, Query, QueryDecider, QueryItem, Snapshots
+from kurrentdbclient import NewRecord
 from support import Account, account, tagged_account
 
 
@@ -40,3 +41,18 @@ def test_a_command_does_not_inherit_tags_through_its_metadata(annals: Annals, na
     with pytest.raises(ValueError):
         annals.execute_by_query(tagged_account(name), 1, metadata={"$tags": [name]})
     assert annals.read(Query(QueryItem(tags=[name]))).events == ()
+
+
+def test_a_decider_with_another_separator_uses_existing_streams(annals: Annals, name: str) -> None:
+    entity_id = f"ACC-{name}"
+    annals.append([NewRecord(f"bank-account:{entity_id}", "Booked", b'{"amount":5}')])
+    existing = replace(account, name="bank-account", separator=":", snapshots=Snapshots(Account, version=1, every=0))
+    annals.execute(existing, entity_id, -2)
+    loaded = annals.load(existing, entity_id)
+    assert (loaded.state, loaded.replayed) == (Account(3), 1)
+
+
+@pytest.mark.parametrize(("category", "separator"), [("a", ""), ("a", "x"), ("a:b", ":"), ("a-b", "-")])
+def test_a_name_and_a_separator_must_form_a_category(category: str, separator: str) -> None:
+    with pytest.raises(ValueError):
+        replace(account, name=category, separator=separator)

@@ -38,8 +38,10 @@ export interface Rules<State, Command, Event extends DomainEvent> {
 
 /** The rules of an entity whose events are in one stream. */
 export interface Decider<State, Command, Event extends DomainEvent> extends Rules<State, Command, Event> {
-  /** The category of its streams, which are named `<name>-<id>`. It must not contain a dash. */
+  /** The category of its streams, which are named `<name>-<id>`. It must not contain the separator. */
   name: string;
+  /** Replaces the dash in the names of its streams, for a log whose naming conventions have another separator. */
+  separator?: string;
   /** Returns the state after an event. It may modify its argument. */
   evolve(state: State, event: Event): State;
   /** Returns the tags of a new event, so that queries can find it. */

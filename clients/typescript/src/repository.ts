@@ -58,21 +58,30 @@ interface Reading<State> {
 /** After an erasure, the server rejects new snapshots of the stream for ten minutes with this code. */
 const SNAPSHOTS_PAUSED = "ANN-2018";
 
+const ASCII_PUNCTUATION = /^[!-/:-@[-`{-~]$/;
+
 class UnusableSnapshot extends AnnalsError {}
 
 /** The entities of one kind. {@link Annals.repository} creates it. Keep it for the life of the application. */
 export class Repository<State, Command, Event extends DomainEvent> {
   readonly #codec: Codec<Event>;
   readonly #runner: CommandRunner;
+  /** The start of the names of all streams. */
+  readonly #prefix: string;
 
   constructor(
     private readonly connection: Connection,
     private readonly decider: Decider<State, Command, Event>,
     private readonly warn: (warning: Error) => void,
   ) {
-    if (!/^[^-@$][^-@]*$/.test(decider.name)) {
-      throw new TypeError(`the name of a decider must not be empty, start with $, or contain - or @: ${decider.name}`);
+    const { name, separator = "-" } = decider;
+    if (!ASCII_PUNCTUATION.test(separator)) {
+      throw new TypeError(`the separator of ${name} must be one ASCII punctuation character`);
     }
+    if (!/^[^@$][^@]*$/.test(name) || name.includes(separator)) {
+      throw new TypeError(`the name of a decider must not be empty, start with $, or contain ${separator} or @: ${name}`);
+    }
+    this.#prefix = name + separator;
     this.#codec = new Codec(decider);
     this.#runner = new CommandRunner(connection.timeoutMs);
   }
@@ -80,7 +89,7 @@ export class Repository<State, Command, Event extends DomainEvent> {
   /** Returns the name of an entity's stream. */
   stream(id: string): string {
     if (typeof id !== "string" || id === "") throw new TypeError(`the id of an entity must be a string, and not empty`);
-    return `${this.decider.name}-${id}`;
+    return this.#prefix + id;
   }
 
   /**

@@ -182,3 +182,17 @@ test("a command does not inherit tags through its metadata", async () => {
   await assert.rejects(accounts.execute(id, [1], { metadata: { $tags: [id] } }), TypeError);
   assert.deepEqual((await annals.read([{ tags: [id] }])).events, []);
 });
+
+test("a decider with another separator uses existing streams, also with snapshots", async () => {
+  const id = `ACC-${unique()}`;
+  await annals.append([{ stream: `bank-account:${id}`, type: "Booked", data: { amount: 5 } }]);
+  const snapshots = { version: 1, every: 0, parse: Number };
+  const existing = annals.repository({ ...account, name: "bank-account", separator: ":", snapshots });
+  await existing.execute(id, [-2]);
+  const { state, replayed } = await existing.load(id);
+  assert.deepEqual([state, replayed], [3, 1]);
+
+  for (const invalid of [{ separator: "" }, { separator: "x" }, { name: "a:b", separator: ":" }, { name: "a-b" }]) {
+    assert.throws(() => annals.repository({ ...account, ...invalid }), TypeError);
+  }
+});

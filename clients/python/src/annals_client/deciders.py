@@ -4,6 +4,7 @@
 so the command must carry any external data that the decision needs.
 """
 
+import string
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
@@ -42,6 +43,8 @@ class Decider(Generic[S, C, E]):
 
     name: str
     """The category of the streams: the entity `17` of the decider `order` has the stream `order-17`."""
+    separator: str = "-"
+    """Replaces the dash in the names of the streams, for a log whose naming conventions have another separator."""
     codec: Codec[E]
     """All events of the stream. Loading fails at an unknown type."""
     initial: Callable[[], S]
@@ -56,12 +59,14 @@ class Decider(Generic[S, C, E]):
     """Use the remaining events if some were truncated, deleted, erased or have expired, instead of failing."""
 
     def __post_init__(self) -> None:
-        if not self.name or "-" in self.name:
-            raise ValueError(f"the name of a decider is a category, which ends at the first dash: {self.name!r}")
+        if len(self.separator) != 1 or self.separator not in string.punctuation:
+            raise ValueError(f"the separator of a decider is one ASCII punctuation character: {self.separator!r}")
+        if not self.name or self.separator in self.name:
+            raise ValueError(f"the name of a decider is a category, which ends at {self.separator!r}: {self.name!r}")
 
     def stream(self, entity_id: str) -> str:
         """Returns the stream of an entity."""
-        return f"{self.name}-{entity_id}"
+        return f"{self.name}{self.separator}{entity_id}"
 
 
 @dataclass(frozen=True, kw_only=True)
