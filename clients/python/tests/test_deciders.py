@@ -56,3 +56,9 @@ def test_a_decider_with_another_separator_uses_existing_streams(annals: Annals, 
 def test_a_name_and_a_separator_must_form_a_category(category: str, separator: str) -> None:
     with pytest.raises(ValueError):
         replace(account, name=category, separator=separator)
+
+
+@pytest.mark.parametrize("missing", ["", None])
+def test_an_entity_needs_an_id(annals: Annals, missing: Any) -> None:
+    with pytest.raises(ValueError):
+        annals.execute(account, missing, 1)

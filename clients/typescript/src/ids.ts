@@ -7,10 +7,19 @@ const URL_NAMESPACE = "6ba7b811-9dad-11d1-80b4-00c04fd430c8";
 
 const UUID_PATTERN = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 
+/** With the flag `u`, this does not match the halves of a complete pair. */
+const LONE_SURROGATE = /\p{Surrogate}/u;
+
+/** Rejects an id that would be equal to other ids in UTF-8, which replaces every lone surrogate with U+FFFD. */
+export function checkUnicode(id: string): void {
+  if (LONE_SURROGATE.test(id)) throw new TypeError("an id must not contain half of a surrogate pair");
+}
+
 /** Returns a UUID for an idempotency key: the key itself if it is one, and otherwise its hash. */
 export function uuidOf(key: string): string {
   // An empty key is usually a missing one, and would make all such requests duplicates of each other.
   if (key === "") throw new TypeError("an id must not be empty");
+  checkUnicode(key);
   return UUID_PATTERN.test(key) ? key.toLowerCase() : derivedUuid(URL_NAMESPACE, key);
 }
 

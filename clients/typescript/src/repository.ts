@@ -15,7 +15,7 @@ import type { Connection, Freshness } from "./connection.js";
 import type { Decider, DomainEvent, Snapshots } from "./decider.js";
 import { AnnalsError, IncompleteHistoryError, WrongRevisionError } from "./errors.js";
 import { type NewEvent, type PointInTime, type RecordedEvent, append, fold } from "./events.js";
-import { derivedUuid, uuidOf } from "./ids.js";
+import { checkUnicode, derivedUuid, uuidOf } from "./ids.js";
 import { type Place, Replay } from "./replay.js";
 
 /** The point in time and the freshness of a load. */
@@ -89,6 +89,7 @@ export class Repository<State, Command, Event extends DomainEvent> {
   /** Returns the name of an entity's stream. */
   stream(id: string): string {
     if (typeof id !== "string" || id === "") throw new TypeError(`the id of an entity must be a string, and not empty`);
+    checkUnicode(id);
     return this.#prefix + id;
   }
 

@@ -196,3 +196,9 @@ test("a decider with another separator uses existing streams, also with snapshot
     assert.throws(() => annals.repository({ ...account, ...invalid }), TypeError);
   }
 });
+
+test("an id that UTF-8 cannot tell from another one is rejected", async () => {
+  await assert.rejects(accounts.execute("\ud800", [1]), TypeError);
+  await assert.rejects(accounts.execute(unique(), [1], { id: "key\udc00" }), TypeError);
+  await accounts.execute(`${unique()}\ud83d\ude00`, [1], { id: "\ud83d\ude00" });
+});

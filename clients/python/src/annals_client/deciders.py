@@ -66,6 +66,9 @@ class Decider(Generic[S, C, E]):
 
     def stream(self, entity_id: str) -> str:
         """Returns the stream of an entity."""
+        # All commands whose id is missing would otherwise share one entity.
+        if entity_id is None or entity_id == "":
+            raise ValueError("the id of an entity must not be empty")
         return f"{self.name}{self.separator}{entity_id}"
 
 
