@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -12,7 +12,7 @@ import pytest
 from annals_client import Annals, AnnalsError, AsyncAnnals, Done, RequestError, UnavailableError
 from annals_client.testing import TemporaryServer
 from kurrentdbclient import NewRecord
-from support import Account, Booked, Overdrawn, account, tagged_account
+from support import Account, Booked, Overdrawn, account, interrupted, tagged_account
 
 
 @dataclass(frozen=True)
@@ -108,6 +108,19 @@ def test_only_a_write_that_was_never_applied_is_reported_as_rejected(
     proxy.faults = list(faults)
     with pytest.raises(error):
         deposit(proxy.url, name)
+
+
+def test_a_written_command_is_not_reported_as_rejected_if_its_entity_cannot_be_loaded(
+    annals: Annals, proxy: Proxy, name: str
+) -> None:
+    def truncate() -> None:
+        annals.official.set_stream_metadata(account.stream(name), metadata={"$tb": 1})
+
+    proxy.faults = [LOST_REPLY]
+    truncating = replace(account, decide=interrupted(truncate))
+    with Annals(proxy.url) as client, pytest.raises(UnavailableError):
+        client.execute(truncating, name, 1, command_id="key")
+    assert annals.read(account.stream(name)).first_missing is not None
 
 
 def test_a_node_that_ignores_queries_is_not_trusted(proxy: Proxy, name: str) -> None:

@@ -20,7 +20,7 @@ export interface Done<State, Event> {
   state: State;
   /** The new events. Empty if there was nothing to do, or if the command is a duplicate. */
   events: readonly Event[];
-  /** True if a command with this id had already been written. */
+  /** True if a command with this id had already been written, possibly by an attempt whose reply was lost. */
   duplicate: boolean;
   /**
    * The position of the command's last event, or the one at which it had nothing to do. Pass it as `atLeast`

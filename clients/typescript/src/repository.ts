@@ -13,7 +13,7 @@ import { Codec } from "./codec.js";
 import { CONFLICT, type CommandOptions, CommandRunner, type Done, checkMetadata } from "./commands.js";
 import type { Connection, Freshness } from "./connection.js";
 import type { Decider, DomainEvent, Snapshots } from "./decider.js";
-import { AnnalsError, IncompleteHistoryError, WrongRevisionError } from "./errors.js";
+import { AnnalsError, IncompleteHistoryError, UnavailableError, WrongRevisionError } from "./errors.js";
 import { type NewEvent, type PointInTime, type RecordedEvent, append, fold } from "./events.js";
 import { checkUnicode, derivedUuid, uuidOf } from "./ids.js";
 import { type Place, Replay } from "./replay.js";
@@ -163,7 +163,10 @@ export class Repository<State, Command, Event extends DomainEvent> {
     const place = { revision: appended.revisions.get(stream), position: appended.position };
     if (appended.repeated && options.id !== undefined) {
       // The stored events may be those of a concurrent command with the same id, and differ from these.
-      const current = await this.#load(stream, {});
+      const current = await this.#load(stream, {}).catch((cause) => {
+        // Any other error would tell the caller that nothing was written.
+        throw new UnavailableError(`the command was executed, but ${stream} cannot be loaded: ${cause}`, { cause });
+      });
       return { state: current.loaded.state, events: [], duplicate: true, ...place };
     }
     return { state, events, duplicate: false, ...place };

@@ -63,6 +63,17 @@ test("a rejection after a lost reply is reported as an unknown outcome", options
   await assert.rejects(annals.append([event]), UnavailableError);
 });
 
+test("a command that was written is not reported as rejected if its entity cannot be loaded", options, async (t) => {
+  const annals = await withFaults(t, "Append", ["lose the reply"]);
+  // The event is valid before it is appended, but not when it is read back.
+  let parsed = 0;
+  const Booked = () => (parsed++ === 0 ? { amount: 1 } : assert.fail("invalid"));
+  const accounts = annals.repository({ ...account, events: { Booked } });
+  const id = unique();
+  await assert.rejects(accounts.execute(id, [1], { id: "key" }), UnavailableError);
+  assert.equal((await direct.read(accounts.stream(id))).events.length, 1);
+});
+
 test("a read that breaks off starts again, and applies no event twice", options, async (t) => {
   const id = unique();
   await direct.repository(account).execute(id, [1, 2, 4]);

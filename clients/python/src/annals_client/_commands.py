@@ -28,7 +28,7 @@ from ._calls import Operation, Sleep, backoff
 from ._snapshots import Folded, Place
 from .codec import Codec
 from .deciders import Decider, Done, Loaded, QueryDecider
-from .errors import AnnalsError, BusyError, ConflictError, IncompleteHistoryError, StaleError
+from .errors import AnnalsError, BusyError, ConflictError, IncompleteHistoryError, StaleError, UnavailableError
 from .events import Condition, Query, QueryItem, TaggedRecord, tags_of
 
 S = TypeVar("S")
@@ -109,7 +109,11 @@ def execute(
         revision = appended.revisions[stream]
         if appended.repeated and command_id is not None:
             # A concurrent command with the same id may have written other events than ours.
-            current = yield from _load_entity(decider, stream)
+            try:
+                current = yield from _load_entity(decider, stream)
+            except AnnalsError as error:
+                # Any other error would tell the caller that nothing was written.
+                raise UnavailableError(f"the command was executed, but {stream} cannot be loaded: {error}") from error
             return Done(current.loaded.state, (), appended.position, revision, duplicate=True)
         if snapshot is not None:
             yield from _save_snapshot(snapshot)
