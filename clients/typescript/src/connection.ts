@@ -32,6 +32,9 @@ const UNAVAILABLE = "ANN-2001";
 const WRONG_REVISION = "ANN-2002";
 const CONDITION_FAILED = "ANN-2026";
 
+/** The state that a failed check reports for a stream that was deleted permanently. */
+const TOMBSTONED = -6n;
+
 /** A broken connection or a timeout can end a call with any of these. */
 const TRANSPORT_FAILURES = [
   status.UNAVAILABLE,
@@ -210,7 +213,8 @@ function rejection(error: ServiceError, mayBeApplied: boolean): AnnalsError {
   const violation = code === WRONG_REVISION ? firstViolation(error) : undefined;
   if (violation !== undefined) {
     const { stream = "", actualState = -1n } = violation;
-    return new WrongRevisionError(stream, actualState >= 0n ? actualState : undefined, details);
+    const actual = actualState >= 0n ? actualState : undefined;
+    return new WrongRevisionError(stream, actual, details, actualState === TOMBSTONED);
   }
 
   if (mayBeApplied) {

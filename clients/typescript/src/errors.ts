@@ -32,8 +32,11 @@ export class WrongRevisionError extends AnnalsError {
     /** The last revision of the stream, or undefined if it has none. */
     readonly actual: bigint | undefined,
     details?: ErrorDetails,
+    /** True if the stream was deleted permanently, so that no append to it can succeed. */
+    readonly tombstoned = false,
   ) {
-    super(`wrong expected revision for stream ${stream}: found ${actual ?? "no stream"}`, details);
+    const found = tombstoned ? "a tombstone" : (actual ?? "no stream");
+    super(`wrong expected revision for stream ${stream}: found ${found}`, details);
   }
 }
 

@@ -103,3 +103,9 @@ test("given shows a query decider only the events of its query", () => {
   assert.throws(() => given(seats, history).when({ show: "a", guest: "g" }), Rejection);
   assert.deepEqual(given(seats, history).when({ show: "b", guest: "g" }), [taken("b")]);
 });
+
+test("a command reports that the stream of its event is tombstoned", async () => {
+  const guest = unique();
+  await annals.official.tombstoneStream(`guest-${guest}`);
+  await assert.rejects(shows.execute({ show: unique(), guest }), { name: "WrongRevisionError", tombstoned: true });
+});
