@@ -79,7 +79,9 @@ export class Repository<State, Command, Event extends DomainEvent> {
       throw new TypeError(`the separator of ${name} must be one ASCII punctuation character`);
     }
     if (!/^[^@$][^@]*$/.test(name) || name.includes(separator)) {
-      throw new TypeError(`the name of a decider must not be empty, start with $, or contain ${separator} or @: ${name}`);
+      throw new TypeError(
+        `the name of a decider must not be empty, start with $, or contain ${separator} or @: ${name}`,
+      );
     }
     this.#prefix = name + separator;
     this.#codec = new Codec(decider);

@@ -164,7 +164,12 @@ test("events are stored as they were decided, although they refer to a state tha
     decide: (earlier: number[]) => [1, 2].map((): Noted => ({ type: "Noted", data: { earlier } })),
   };
   const id = unique();
-  const byQuery = annals.queryRepository({ ...rules, query: () => [{ tags: [id] }], tags: () => [id], stream: () => id });
+  const byQuery = annals.queryRepository({
+    ...rules,
+    query: () => [{ tags: [id] }],
+    tags: () => [id],
+    stream: () => id,
+  });
   const results = [
     { stream: `notes-${id}`, done: await annals.repository(rules).execute(id, undefined) },
     { stream: id, done: await byQuery.execute(undefined) },
