@@ -17,6 +17,7 @@ import type { KurrentDBClient } from "@kurrent/kurrentdb-client";
 
 import { AnnalsError, ConditionFailedError, UnavailableError, WrongRevisionError } from "./errors.js";
 import { StatusSchema } from "./generated/google/rpc/status_pb.js";
+import { AccessDeniedErrorDetailsSchema } from "./generated/kurrent/rpc/errors_pb.js";
 import { AppendConsistencyViolationErrorDetailsSchema } from "./generated/kurrentdb/protocol/v2/streams/errors_pb.js";
 
 /** How recent the result of a read must be. By default it includes every write that was acknowledged before. */
@@ -30,6 +31,7 @@ type Method<Input extends DescMessage, Output extends DescMessage> = DescMethod 
 /** The error codes that this module acts on. See docs/errors. */
 const UNAVAILABLE = "ANN-2001";
 const WRONG_REVISION = "ANN-2002";
+const ACCESS_DENIED = "ANN-2005";
 const CONDITION_FAILED = "ANN-2026";
 
 /** The state that a failed check reports for a stream that was deleted permanently. */
@@ -179,7 +181,10 @@ export class Connection {
       // The address and the credentials are ignored in favour of those of the channel.
       return new Client("", credentials.createInsecure(), { channelOverride });
     } catch (error) {
-      return error instanceof Error ? error : new Error(String(error));
+      // The official client discards the reason for each node, so a wrong TLS option looks like an outage.
+      const reason = error instanceof Error ? error.message : String(error);
+      const hint = "Check the hosts and the options tls and tlsCaFile, for example with: annals doctor --server URL";
+      return new Error(`${reason} ${hint}`, { cause: error });
     }
   }
 
@@ -217,20 +222,44 @@ function rejection(error: ServiceError, mayBeApplied: boolean): AnnalsError {
     return new WrongRevisionError(stream, actual, details, actualState === TOMBSTONED);
   }
 
+  const reason = code === ACCESS_DENIED ? describeDenial(error) : error.details;
   if (mayBeApplied) {
-    const message = `a retry was rejected, but an earlier attempt may have been applied: ${error.details}`;
+    const message = `a retry was rejected, but an earlier attempt may have been applied: ${reason}`;
     return new UnavailableError(message, { cause: error });
   }
-  return new AnnalsError(code === undefined ? error.details : `${error.details} [${code}]`, details);
+  return new AnnalsError(code === undefined ? reason : `${reason} [${code}]`, details);
 }
 
-/** Returns the first failed check in the details of an error. See docs/reference/protocol.md#rich-errors. */
+/** Says who was denied what, and why. The server's own message is only "Access Denied", as official clients expect. */
+function describeDenial(error: ServiceError): string {
+  // An append has the account and the operation in its details, and every other call in its trailers.
+  const detail = detailOf(error, AccessDeniedErrorDetailsSchema);
+  const operation = detail?.operation ?? textIn(error.metadata, "operation");
+  if (operation === undefined) return error.details;
+  const login = detail?.username ?? textIn(error.metadata, "login-name");
+  const stream = textIn(error.metadata, "stream-name");
+  const rule = textIn(error.metadata, "denied-by");
+
+  const caller = login ? `the account "${login}"` : "a caller without credentials";
+  let description = `access denied: ${caller} has no permission for ${operation}`;
+  if (stream) description += ` on "${stream}"`;
+  if (rule) description += `: ${rule}`;
+  return description;
+}
+
+/** Returns the first failed check of an append. */
 function firstViolation(error: ServiceError) {
+  const violation = detailOf(error, AppendConsistencyViolationErrorDetailsSchema)?.violations[0]?.type;
+  return violation?.case === "streamState" ? violation.value : undefined;
+}
+
+/** Returns the detail of an error that has this type. See docs/reference/protocol.md#rich-errors. */
+function detailOf<Detail extends DescMessage>(error: ServiceError, schema: Detail): MessageShape<Detail> | undefined {
   const [bytes] = error.metadata.get("grpc-status-details-bin");
   if (!(bytes instanceof Uint8Array)) return undefined;
-  for (const detail of fromBinary(StatusSchema, bytes).details) {
-    const violation = anyUnpack(detail, AppendConsistencyViolationErrorDetailsSchema)?.violations[0]?.type;
-    if (violation?.case === "streamState") return violation.value;
+  for (const packed of fromBinary(StatusSchema, bytes).details) {
+    const detail = anyUnpack(packed, schema);
+    if (detail !== undefined) return detail;
   }
   return undefined;
 }

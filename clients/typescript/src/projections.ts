@@ -103,6 +103,21 @@ export async function select<State>(
 
 /** Creates a continuous projection, unless it exists with this script. */
 export async function ensureProjection(connection: Connection, name: string, script: string): Promise<void> {
+  try {
+    await createIfMissing(connection, name, script);
+  } catch (error) {
+    if (!(error instanceof AnnalsError) || error.status !== status.PERMISSION_DENIED) throw error;
+    // The server denies the read whether or not the projection exists, so name the remedy for both cases.
+    throw new AnnalsError(
+      `cannot find or create the projection ${name}: ${error.message}. ` +
+        `To create it, the account needs the group $deployers, or $manage in a rule for $projections-${name}. ` +
+        `If another account owns it, an administrator can run: annals projection grant ${name} ACCOUNT`,
+      { code: error.code, status: error.status, cause: error.cause },
+    );
+  }
+}
+
+async function createIfMissing(connection: Connection, name: string, script: string): Promise<void> {
   // Look first, because an account that may read a projection need not be allowed to create it.
   if (await hasProjection(connection, name, script)) return;
   try {

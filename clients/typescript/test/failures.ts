@@ -89,6 +89,11 @@ test("without a reachable node, concurrent requests end with UnavailableError", 
   }
 });
 
+test("a failed discovery names the options to check", async () => {
+  const url = "kurrentdb://127.0.0.1:1,127.0.0.1:2?tls=false&maxDiscoverAttempts=1&discoveryInterval=1";
+  await assert.rejects(Annals.connect(url, { timeoutMs: 1 }).read("a"), /tlsCaFile.*annals doctor/);
+});
+
 test("startAnnals explains why a node did not start", async () => {
   await assert.rejects(startAnnals({ binary: "/nonexistent/annals" }), /ANNALS_BINARY/);
   await assert.rejects(startAnnals({ settings: { no_such_option: 1 } }), /no_such_option/);
