@@ -35,6 +35,7 @@ test("with a server", async (t) => {
   const annals = Annals.connect(server.url);
 
   await followTheGuide(annals);
+  await actOnADeadline(annals);
   await shareAClient(server.url);
 });
 
@@ -72,6 +73,9 @@ async function followTheGuide(annals: Annals) {
   const seats = annals.queryRepository(seating);
   await seats.execute({ seat: "12A", guest: "7f3a" });
   await assert.rejects(seats.execute({ seat: "12A", guest: "90c1" }), /the seat is taken/);
+
+  const claimed = given(seating, []).when({ seat: "1A", guest: "7f3a" });
+  assert.throws(() => given(seating, claimed).when({ seat: "1A", guest: "90c1" }), /the seat is taken/);
 
   const query = [{ tags: ["seat:12B"] }];
   const { events, asOf } = await annals.read(query);
@@ -133,4 +137,52 @@ async function followTheGuide(annals: Annals) {
 
   assert.ok(remaining.every((copy) => copy.state === "pending"));
   await seats.execute({ seat: "12A", guest: "90c1" });
+}
+
+async function actOnADeadline(annals: Annals) {
+  type HoldEvent = { type: "Held"; data: { until: string } } | { type: "Confirmed" | "Expired"; data: object };
+  type HoldCommand = { type: "Hold" | "Confirm" | "Expire"; now: Date };
+
+  const hold: Decider<{ until?: string }, HoldCommand, HoldEvent> = {
+    name: "hold",
+    events: { Held: true, Confirmed: true, Expired: true },
+    initial: () => ({}),
+    evolve: (_, event) => (event.type === "Held" ? event.data : {}),
+    decide({ until }, { type, now }) {
+      if (type === "Hold") return [{ type: "Held", data: { until: new Date(now.getTime() + 60_000).toISOString() } }];
+      const isDue = until !== undefined && new Date(until) <= now;
+      if (type === "Expire") return isDue ? [{ type: "Expired", data: {} }] : [];
+      if (until === undefined || isDue) throw new Error("there is no open hold");
+      return [{ type: "Confirmed", data: {} }];
+    },
+  };
+
+  await annals.ensureProjection(
+    "deadlines",
+    `options({ columns: { until: "timestamptz" }, indexes: [["until"]] });
+    fromCategory("hold").foreachStream().when({
+      Held: (state, { streamId, data }) => ({ id: streamId.slice("hold-".length), until: data.until }),
+      Confirmed: () => null,
+      Expired: () => null,
+    });`,
+  );
+  const holds = annals.repository(hold);
+
+  async function expireHolds(now: Date) {
+    const due = await annals.select<{ id: string }>("deadlines", { where: [["until", "<=", now]], limit: 1000 });
+    for (const { state } of due.rows) await holds.execute(state.id, { type: "Expire", now });
+  }
+
+  const at = (seconds: number) => new Date(seconds * 1000);
+  await holds.execute("confirmed", { type: "Hold", now: at(0) });
+  await holds.execute("due", { type: "Hold", now: at(0) });
+  await holds.execute("open", { type: "Hold", now: at(30) });
+  await holds.execute("confirmed", { type: "Confirm", now: at(59) });
+  await assert.rejects(holds.execute("due", { type: "Confirm", now: at(60) }), /no open hold/);
+
+  await Promise.all([expireHolds(at(60)), expireHolds(at(60))]);
+  const expired = await annals.read([{ types: ["Expired"] }]);
+  const expiredStreams = expired.events.map((event) => event.stream);
+  assert.deepEqual(expiredStreams, ["hold-due"]);
+  assert.equal(await annals.count("deadlines"), 1);
 }
