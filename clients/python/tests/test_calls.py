@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 import grpc
 import pytest
-from annals_client import Annals, AnnalsError, AsyncAnnals, Done, RequestError, UnavailableError
+from annals_client import Annals, AnnalsError, AsyncAnnals, Done, Query, QueryItem, RequestError, UnavailableError
 from annals_client.testing import TemporaryServer
 from kurrentdbclient import NewRecord
 from support import Account, Booked, Overdrawn, account, interrupted, tagged_account
@@ -152,6 +152,19 @@ def test_concurrent_tasks_never_overdraw_an_account(annals_server: TemporaryServ
 
     outcomes = [type(outcome) for outcome in asyncio.run(withdraw_ten_times())]
     assert (outcomes.count(Done), outcomes.count(Overdrawn)) == (4, 6)
+
+
+def test_concurrent_reads_without_events_report_their_position(annals_server: TemporaryServer, name: str) -> None:
+    async def read_nothing() -> None:
+        async with AsyncAnnals(annals_server.url) as annals:
+            appended = await annals.append([NewRecord(name, "Set", b"{}")])
+            sources: list[str | Query] = [Query(QueryItem(tags=[name])), name]
+            reads = [annals.read(source, after=appended.position) for source in sources * 100]
+            for history in await asyncio.gather(*reads):
+                assert history.events == ()
+                assert history.as_of >= appended.position
+
+    asyncio.run(read_nothing())
 
 
 def test_the_asynchronous_client_has_all_operations(annals_server: TemporaryServer, name: str) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from datetime import datetime
 from typing import Any, TypeVar
 from uuid import UUID
@@ -14,7 +15,7 @@ from ._calls import Attempts, Call, Nodes, Operation, Reply, Sleep, discovery, t
 from .client import default_url
 from .deciders import Decider, Done, Loaded, QueryDecider
 from .erasures import Erasure
-from .errors import AnnalsError
+from .errors import AnnalsError, UnavailableError
 from .events import Appended, Condition, History, Query
 from .states import Selection, Where
 
@@ -22,6 +23,9 @@ S = TypeVar("S")
 C = TypeVar("C")
 E = TypeVar("E")
 T = TypeVar("T")
+
+# One is almost always enough, but gRPC does not guarantee it.
+_REPETITIONS_FOR_HEADERS = 3
 
 
 class AsyncAnnals:
@@ -221,25 +225,50 @@ class AsyncAnnals:
         while True:
             await self._connect()
             node = self._nodes.current()
-            # On the wire, a unary response is a stream of one message.
-            method = self._channel(node).unary_stream(
-                call.method, type(call.request).SerializeToString, call.response_type.FromString
-            )
-            responses = method(
-                call.request,
-                timeout=attempts.remaining_seconds(),
-                metadata=self._nodes.headers + call.headers,
-                credentials=self._nodes.call_credentials,
-            )
             try:
-                messages = [message async for message in responses]
-                return Reply(messages, text_headers(await responses.initial_metadata()))
+                return await self._attempt(call, node, attempts)
             except grpc.RpcError as error:
                 delay = attempts.delay_after(error, node)
-            finally:
-                # This has an effect only if the task was cancelled.
-                responses.cancel()
             await asyncio.sleep(delay)
+
+    async def _attempt(self, call: Call[Any], node: str, attempts: Attempts) -> Reply[Any]:
+        """Sends a call to one node, and repeats it if gRPC has lost the headers of the response.
+
+        `grpc.aio` discards headers that it processes after the status. That happens to about half of the responses
+        without a message, such as that of a query without matches. A bidirectional call starts to wait for the
+        headers before it sends the request. It is not the first choice, because it can report an early rejection as
+        a failure to send.
+        """
+        for repetition in range(1 + _REPETITIONS_FOR_HEADERS):
+            reply = await self._exchange(call, node, attempts.remaining_seconds(), is_bidirectional=repetition > 0)
+            if reply.messages or reply.headers:
+                return reply
+        raise UnavailableError(f"the responses of {node} to {call.method} had no headers")
+
+    async def _exchange(self, call: Call[Any], node: str, timeout: float, *, is_bidirectional: bool) -> Reply[Any]:
+        # On the wire, a unary request or response is a stream of one message.
+        channel = self._channel(node)
+        method = (call.method, type(call.request).SerializeToString, call.response_type.FromString)
+        headers = self._nodes.headers + call.headers
+        credentials = self._nodes.call_credentials
+        responses: grpc.aio.UnaryStreamCall[Any, Any] | grpc.aio.StreamStreamCall[Any, Any]
+        if is_bidirectional:
+            responses = channel.stream_stream(*method)(timeout=timeout, metadata=headers, credentials=credentials)
+        else:
+            start = channel.unary_stream(*method)
+            responses = start(call.request, timeout=timeout, metadata=headers, credentials=credentials)
+
+        try:
+            if isinstance(responses, grpc.aio.StreamStreamCall):
+                # If the call has already failed, reading the responses raises its error.
+                with suppress(asyncio.InvalidStateError):
+                    await responses.write(call.request)
+                    await responses.done_writing()
+            messages = [message async for message in responses]
+            return Reply(messages, text_headers(await responses.initial_metadata()))
+        finally:
+            # This has an effect only if the task was cancelled.
+            responses.cancel()
 
     async def _connect(self) -> None:
         if self._is_closed:
