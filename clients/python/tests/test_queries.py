@@ -118,3 +118,8 @@ def test_a_query_includes_old_types_and_can_be_loaded_as_of_a_position(annals: A
     decider = replace(tagged_account(name), codec=Codec(Booked, upcasts=[upcast]))
     assert annals.execute_by_query(decider, -2).state == Account(5)
     assert annals.load_by_query(decider, decider.query(0), as_of=old.position) == Account(7)
+
+
+def test_a_query_rejects_a_list_of_items() -> None:
+    with pytest.raises(TypeError):
+        Query([QueryItem(tags=["a"])])  # type: ignore[arg-type]

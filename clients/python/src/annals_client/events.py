@@ -36,6 +36,8 @@ class Query:
     items: tuple[QueryItem, ...]
 
     def __init__(self, *items: QueryItem) -> None:
+        if not all(isinstance(item, QueryItem) for item in items):
+            raise TypeError("each argument of Query must be a QueryItem; for a list, write Query(*items)")
         object.__setattr__(self, "items", items)
 
     def matches(self, event_type: str, tags: Iterable[str]) -> bool:
