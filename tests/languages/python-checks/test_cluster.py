@@ -75,6 +75,8 @@ def test_a_query_fails_instead_of_omitting_events_that_the_account_may_not_read(
             assert clerk.read(Query(QueryItem(tags=["other"]))).events == ()
             with pytest.raises(RequestError) as rejection:
                 clerk.execute_by_query(decider, None)
+            with pytest.raises(RequestError, match=r"does not grant \$r"):
+                clerk.read("secret")
     assert rejection.value.code == "ANN-2005"
 
 

@@ -15,6 +15,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any, Generic, TypeVar
+from urllib.parse import unquote
 
 import grpc
 from google.protobuf.message import Message
@@ -202,6 +203,8 @@ class Attempts:
             position = _number(trailers, "annals-conflict-position")
             raise ConflictError(message, status, code, position, _failed_checks(error)) from error
         else:
+            if "denied-by" in trailers:
+                message = f"{message}: {unquote(trailers['denied-by'])}"
             failure = RequestError(message, status, code)
             if self._may_be_written:
                 failure = UnavailableError(f"the outcome of a write is unknown, and its retry was rejected: {failure}")
