@@ -70,8 +70,8 @@ def test_the_code_of_the_guide_runs_and_has_correct_types(environment, tmp_path)
     assert len(code) >= 10
     (tmp_path / "test_guide.py").write_text("\n\n".join(code))
 
-    # Importing the file runs the blocks in order. The last one is a test.
-    assert "1 passed" in run([sys.executable, "-m", "pytest", "test_guide.py"], tmp_path, environment)
+    # Importing the file runs the blocks in order. The last two are tests.
+    assert "2 passed" in run([sys.executable, "-m", "pytest", "test_guide.py"], tmp_path, environment)
     run([sys.executable, "-m", "mypy", "--strict", "test_guide.py"], tmp_path, environment)
 
 
