@@ -79,6 +79,19 @@ pub struct Search {
     candidate: Position,
     /// The number of tags that the event at `candidate` is known to have.
     tags_found: usize,
+    /// The events with all tags of the item that were examined since its types were last looked up.
+    examined: usize,
+    /// Set while the types of an item with tags are being looked up.
+    type_lookup: Option<TypeLookup>,
+}
+
+/// The progress of looking for the newest event, up to the candidate, that has any type of an item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct TypeLookup {
+    /// The type to look up next.
+    next: usize,
+    /// The newest event of the earlier types, or the floor if they have none.
+    newest: Position,
 }
 
 impl Search {
@@ -92,6 +105,8 @@ impl Search {
             term: 0,
             candidate: through,
             tags_found: 0,
+            examined: 0,
+            type_lookup: None,
         }
     }
 
@@ -116,6 +131,8 @@ impl Search {
             seeks -= 1;
             if item.tags.is_empty() {
                 self.seek_without_tags(item, indexes)?;
+            } else if let Some(lookup) = self.type_lookup {
+                self.seek_type(item, indexes, lookup)?;
             } else {
                 self.seek_with_tags(item, indexes)?;
             }
@@ -127,7 +144,19 @@ impl Search {
     /// them agree.
     fn seek_with_tags<E>(&mut self, item: &QueryItem, indexes: &dyn Indexes<E>) -> Result<(), E> {
         if self.tags_found == item.tags.len() {
-            return self.examine(item, indexes, self.candidate);
+            self.examine(item, indexes, self.candidate)?;
+
+            // The tags may be frequent and the types rare. Looking up the types takes a seek for each,
+            // so it waits until as many events were examined in vain.
+            self.examined += 1;
+            if self.examined == item.types.len() {
+                self.examined = 0;
+                self.type_lookup = Some(TypeLookup {
+                    next: 0,
+                    newest: self.floor,
+                });
+            }
+            return Ok(());
         }
         let tag = &item.tags[self.term];
         let Some(found) = indexes.newest_with_tag(tag, self.floor, self.candidate)? else {
@@ -141,6 +170,27 @@ impl Search {
         }
         self.tags_found += 1;
         self.term = (self.term + 1) % item.tags.len();
+        Ok(())
+    }
+
+    /// Looks up one type of an item with tags. After the last type, the candidate moves down to the newest
+    /// event that has any of them.
+    fn seek_type<E>(
+        &mut self,
+        item: &QueryItem,
+        indexes: &dyn Indexes<E>,
+        lookup: TypeLookup,
+    ) -> Result<(), E> {
+        let name = item.types[lookup.next].as_str();
+        let found = indexes.newest_of_type(name, self.floor, self.candidate)?;
+        let newest = found.map_or(lookup.newest, |found| found.max(lookup.newest));
+        let next = lookup.next + 1;
+        if next < item.types.len() {
+            self.type_lookup = Some(TypeLookup { next, newest });
+        } else {
+            self.type_lookup = None;
+            self.candidate = newest;
+        }
         Ok(())
     }
 
@@ -191,5 +241,7 @@ impl Search {
         }
         self.candidate = self.through;
         self.tags_found = 0;
+        self.examined = 0;
+        self.type_lookup = None;
     }
 }

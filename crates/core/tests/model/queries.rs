@@ -368,3 +368,31 @@ fn apply_leaves_a_long_search_to_the_accepting_node() {
     known.run(&conditional(append, condition));
     assert_eq!(known.tail(), as_of.next());
 }
+
+/// Otherwise an append could not be decided as long as others keep appending events with the tag.
+#[test]
+fn apply_skips_the_events_of_a_frequent_tag_that_have_other_types() {
+    let mut known = Known::with_tags();
+    let rare = Labelled {
+        event_type: "B",
+        ..tagged("a")
+    };
+    known.add(&[rare]);
+    known.add(&vec![tagged("a"); SEEKS_MAX]);
+    let as_of = known.tail();
+    let append = known.append_of(&tagged("c"));
+    let items = [Item {
+        types: vec!["B", "C"],
+        tags: vec!["a"],
+    }];
+
+    let outcome = known.run(&conditional(append.clone(), condition(&items, 0)));
+    let matched = Unsatisfied::Matched {
+        as_of,
+        position: position(1),
+    };
+    assert_eq!(outcome, Outcome::Unsatisfied(matched));
+
+    known.run(&conditional(append, condition(&items, 1)));
+    assert_eq!(known.tail(), as_of.next());
+}
