@@ -14,7 +14,8 @@ use crate::tag::{self, Tag};
 use crate::wire::{DecodeError, Input};
 use crate::{EventType, Expected, Position, Revision, State};
 
-/// The maximum number of seeks for one condition in `apply`. Part of the rules of a cluster version.
+/// The maximum number of seeks for one condition in `apply`, besides one for each type in its query. Part
+/// of the rules of a cluster version.
 pub const SEEKS_MAX: usize = 1_000;
 
 /// An append with a condition is rejected if an event after a position matches a query.
@@ -44,7 +45,7 @@ pub enum Unsatisfied {
         /// The tail of the log when this was decided.
         as_of: Position,
     },
-    /// The search needs more than [`SEEKS_MAX`] seeks. The accepting node has to catch up, search further
+    /// The search needs more seeks than [`SEEKS_MAX`] allows. The accepting node has to catch up, search further
     /// and propose the append again.
     Undecided {
         /// The tail of the log when this was decided.
@@ -160,7 +161,11 @@ pub(crate) fn unsatisfied<H: Heads>(
     }
 
     let mut search = Search::new(condition.after, as_of);
-    let step = search.run(&condition.query, heads.indexes(), SEEKS_MAX)?;
+    // Each type can take a seek however few events are searched, so a search that is proposed again
+    // would not need fewer of those.
+    let items = condition.query.items();
+    let types: usize = items.iter().map(|item| item.types.len()).sum();
+    let step = search.run(&condition.query, heads.indexes(), SEEKS_MAX + types)?;
     let newest_match = match (step, condition.known_match) {
         (SearchStep::Done(found), known) => found.or(known),
         (SearchStep::Paused, Some(known)) => Some(known),

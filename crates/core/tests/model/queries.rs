@@ -8,7 +8,8 @@ use std::convert::Infallible;
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads as _, Placed};
 use annals_core::query::{
-    Condition, Indexes, Query, QueryItem, SEEKS_MAX, Search, SearchStep, Unsatisfied,
+    Condition, ITEMS_MAX, Indexes, Query, QueryItem, SEEKS_MAX, Search, SearchStep, TYPES_MAX,
+    Unsatisfied,
 };
 use annals_core::tag::{Tag, TagList};
 use annals_core::{
@@ -395,4 +396,18 @@ fn apply_skips_the_events_of_a_frequent_tag_that_have_other_types() {
 
     known.run(&conditional(append, condition(&items, 1)));
     assert_eq!(known.tail(), as_of.next());
+}
+
+#[test]
+fn apply_decides_a_query_with_the_most_types_after_an_unrelated_append() {
+    let mut known = Known::with_tags();
+    known.add(&[tagged("a")]);
+    let item = Item {
+        types: vec!["B"; TYPES_MAX],
+        tags: Vec::new(),
+    };
+    let largest = condition(&vec![item; ITEMS_MAX], 0);
+
+    known.run(&conditional(known.append_of(&tagged("c")), largest));
+    assert_eq!(known.tail(), position(2));
 }
