@@ -38,6 +38,9 @@ pub const BYTES_MAX: usize = 256;
 /// Separates the tags of a [`TagList`]. No tag has a control character.
 const SEPARATOR: char = '\0';
 
+/// Some writers of UTF-8 put this before the text.
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
 /// The reason why `$tags` cannot be indexed completely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TagError {
@@ -50,6 +53,9 @@ pub enum TagError {
     /// Tags cannot be added to the metadata.
     #[error("to get tags, the metadata must be empty, or a JSON object without {KEY}")]
     NotExtensible,
+    /// The metadata has the key, but starts with a byte order mark, which JSON does not allow.
+    #[error("the metadata starts with a byte order mark, so its {KEY} would be ignored")]
+    ByteOrderMark,
     /// The list is too long.
     #[error("an event can have at most {PER_EVENT_MAX} tags")]
     TooMany,
@@ -124,6 +130,9 @@ impl TagList {
         // Most metadata has no tags, and searching is cheaper than parsing. An escape may spell the key.
         let mut list = TagList::default();
         if !metadata.trim_ascii_start().starts_with(b"{") {
+            if metadata.starts_with(BYTE_ORDER_MARK) && QUOTED_KEY.find(metadata).is_some() {
+                list.reject(TagError::ByteOrderMark);
+            }
             return list;
         }
         let has_key = QUOTED_KEY.find(metadata).is_some();
@@ -138,7 +147,7 @@ impl TagList {
             }
         });
         if parsed.is_err() {
-            if has_key {
+            if has_key || value.is_some() {
                 list.reject(TagError::Unparsable);
             }
             return list;
@@ -297,6 +306,7 @@ mod tests {
             "binary \"$tags\"",
             r#"{"$tags":null}"#,
             r#"{"$tags":[]}"#,
+            "\u{feff}{}",
             r#"{"inner":{"$tags":["a"]}}"#,
             r#"{"broken\u0041"#,
         ] {
@@ -315,6 +325,8 @@ mod tests {
             (r#"{"$tags":["","a"]}"#, 1, TagError::Invalid),
             (r#"{"$tags":["a\u0000b"]}"#, 0, TagError::Invalid),
             (r#"{"$tags":["a"],}"#, 0, TagError::Unparsable),
+            (r#"{"\u0024tags":["a"],}"#, 0, TagError::Unparsable),
+            ("\u{feff}{\"$tags\":[\"a\"]}", 0, TagError::ByteOrderMark),
             (long.as_str(), 1, TagError::Invalid),
         ] {
             let (tags, found_problem) = found(metadata);
