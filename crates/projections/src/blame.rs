@@ -54,7 +54,7 @@ pub(crate) enum FailureKind {
     Thrown,
     /// A limit on time, memory or size was exceeded.
     Limit,
-    /// The event cannot be parsed, or leads to an invalid name.
+    /// The event cannot be parsed, or leads to an invalid name or tag.
     Input,
     /// This stream cannot be written. `None` if the script passed a value that is not a stream name.
     Target(Option<String>),

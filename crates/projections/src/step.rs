@@ -11,6 +11,7 @@ use annals_core::limits::{MESSAGE_BYTES_MAX, STREAM_NAME_BYTES_MAX};
 use annals_core::projection::{
     Generation, KeyChange, Partition, Projection, ResultEvent, Schema, Step, emitted_id,
 };
+use annals_core::tag::TagList;
 use annals_core::{Content, Event, EventId, EventType, Position, Properties, StreamName};
 use annals_projector::causation_metadata;
 use annals_projector::messages::{self, Change, Emitted, Folded, Handling, Source};
@@ -269,6 +270,7 @@ fn emitted_event(
     let metadata = event_metadata(projection, position, lineage, &fields);
     // The lineage is in the metadata. If that could not be parsed, the event would start a new chain.
     check_json("metadata", &metadata)?;
+    check_tags(&metadata)?;
     let event = Event::new(
         id,
         event_type,
@@ -287,6 +289,17 @@ fn check_json(part: &str, json: &[u8]) -> Result<(), EventFailure> {
         Err(error) => Err(EventFailure::new(
             FailureKind::Setup,
             format!("it produces {part} that is not JSON: {error}"),
+        )),
+    }
+}
+
+/// Rejects tags that would not be indexed completely, because queries and conditions would miss the event.
+fn check_tags(metadata: &[u8]) -> Result<(), EventFailure> {
+    match TagList::in_json(metadata).problem() {
+        None => Ok(()),
+        Some(problem) => Err(EventFailure::new(
+            FailureKind::Input,
+            format!("it emits an event with invalid tags: {problem}"),
         )),
     }
 }
@@ -538,6 +551,27 @@ mod tests {
         let failure = build_step(&live(), ["a", "$b"], "{}").expect_err("a system stream");
         assert_eq!(failure.kind, FailureKind::Target(Some("$b".to_owned())));
         assert_eq!(failure.shorter_batch(100), 1);
+    }
+
+    #[test]
+    fn an_event_is_emitted_only_if_all_its_tags_will_be_indexed() {
+        let cause = event_at(10);
+        let lineage = Lineage::of(&cause);
+        let failure_of = |metadata: &'static str| {
+            let emitted = Emitted {
+                stream: "a".to_owned(),
+                r#type: "Counted".to_owned(),
+                is_json: true,
+                data: "{}".into(),
+                metadata: metadata.into(),
+            };
+            let result = emitted_event(&fixtures::projection(), &cause, &lineage, 0, emitted);
+            result.err().map(|failure| failure.kind)
+        };
+        assert_eq!(failure_of(r#"{"$tags":["a"]}"#), None);
+        for metadata in [r#"{"$tags":"a"}"#, r#"{"$tags":["a",""]}"#] {
+            assert_eq!(failure_of(metadata), Some(FailureKind::Input), "{metadata}");
+        }
     }
 
     #[test]
