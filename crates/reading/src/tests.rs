@@ -2,8 +2,11 @@
 
 mod scan;
 
+use std::sync::Arc;
+
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::filter::{Filter, Subject, TooCostly};
+use annals_core::query::Query;
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position,
     Properties, Revision, StreamName, Timestamp,
@@ -1376,4 +1379,43 @@ fn a_step_bounds_the_entries_that_a_filter_examines() {
     let mut page = Page::new(&store, &OPTIONS, None, LIMIT, Kept::default()).within(step);
     assert!(!cursor.read(&mut page).expect("read").at_end);
     assert_eq!(cursor.passed(), Some(5));
+}
+
+#[test]
+fn a_query_fails_at_an_unreadable_match_only_until_it_is_deleted() {
+    let (store, _directory) = raised_store();
+    write(&store, "$$secret", "", r#"{"$acl":{"$r":"bob"}}"#);
+    write(&store, "secret", "", "{}");
+    write(&store, "public", "", "{}");
+    let public = store.tail().get();
+
+    let options = ReadOptions {
+        scope: scan::scope_of_ann(),
+        ..OPTIONS
+    };
+    let read_as_ann = || -> Result<Vec<u64>, Error> {
+        let source = Source::Query {
+            query: Arc::new(Query::new(Vec::new()).expect("a query")),
+            fails_if_unreadable: true,
+            start: Start::Beginning,
+        };
+        let mut cursor = Cursor::counted(&store, source, Direction::Forward, u64::MAX)?;
+        let mut seen = Vec::new();
+        loop {
+            let mut page = Page::new(&store, &options, None, LIMIT, Kept::default());
+            let step = cursor.read(&mut page)?;
+            seen.extend(page.into_sink().positions());
+            if step.at_end {
+                return Ok(seen);
+            }
+        }
+    };
+    assert!(matches!(read_as_ann(), Err(Error::Unreadable)));
+
+    let tombstone = Command::Tombstone {
+        stream: name("secret"),
+        expected: Expected::Any,
+    };
+    next(&store, tombstone);
+    assert_eq!(read_as_ann().expect("read"), [public]);
 }

@@ -128,7 +128,15 @@ impl Matching {
                 fails_if_unreadable,
             } => match page.target(&record.stream_name())? {
                 Some(view) if shows(view, record) => page.event(record).map(|()| true),
-                None if *fails_if_unreadable => Err(Error::Unreadable.into()),
+                None if *fails_if_unreadable => {
+                    // An event that nobody would get is not missing from a decision.
+                    let view = page.view(&record.stream_name())?;
+                    if shows(&view, record) {
+                        Err(Error::Unreadable.into())
+                    } else {
+                        Ok(false)
+                    }
+                }
                 Some(_) | None => Ok(false),
             },
         }

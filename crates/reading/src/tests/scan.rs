@@ -262,7 +262,7 @@ fn any_query() -> impl Strategy<Value = Query> {
         )
 }
 
-fn scope_of_ann() -> ReadScope {
+pub(super) fn scope_of_ann() -> ReadScope {
     ReadScope::of(Some(Arc::new(Principal {
         name: "ann".to_owned(),
         groups: Vec::new(),
