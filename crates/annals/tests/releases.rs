@@ -11,6 +11,9 @@ use support::{Running, eventually, run, run_with_input};
 const INDEXED: &str = "options({ columns: { n: 'bigint' }, indexes: [['n']] });
     fromCategory('order').foreachStream().when({ $any: () => ({ n: 1 }) });";
 
+/// A line of an export that needs cluster version 3.
+const TAGGED: &str = r#"{"stream":"tagged-1","id":"00000000-0000-4000-8000-000000000001","type":"T","json":true,"data":1,"metadata":{"$tags":["a"]}}"#;
+
 #[test]
 fn the_data_of_every_release_is_read_raised_and_written() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -75,7 +78,20 @@ fn the_data_of_every_release_is_read_raised_and_written() {
             run_with_input(&arguments, INDEXED)
         };
         let create_service_account = || node.run(&["user", "create", "shop", "--service"]);
+        let import_tags = || {
+            let arguments = [
+                "import",
+                "--file",
+                "-",
+                "--allow-new-times",
+                "--server",
+                &node.url(),
+            ];
+            run_with_input(&arguments, TAGGED)
+        };
         if version() < Some(3) {
+            let rejected = import_tags();
+            assert!(rejected.err.contains("ANN-2011"), "{rejected:?}");
             let rejected = create_service_account();
             assert!(rejected.err.contains("ANN-2011"), "{rejected:?}");
             let rejected = create();
@@ -84,6 +100,7 @@ fn the_data_of_every_release_is_read_raised_and_written() {
         node.run(&["cluster", "raise"]).exits(0);
         assert!(version() >= Some(3));
         create().exits(0);
+        import_tags().exits(0);
         create_service_account().exits(0);
         node.run(&[
             "stream",

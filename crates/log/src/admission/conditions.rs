@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use annals_background::{Kind, Permit, Task};
+use annals_core::import::Import;
 use annals_core::query::{Condition, Search, SearchStep};
 use annals_core::system_streams::{StreamKind, kind_of};
 use annals_core::tag::{self, Tag};
@@ -56,17 +57,46 @@ pub(super) async fn check(log: &Log, append: &Append, wait: Wait<'_>) -> Result<
         needs_tags = true;
     }
 
-    if needs_tags && !has_tags(log) {
-        // This node may not have applied the change of the cluster version yet.
-        Box::pin(log.node.read_barrier(wait.limits.outcome)).await?;
-        if !has_tags(log) {
-            return Err(Failure::ClusterVersionTooLow {
-                what: "tags, append conditions and checks on indexes",
-                needed: tag::MIN_CLUSTER_VERSION,
-            });
-        }
+    if needs_tags {
+        check_cluster_version(log, wait).await?;
     }
     Ok(())
+}
+
+/// Rejects an import with tags into a cluster that does not index them yet. It would never do so later.
+///
+/// # Errors
+/// [`Failure::ClusterVersionTooLow`].
+pub(super) async fn check_import(
+    log: &Log,
+    import: &Import,
+    wait: Wait<'_>,
+) -> Result<(), Failure> {
+    if has_tags(log) {
+        return Ok(());
+    }
+    let needs_tags = import.events.iter().any(|imported| {
+        !imported.stream.is_system() && !tags_of(&imported.event).encoded().is_empty()
+    });
+    if needs_tags {
+        check_cluster_version(log, wait).await?;
+    }
+    Ok(())
+}
+
+async fn check_cluster_version(log: &Log, wait: Wait<'_>) -> Result<(), Failure> {
+    if !has_tags(log) {
+        // This node may not have applied the change of the cluster version yet.
+        Box::pin(log.node.read_barrier(wait.limits.outcome)).await?;
+    }
+    if has_tags(log) {
+        Ok(())
+    } else {
+        Err(Failure::ClusterVersionTooLow {
+            what: "tags, append conditions and checks on indexes",
+            needed: tag::MIN_CLUSTER_VERSION,
+        })
+    }
 }
 
 fn has_tags(log: &Log) -> bool {

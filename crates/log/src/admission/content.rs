@@ -63,6 +63,7 @@ pub(super) async fn check(
         // Imported metadata is history, and is kept as it was. Imported snapshots may precede their events;
         // one that is ahead of its stream is never used.
         Command::Import(import) => {
+            super::conditions::check_import(log, import, wait).await?;
             for imported in &import.events {
                 check_settings(&imported.stream, &imported.event)?;
                 erasure::check_metadata(&imported.stream, &imported.event)?;
