@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use annals_client::{Client, Recorded};
 use annals_core::import::NO_TIME;
+use annals_core::tag::{TagError, TagList};
 use annals_core::{Revision, metadata, snapshot};
 use annals_proto::annals::v1::{ImportAnswer, ImportBatch, import_batch};
 use serde_json::value::RawValue;
@@ -120,6 +121,18 @@ struct Links {
     early: HashMap<String, u64>,
 }
 
+/// The imported events whose `$tags` is not indexed completely. An append would reject them, but an
+/// import keeps history as it was.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InvalidTags {
+    /// Their number.
+    pub events: u64,
+    /// The stream of the first one.
+    pub stream: String,
+    /// What is wrong with the first one.
+    pub problem: TagError,
+}
+
 struct Pending {
     batch: ImportBatch,
     events: Vec<Incoming>,
@@ -143,6 +156,7 @@ pub struct Import<'a> {
     /// revisions to all events before it.
     awaits_revisions: Option<Incoming>,
     unusable_snapshots: u64,
+    invalid_tags: Option<InvalidTags>,
     /// The error that ended the source early, if one did.
     stopped: Option<Error>,
     sent: Rolling,
@@ -173,6 +187,7 @@ impl<'a> Import<'a> {
             links: Links::default(),
             awaits_revisions: None,
             unusable_snapshots: 0,
+            invalid_tags: None,
             stopped: None,
             sent: Rolling::new(false),
             sent_with_times: Rolling::new(true),
@@ -206,6 +221,12 @@ impl<'a> Import<'a> {
     /// events before.
     pub fn unusable_snapshots(&self) -> u64 {
         self.unusable_snapshots
+    }
+
+    /// Returns the events that queries and conditions will not find by all of their `$tags`, if there
+    /// are any.
+    pub fn invalid_tags(&self) -> Option<&InvalidTags> {
+        self.invalid_tags.as_ref()
     }
 
     /// Returns the application streams that lack events in the source. They have no gaps here, so
@@ -424,6 +445,7 @@ impl<'a> Import<'a> {
         for Incoming { event, place } in &mut events {
             self.translate(event, *place);
             self.translate_snapshot(event);
+            self.note_invalid_tags(event);
             let is_tombstone = event.is_tombstone();
             let known = self.streams.entry(event.stream.clone()).or_default();
             let assigns_revision = self.placing == Placing::FromTheBeginning && !is_tombstone;
@@ -491,6 +513,22 @@ impl<'a> Import<'a> {
                 None => self.gaps.events_in_target(stream).unwrap_or(0),
             },
         }
+    }
+
+    fn note_invalid_tags(&mut self, event: &PortableEvent) {
+        // Events of system streams have no tags.
+        if event.stream.starts_with('$') {
+            return;
+        }
+        let Some(problem) = TagList::in_json(&event.metadata).problem() else {
+            return;
+        };
+        let invalid = self.invalid_tags.get_or_insert_with(|| InvalidTags {
+            events: 0,
+            stream: event.stream.clone(),
+            problem,
+        });
+        invalid.events += 1;
     }
 
     /// Translates the `$through` of a snapshot, which is a revision of the source. If the snapshot

@@ -282,6 +282,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             import.unusable_snapshots()
         );
     }
+    if let Some(invalid) = import.invalid_tags() {
+        eprintln!(
+            "warning: {} of the imported events have invalid tags, by which queries and conditions will not find \
+             them. The first is in the stream {:?}: {}",
+            invalid.events, invalid.stream, invalid.problem
+        );
+    }
     if let Some(example) = import.incomplete_streams().first() {
         eprintln!(
             "warning: {} of the imported streams, such as {example:?}, are missing events. Projections over them compute \

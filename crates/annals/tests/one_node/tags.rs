@@ -91,3 +91,26 @@ fn an_append_whose_condition_fails_exits_with_4_and_writes_nothing() {
     run(&node, &append, &lines).exits(4);
     assert_eq!(types(&node, "stream read a-1").len(), 502);
 }
+
+#[test]
+fn an_import_warns_about_tags_that_are_not_indexed() {
+    let node = Running::dev(1, &[]);
+    let import = |stream: &str, tags: serde_json::Value| {
+        let line = json!({
+            "stream": stream,
+            "id": "00000000-0000-4000-8000-000000000001",
+            "type": "A",
+            "json": true,
+            "data": 1,
+            "metadata": { "$tags": tags },
+        });
+        let command = "import --file - --allow-new-times";
+        run(&node, command, &line.to_string()).exits(0).err
+    };
+
+    let valid = import("a-1", json!(["x"]));
+    assert!(!valid.contains("invalid tags"), "{valid}");
+    let invalid = import("b-1", json!("x"));
+    assert!(invalid.contains("invalid tags"), "{invalid}");
+    assert_eq!(types(&node, "all read --tag x"), "A");
+}
