@@ -39,6 +39,7 @@ pub(crate) fn file_name(row: &Row, figure: Figure) -> String {
         Figure::GroupP99Ms => "group-p99",
         Figure::ReplayRate => "replay",
         Figure::DrainMs => "drain",
+        Figure::RetriesPercent => "retries",
         Figure::CpuPerMillion => "cpu",
         Figure::WrittenPerByte => "written",
         Figure::MemoryMb => "memory",

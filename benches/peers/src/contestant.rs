@@ -14,6 +14,10 @@ pub(crate) enum Contestant {
     /// Annals with one call per append and 64 clients, to compare its batches with.
     #[value(skip)]
     AnnalsUnary,
+    /// Annals in a row with tags, doing the same work without them: it appends events without tags
+    /// and conditions, or reads a category.
+    #[value(skip)]
+    AnnalsPlain,
     Etcd,
     Nats,
     /// Without an fsync before the acknowledgement, which is its default.
@@ -38,7 +42,10 @@ impl Contestant {
 
     /// False for the peers.
     pub(crate) fn is_annals(self) -> bool {
-        matches!(self, Self::Annals | Self::Baseline | Self::AnnalsUnary)
+        matches!(
+            self,
+            Self::Annals | Self::Baseline | Self::AnnalsUnary | Self::AnnalsPlain
+        )
     }
 
     /// Returns its name in tables.
@@ -46,6 +53,7 @@ impl Contestant {
         match self {
             Self::Annals => "Annals",
             Self::AnnalsUnary => "Annals, unary",
+            Self::AnnalsPlain => "Annals, plain",
             Self::Baseline => "Annals, baseline",
             Self::Kafka => "Kafka",
             Self::KafkaFsync => "Kafka + fsync",

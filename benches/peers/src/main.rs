@@ -261,7 +261,7 @@ async fn measure_guarded(
 /// Returns the options that a row's figures depend on, as a sentence.
 fn conditions(row: &Row, arguments: &Arguments) -> String {
     let mut text = match row.load {
-        Load::CatchUp(_) => "A round reads them once.".to_owned(),
+        Load::CatchUp(_) | Load::ReadIndex { .. } => "A round reads them once.".to_owned(),
         Load::Failover => format!("A round has {} kills.", arguments.kills),
         _ => format!(
             "A round lasts {} s, after {} s of warm-up.",

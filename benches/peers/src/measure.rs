@@ -11,6 +11,7 @@ mod kafka;
 mod live;
 mod mixed;
 mod read;
+mod tags;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use crate::contestant::Contestant;
 use crate::place::Place;
 use crate::rows::{Figure, Fill, Load, Row};
 use crate::system::annals::Annals;
+use crate::system::conditional::ConditionalSystem;
 use crate::system::etcd::Etcd;
 use crate::system::kafka::{Flush, Kafka};
 use crate::system::nats::Nats;
@@ -97,11 +99,12 @@ impl Setup<'_> {
                 )
                 .await
             }
+            Contestant::AnnalsPlain => self.without_tags(row).await,
             Contestant::Etcd => self.on::<Etcd>(row.nodes, row.load).await,
             Contestant::Nats => self.on::<Nats>(row.nodes, row.load).await,
-            Contestant::Postgres => self.on::<Postgres>(1, row.load).await,
+            Contestant::Postgres => self.on_one_node::<Postgres>(row.load).await,
             Contestant::PostgresStandby => self.on::<Postgres>(2, row.load).await,
-            Contestant::UmaDb => self.on::<UmaDb>(1, row.load).await,
+            Contestant::UmaDb => self.on_one_node::<UmaDb>(row.load).await,
         }
     }
 
@@ -110,7 +113,19 @@ impl Setup<'_> {
             Load::BatchAppend { streams, in_flight } => {
                 self.batches(row.nodes, streams, in_flight).await
             }
+            Load::Conditional { clients, basis } => {
+                self.conditional::<Annals>(clients, basis).await
+            }
+            Load::TaggedAppend { clients, events } => self.tagged_appends(clients, events).await,
+            Load::ReadIndex { events, index } => self.read_index(events, index).await,
             load => self.on::<Annals>(row.nodes, load).await,
+        }
+    }
+
+    async fn on_one_node<S: ConditionalSystem>(&self, load: Load) -> anyhow::Result<Figures> {
+        match load {
+            Load::Conditional { clients, basis } => self.conditional::<S>(clients, basis).await,
+            load => self.on::<S>(1, load).await,
         }
     }
 
@@ -127,6 +142,9 @@ impl Setup<'_> {
                 self.appends(system, workers, Pace::Closed).await
             }
             Load::BatchAppend { .. } => anyhow::bail!("only Annals has this call"),
+            Load::Conditional { .. } | Load::TaggedAppend { .. } | Load::ReadIndex { .. } => {
+                anyhow::bail!("no tags are modelled for this system")
+            }
             Load::CatchUp(fill) => {
                 let fill = self.fill(system, fill).await?;
                 let reader = leaders(system, 1).await?.remove(0);

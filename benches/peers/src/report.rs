@@ -235,6 +235,7 @@ pub(crate) fn figure_title(figure: Figure, unit: &str) -> String {
         Figure::GroupP99Ms => "group p99 ms".to_owned(),
         Figure::ReplayRate => "replayed events/s".to_owned(),
         Figure::DrainMs => "drain ms".to_owned(),
+        Figure::RetriesPercent => "retries per 100 appends".to_owned(),
         Figure::CpuPerMillion => format!("server CPU s per million {unit}"),
         Figure::WrittenPerByte => "bytes written per event byte".to_owned(),
         Figure::MemoryMb => "peak MB of a node".to_owned(),

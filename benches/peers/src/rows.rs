@@ -6,7 +6,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::contestant::Contestant::{
-    self, Annals, AnnalsUnary, Etcd, Kafka, KafkaFsync, Nats, Postgres, PostgresStandby, UmaDb,
+    self, Annals, AnnalsPlain, AnnalsUnary, Etcd, Kafka, KafkaFsync, Nats, Postgres,
+    PostgresStandby, UmaDb,
 };
 
 /// One load, for every system that supports it.
@@ -30,6 +31,12 @@ pub(crate) enum Load {
     Append { clients: usize, events: usize },
     /// Single appends over one `BatchAppend` call for each stream.
     BatchAppend { streams: usize, in_flight: usize },
+    /// Appends of one event with two tags, each with a condition on both, in a closed loop.
+    Conditional { clients: usize, basis: Basis },
+    /// Appends with this many events each, with two tags per event and no condition.
+    TaggedAppend { clients: usize, events: usize },
+    /// One reader reads this many events through an index.
+    ReadIndex { events: usize, index: Index },
     /// One consumer reads everything.
     CatchUp(Fill),
     /// Readers read whole streams, picked at random.
@@ -47,6 +54,26 @@ pub(crate) enum Load {
         streams: usize,
         readers: usize,
     },
+}
+
+/// The source of the position in the condition of an append.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Basis {
+    /// The writer's previous append. Nothing is read.
+    PreviousAppend,
+    /// A read of the events that match the condition, before every append.
+    Read,
+}
+
+/// The way in which Annals finds the events of a read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Index {
+    /// `$ce-X`, with resolved links.
+    Category,
+    /// `$tag-X`, with resolved links.
+    TagStream,
+    /// A query for one tag.
+    Query,
 }
 
 /// Data that is written before a read is measured: every stream gets this many appends of this many
@@ -98,6 +125,8 @@ pub(crate) enum Figure {
     ReplayRate,
     /// From the end of the schedule until all events are appended, delivered and projected.
     DrainMs,
+    /// Serialization failures per 100 acknowledged appends.
+    RetriesPercent,
     /// Processor seconds of all servers per million units.
     CpuPerMillion,
     /// Bytes written by all servers per byte of event data.
@@ -152,6 +181,12 @@ const SINGLE_APPENDS: Bar = bar(
     ],
     &[TimesAtLeast(5.0, &[Etcd]), TimesAtLeast(1.0, &[Nats])],
 );
+
+/// Bar for conditional appends.
+const CONDITIONAL_APPENDS: Bar = bar(Figure::Rate, &[], &[TimesAtLeast(1.0, &[Postgres, UmaDb])]);
+
+/// Bar for reads of a tag, which are compared with reads of a category.
+const TAG_READS: Bar = bar(Figure::Rate, &[TimesAtLeast(0.5, &[AnnalsPlain])], &[]);
 
 /// The rows, in the order in which they run.
 pub(crate) const ROWS: &[Row] = &[
@@ -270,6 +305,77 @@ pub(crate) const ROWS: &[Row] = &[
             &[TimesAtLeast(1.0, &[Postgres, UmaDb])],
             &[AtLeast(250_000.0)],
         )],
+    },
+    Row {
+        name: "conditional-1-64",
+        title: "One node, 64 clients, one event with two tags and a condition per append",
+        nodes: 1,
+        contestants: &[Annals, AnnalsPlain, Postgres, UmaDb],
+        load: Load::Conditional {
+            clients: 64,
+            basis: Basis::PreviousAppend,
+        },
+        unit: "events",
+        bars: &[
+            CONDITIONAL_APPENDS,
+            bar(
+                Figure::CpuPerMillion,
+                &[TimesAtMost(1.25, AnnalsPlain)],
+                &[],
+            ),
+        ],
+    },
+    Row {
+        name: "decide-1-64",
+        title: "One node, 64 clients read the events of two tags, then append with a condition",
+        nodes: 1,
+        contestants: ALONE,
+        load: Load::Conditional {
+            clients: 64,
+            basis: Basis::Read,
+        },
+        unit: "decisions",
+        bars: &[CONDITIONAL_APPENDS],
+    },
+    Row {
+        name: "tags-1-16x100",
+        title: "One node, 16 clients, 100 events per append, with two tags each",
+        nodes: 1,
+        contestants: &[Annals, AnnalsPlain],
+        load: Load::TaggedAppend {
+            clients: 16,
+            events: 100,
+        },
+        unit: "events",
+        bars: &[bar(
+            Figure::Rate,
+            &[TimesAtLeast(0.65, &[AnnalsPlain])],
+            &[],
+        )],
+    },
+    Row {
+        name: "tag-stream",
+        title: "One reader reads 1,000,000 events from the streams of ten tags, or of ten categories",
+        nodes: 1,
+        contestants: &[Annals, AnnalsPlain],
+        load: Load::ReadIndex {
+            events: 1_000_000,
+            index: Index::TagStream,
+        },
+        unit: "events",
+        bars: &[TAG_READS],
+    },
+    Row {
+        name: "tag-query",
+        title: "One reader reads 1,000,000 events by queries for ten tags, or from ten categories",
+        nodes: 1,
+        contestants: &[Annals, AnnalsPlain],
+        load: Load::ReadIndex {
+            events: 1_000_000,
+            index: Index::Query,
+        },
+        unit: "events",
+        bars: &[TAG_READS],
     },
     Row {
         name: "catch-up",

@@ -5,6 +5,7 @@
 //! alike.
 
 pub(crate) mod annals;
+pub(crate) mod conditional;
 pub(crate) mod etcd;
 mod grpc;
 pub(crate) mod kafka;

@@ -11,7 +11,9 @@ use crate::system::{Programs, kafka};
 /// Returns the version that the system's server reports, in one line.
 pub(crate) fn of(contestant: Contestant, programs: &Programs) -> anyhow::Result<String> {
     let program = match contestant {
-        Contestant::Annals | Contestant::AnnalsUnary => programs.annals.clone(),
+        Contestant::Annals | Contestant::AnnalsUnary | Contestant::AnnalsPlain => {
+            programs.annals.clone()
+        }
         Contestant::Baseline => programs.with_baseline()?.annals,
         Contestant::Kafka | Contestant::KafkaFsync => return kafka::version(programs),
         Contestant::Etcd => programs.etcd.clone(),

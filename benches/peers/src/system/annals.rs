@@ -3,6 +3,8 @@
 //! Only the fields that are used are decoded, as the clients of PostgreSQL and NATS do: a map of
 //! strings for every event would cost more than the work of the server.
 
+pub(crate) mod conditional;
+
 use std::process::Command;
 use std::time::{Duration, Instant};
 

@@ -4,6 +4,8 @@
 //! if that succeeds. Two nodes are a primary and a synchronous standby, which has the commit on its
 //! disk before the primary responds.
 
+mod conditional;
+
 use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};

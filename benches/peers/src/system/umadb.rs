@@ -3,6 +3,8 @@
 //! An append succeeds if no event with the tag comes after the position of the last append to this
 //! stream: that is an exact expectation.
 
+mod conditional;
+
 use std::process::Command;
 
 use anyhow::Context;
