@@ -107,8 +107,13 @@ fn delete_and_scavenge(cluster: &Cluster, stream: &str) {
 
 #[test]
 fn conditions_are_decided_alike_after_a_scavenge_a_catch_up_and_a_restore() {
-    // One node misses all events.
+    // A new cluster can raise its version only while all members respond.
     let mut cluster = Cluster::start(3, SMALL_LOG);
+    eventually("the cluster has raised its version", || {
+        Some(cluster.status()).filter(|status| status.cluster_version == status.cluster_version_max)
+    });
+
+    // One node misses all tagged events.
     let absent = cluster.follower();
     let others = cluster.api_without(absent);
     cluster.kill(absent);
