@@ -56,7 +56,8 @@ def ours(single, single_sql, postgres):
         client.append_to_stream(stream, events=events, current_version=StreamState.NO_STREAM)
         for event in client.get_stream(stream):
             postgres.execute(
-                "INSERT INTO events (position, stream, revision, type, id, created, data) VALUES (%s, %s, %s, %s, %s, %s, %s)",
+                "INSERT INTO events (position, stream, revision, type, id, created, data, tags)"
+                " VALUES (%s, %s, %s, %s, %s, %s, %s, '{}')",
                 [
                     event.commit_position,
                     stream,
