@@ -556,6 +556,9 @@ fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
     .exits(2);
     let done = recover(&["--yes-lose-data"]).exits(0);
     assert!(done.out.contains("is the only member"), "{}", done.out);
+    for ran in [&asked, &done] {
+        assert!(ran.err.contains("annals erasure ls"), "{}", ran.err);
+    }
     run(&["verify", "--data", data.to_str().expect("text")]).exits(0);
 
     voters.begin(1);

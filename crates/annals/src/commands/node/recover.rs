@@ -14,6 +14,13 @@ use crate::output::{self, Format};
 /// Text that confirms the recovery.
 const CONFIRMATION: &str = "lose data";
 
+/// The changes whose loss exposes data, and what the operator has to do about them.
+const LOST_PROTECTIONS: &str = "\
+warning: the lost entries may include acknowledged erasures, legal holds and revocations. Erased \
+events are then readable again, and revoked credentials are valid. Before you admit clients, compare \
+`annals erasure ls`, `annals hold ls` and `annals user ls` with your own records, and repeat what is \
+missing. No erasure reaches the disks of the other nodes or copies of this directory: delete them";
+
 /// Flags of `annals node recover`.
 #[derive(clap::Args)]
 #[command(after_help = "\
@@ -100,6 +107,7 @@ pub(super) fn run(arguments: &Arguments, format: Format) -> Result<(), Failure> 
     if format == Format::Table {
         describe(&survivor)?;
     }
+    eprintln!("{LOST_PROTECTIONS}");
     if !arguments.yes_lose_data {
         consent::ask("this cannot be undone", CONFIRMATION, "--yes-lose-data")?;
     }
