@@ -22,6 +22,7 @@ mod job;
 mod journal;
 mod leader;
 mod preview;
+mod recoveries;
 mod report;
 mod resent;
 mod running_backups;

@@ -21,6 +21,7 @@ use uuid::Uuid;
 
 use crate::Erasures;
 use crate::journal::{self, Recorded};
+use crate::recoveries;
 use crate::scrub::{self, Scrubs};
 
 /// The maximum number of backups that a report lists by name, of existing and of deleted ones each.
@@ -178,6 +179,9 @@ fn report_of(
     let first_redaction = store.position_at(&redactions, first_revision)?;
     let first_redaction = first_redaction.unwrap_or(recorded.position);
     copies.extend(scrubs.rows(progress, first_redaction, status));
+    for recovery in recoveries::after(store, recorded.position)? {
+        copies.extend(scrubs.rows_of_former_cluster(progress, first_redaction, &recovery));
+    }
     let first_erased = first_erased(store, &recorded.request)?;
     copies.extend(backup_rows(store, first_erased, progress)?);
 

@@ -7,7 +7,7 @@
 //! A node that is down sees the request when it returns. So does a node that joins later, or that is
 //! restored from a backup: it has no report under its own ids.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -20,10 +20,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::recoveries::Recovery;
 use crate::{Erasures, journal, running_backups};
 
 const REQUESTED: &str = "$scrubRequested";
 const SCRUBBED: &str = "$scrubbed";
+
+/// The detail of the row of a node that has scrubbed its files.
+const DONE: &str = "Its RocksDB files were rewritten, and its Raft log was purged.";
 
 const AUTHOR: Author<'static> = Author::Component(Component::Erasure);
 
@@ -169,7 +173,6 @@ impl Scrubs {
             };
             CopyStatus::new(CopyKind::NodeFiles, name, state, detail)
         };
-        const DONE: &str = "Its RocksDB files were rewritten, and its Raft log was purged.";
 
         let mut rows = Vec::new();
         for member in &status.members {
@@ -200,13 +203,50 @@ impl Scrubs {
             if status.members.iter().any(|member| member.id == node) {
                 continue;
             }
-            rows.push(if has_reported(node, requested) {
+            rows.push(if has_reported(node, required) {
                 row(node, CopyState::Done, DONE.to_owned())
+            } else if has_reported(node, requested) {
+                let detail = "It was removed from the cluster, and a client may have sent the content \
+                              again before that. Delete its data directory.";
+                row(node, CopyState::Manual, detail.to_owned())
             } else {
                 let detail = "It was removed from the cluster before it had rewritten its files. \
                               Delete its data directory.";
                 row(node, CopyState::Manual, detail.to_owned())
             });
+        }
+        rows
+    }
+
+    /// Returns the rows about the nodes that a recovery after the request of an erasure has left behind.
+    pub(crate) fn rows_of_former_cluster(
+        &self,
+        progress: &Progress,
+        first_redaction: Position,
+        recovery: &Recovery,
+    ) -> Vec<CopyStatus> {
+        let cluster = recovery.former_cluster;
+        let mut nodes = BTreeSet::from_iter(recovery.members_given_up.iter().copied());
+        if progress.cluster == cluster.to_string() {
+            nodes.extend(&progress.members);
+        }
+        nodes.remove(&recovery.node);
+
+        let requested = progress.scrub.filter(|_| progress.is_finished);
+        let required = requested.map(|at| self.required(first_redaction, at));
+        let mut rows = Vec::new();
+        for node in nodes {
+            let reported = self.reported.get(&(cluster, node));
+            let reported = reported.copied().unwrap_or_default();
+            let (state, detail) = if required.is_some_and(|at| reported.get() >= at) {
+                (CopyState::Done, DONE)
+            } else {
+                let detail = "The cluster was recovered without it, and it is not known to have \
+                              rewritten its files. Delete its data directory.";
+                (CopyState::Manual, detail)
+            };
+            let name = format!("node {node} of the former cluster {cluster}");
+            rows.push(CopyStatus::new(CopyKind::NodeFiles, name, state, detail));
         }
         rows
     }
@@ -324,4 +364,49 @@ async fn scrub_if_requested(erasures: &Erasures, scrubbed: &mut Position) -> Res
     // On a follower, the next call must see this report.
     let deadline = Instant::now() + journal::COMMAND_TIMEOUT;
     Ok(log.wait_for(position, deadline).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_a_recovery_gave_up_is_manual_unless_it_had_scrubbed() {
+        let cluster = Uuid::from_u128(7);
+        let event = format!(r#"{{"formerCluster":"{cluster}","node":1,"membersGivenUp":[2,3]}}"#);
+        let recovery: Recovery = serde_json::from_str(&event).expect("a recovery");
+        let mut scrubs = Scrubs::default();
+        scrubs.reported.insert((cluster, 2), Position::new(20));
+        scrubs.reported.insert((cluster, 3), Position::new(5));
+
+        // Node 4 was removed before the recovery.
+        let progress = Progress {
+            is_finished: true,
+            scrub: Some(20),
+            members: vec![1, 2, 3, 4],
+            cluster: cluster.to_string(),
+            ..Progress::default()
+        };
+        let states = |scrubs: &Scrubs, progress: &Progress| {
+            let rows = scrubs.rows_of_former_cluster(progress, Position::new(10), &recovery);
+            assert!(rows[0].name.starts_with("node 2 "), "{rows:?}");
+            rows.iter().map(|row| row.state).collect::<Vec<_>>()
+        };
+        let expected = [CopyState::Done, CopyState::Manual, CopyState::Manual];
+        assert_eq!(states(&scrubs, &progress), expected);
+
+        // The job had not started.
+        assert_eq!(
+            states(&scrubs, &Progress::default()),
+            [CopyState::Manual; 2]
+        );
+
+        // The content was sent again after the scrub of node 2.
+        let resent = Redactions {
+            redacted_from: 10,
+            redacted_through: 10,
+        };
+        scrubs.requested_again.insert(resent, Position::new(30));
+        assert_eq!(states(&scrubs, &progress), [CopyState::Manual; 3]);
+    }
 }
