@@ -16,6 +16,7 @@
 //! [`gaps`] and [`import`].
 #![forbid(unsafe_code)]
 
+pub mod access;
 pub mod admission;
 mod boundary;
 pub mod create;

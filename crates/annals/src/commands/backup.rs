@@ -1,11 +1,13 @@
 //! `annals backup`: creates, lists, verifies and restores backups.
 
+mod access;
 mod erasures;
 mod forget;
 mod search;
 
 use std::path::PathBuf;
 
+use annals_backup::access::LaterChanges;
 use annals_backup::create::{self, BackupOptions};
 use annals_backup::erasures::LaterErasures;
 use annals_backup::place::BackupState;
@@ -383,6 +385,8 @@ async fn restore_backup(
     .await?;
     warn_about_differences(&report, end);
     erasures::warn_about_copies(&report.erasures);
+    let undone = LaterChanges::find(place, lineage, later, report.reached.position).await;
+    access::warn(&undone);
 
     // Print the identity of the new cluster and how to start it.
     let cluster = report.restored.cluster;

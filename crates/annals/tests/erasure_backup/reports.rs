@@ -103,3 +103,40 @@ fn later_backups_are_listed_while_a_projection_keeps_the_content() {
     let report = wait_for_erasure(&site.node, &id);
     assert_eq!(listed_backups(&report), [with_state]);
 }
+
+#[test]
+fn a_restore_names_the_accounts_whose_later_changes_it_undoes() {
+    let site = Site::new();
+    let create = |login| {
+        let command = ["user", "create", login, "--service"];
+        site.node.run(&command).exits(0);
+    };
+    for login in ["kept", "disabled", "deleted"] {
+        create(login);
+    }
+    let (old, end) = site.back_up(&[]);
+    site.node.run(&["user", "disable", "disabled"]).exits(0);
+    site.node
+        .run(&["user", "delete", "deleted", "--yes"])
+        .exits(0);
+    create("new");
+    let (newer, _) = site.back_up(&["--incremental"]);
+
+    let named = "accounts or their API keys: \"deleted\", \"disabled\"\n";
+    let end = end.to_string();
+    for (name, flags, is_named) in [
+        ("position", &["--to-position", &end][..], true),
+        (
+            "newer",
+            &["--backup", &old, "--erasures-from", &newer],
+            true,
+        ),
+        ("latest", &[], false),
+    ] {
+        let restore = site.restore(name, flags);
+        restore.report();
+        let warnings = &restore.ran.err;
+        assert_eq!(warnings.contains(named), is_named, "{name}: {warnings}");
+        assert!(warnings.contains("are valid again"), "{name}: {warnings}");
+    }
+}
