@@ -166,6 +166,14 @@ def test_an_entry_cannot_take_the_name_of_another(company, directory):
     assert log_in(company, "honest", "secret") == ACCEPTED
 
 
+def test_a_subject_can_have_capitals_that_the_directory_converts_differently(company, directory):
+    logins = ["\u039f\u0394\u039f\u03a3", "\u0130x"]
+    reload(directory, USERS, "".join(person(f"user{number}", ("uid", uid)) for number, uid in enumerate(logins)))
+    for login in logins:
+        assert log_in(company, login, "secret") == ACCEPTED, login
+        assert log_in(company, login, "wrong") == REJECTED, login
+
+
 SPELLINGS_OF_ANN = ["ann", "ANN", " ann ", "\uff41\uff4e\uff4e"]
 
 

@@ -161,10 +161,20 @@ impl<'a> Client<'a> {
     /// Finds the user with a subject. The conditions of `user_filter` that do not depend on the
     /// login name apply too, so an entry that they exclude is not found.
     pub async fn find_subject(&mut self, subject: &str) -> Result<Lookup, Error> {
+        let lookup = self.find_spelling(subject, subject).await?;
+        let respelled = with_special_capitals(subject);
+        if matches!(lookup, Lookup::Missing(NoUser::NotFound)) && respelled != subject {
+            return self.find_spelling(subject, &respelled).await;
+        }
+        Ok(lookup)
+    }
+
+    /// Searches for one spelling of a subject.
+    async fn find_spelling(&mut self, subject: &str, spelling: &str) -> Result<Lookup, Error> {
         let settings = self.settings;
         let substitution = Substitution::Items {
             attribute: &settings.subject_attribute,
-            value: subject,
+            value: spelling,
         };
         match self.find_user(&substitution).await? {
             // The directory may match more loosely than names are compared.
@@ -332,6 +342,12 @@ impl<'a> Client<'a> {
 /// one as an anonymous bind, and may end one at a NUL.
 pub fn is_possible_password(password: &str) -> bool {
     !password.is_empty() && !password.contains('\0')
+}
+
+/// Restores the two capitals whose lower case is not a fixed single letter: `İ`, and `Σ` at the end of
+/// a word. A directory that converts letter by letter does not match them to their lower case.
+fn with_special_capitals(subject: &str) -> String {
+    subject.replace("i\u{307}", "İ").replace('ς', "Σ")
 }
 
 fn require_success(operation: &'static str, code: ResultCode) -> Result<(), Error> {
