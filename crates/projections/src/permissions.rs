@@ -202,7 +202,7 @@ fn permit_deployer_of(
     if verdict.is_allowed {
         return Ok(());
     }
-    let why = verdict.to_string();
+    let why = format!("{verdict} (projection \"{name}\")");
     Err(denied(projections, caller, action, name.as_str(), &why))
 }
 

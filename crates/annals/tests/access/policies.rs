@@ -196,6 +196,7 @@ fn the_example_of_the_guide_covers_consumer_groups_and_projections() {
     };
     let squatted = create("olga", "order-totals").exits(1);
     assert!(squatted.err.contains("grant $manage"), "{squatted:#?}");
+    assert!(squatted.err.contains("order-totals"), "{squatted:#?}");
     let elsewhere = create("shop", "totals").exits(1);
     assert!(
         elsewhere.err.contains("not in $deployers"),
