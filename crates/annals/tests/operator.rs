@@ -158,6 +158,7 @@ fn the_doctor_tells_a_node_that_is_well_from_one_that_is_gone() {
     let port = support::free_ports(1);
     let ran = run(&["doctor", "--server", &url(port)]).exits(6);
     assert!(ran.out.starts_with("FAIL  server"), "{}", ran.out);
+    assert_eq!(ran.out.matches("annals explain").count(), 1, "{}", ran.out);
 }
 
 /// Runs the doctor. Returns its exit code, and the findings of one check.

@@ -60,11 +60,9 @@ pub(super) async fn check(settings: &Settings) -> Vec<Finding> {
         Err(error) => {
             let advice = match error.code() {
                 None => "check the node's log",
-                Some(ErrorCode::Unauthenticated) => "provide credentials: annals explain ANN-2006",
+                Some(ErrorCode::Unauthenticated) => "provide credentials",
                 Some(ErrorCode::AccessDenied) => "use an account in $ops or $admins",
-                Some(_) => {
-                    "check that the server is running at this address: annals explain ANN-2001"
-                }
+                Some(_) => "check that the server is running at this address",
             };
             findings.push(Finding::fail(SERVER, error.to_string(), advice));
             return findings;
@@ -406,11 +404,7 @@ fn disks(members: &[ProbedMember]) -> Vec<Finding> {
                 response.node,
                 gib(disk.free_bytes)
             );
-            Finding::fail(
-                CHECK,
-                found,
-                "expand the volume, or delete and scavenge: annals explain ANN-2010",
-            )
+            Finding::fail(CHECK, found, "expand the volume, or delete and scavenge")
         } else if disk.free_bytes / 2 < disk.reserve_bytes {
             Finding::warn(
                 CHECK,
