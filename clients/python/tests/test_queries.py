@@ -9,7 +9,6 @@ from annals_client import (
     Codec,
     Condition,
     ConflictError,
-    IncompleteHistoryError,
     Query,
     QueryItem,
     RequestError,
@@ -89,27 +88,36 @@ def test_a_concurrent_duplicate_appends_nothing(annals: Annals, name: str) -> No
     assert (done.duplicate, done.position, done.state) == (True, stored.commit_position, Account(1))
 
 
-def test_an_erased_event_is_reported_and_its_command_is_not_repeated(
-    annals: Annals, annals_server: TemporaryServer, name: str
+@pytest.mark.parametrize("loss", ["redaction", "erasure", "truncation", "max count", "deletion"])
+def test_a_stream_that_has_lost_events_takes_new_commands_but_no_duplicates(
+    annals: Annals, annals_server: TemporaryServer, name: str, loss: str
 ) -> None:
     decider = tagged_account(name)
-    annals.execute_by_query(decider, 10)
-    withdrawal = annals.execute_by_query(decider, -10, command_id="withdrawal")
-    redact(annals_server, name, 1)
-    with pytest.raises(IncompleteHistoryError):
-        annals.execute_by_query(decider, -10)
+    first = annals.execute_by_query(decider, 10, command_id="first")
+    annals.append([NewRecord(name, "Unrelated", b"{}")])
+    match loss:
+        case "redaction":
+            redact(annals_server, name, 0)
+        case "erasure":
+            annals.erase_stream(name, reason="test")
+        case "truncation":
+            annals.official.set_stream_metadata(name, metadata={"$tb": 1})
+        case "max count":
+            annals.official.set_stream_metadata(name, metadata={"$maxCount": 1})
+        case "deletion":
+            annals.official.delete_stream(name, current_version=StreamState.ANY)
 
-    lenient = replace(decider, allow_incomplete=True)
-    again = annals.execute_by_query(lenient, -10, command_id="withdrawal")
-    assert (again.duplicate, again.position) == (True, withdrawal.position)
-    assert annals.execute_by_query(lenient, -3).state == Account(7)
+    again = annals.execute_by_query(decider, 10, command_id="first")
+    assert (again.duplicate, again.position, again.state) == (True, first.position, Account(0))
+    second = annals.execute_by_query(decider, 3, command_id="second")
+    assert (second.duplicate, second.state) == (False, Account(3))
+    assert annals.load_by_query(decider, decider.query(0)) == Account(3)
 
 
-@pytest.mark.parametrize("allow_incomplete", [False, True])
-def test_a_tombstoned_stream_is_not_retried(annals: Annals, name: str, allow_incomplete: bool) -> None:
+def test_a_tombstoned_stream_is_not_retried(annals: Annals, name: str) -> None:
     annals.official.tombstone_stream(name, current_version=StreamState.ANY)
     with pytest.raises(RequestError):
-        annals.execute_by_query(replace(tagged_account(name), allow_incomplete=allow_incomplete), 1)
+        annals.execute_by_query(tagged_account(name), 1)
 
 
 def test_a_query_includes_old_types_and_can_be_loaded_as_of_a_position(annals: Annals, name: str) -> None:

@@ -55,6 +55,8 @@ test("a command with an id is executed once, also if its copies race or its even
 
   // The erased event still matches conditions, but must not block other commands.
   assert.equal((await shows.execute({ ...command, guest: unique() })).state, 1);
+  // Nor does the erased stream reject new commands.
+  assert.equal((await shows.execute(command)).state, 2);
 });
 
 test("a duplicate is recognised although its event does not match its query", async () => {

@@ -157,8 +157,6 @@ def execute_by_query(
 
         records, state = _prepare_by_query(decider, query, matches.state, events, metadata)
         records[-1] = replace(records[-1], tags=[*records[-1].tags, command_tag])
-        if not decider.allow_incomplete:
-            yield from _require_complete_streams(records)
 
         try:
             condition = Condition(query, after=matches.as_of)
@@ -308,18 +306,6 @@ def _prepare_by_query(
         if query.matches(record.type, record.tags):
             state = decider.evolve(state, deepcopy(event))
     return records, state
-
-
-def _require_complete_streams(records: Sequence[NewRecord]) -> Operation[None]:
-    """Fails if one of the streams to which the records go has lost events.
-
-    A query silently omits events that were removed. These streams are the only ones that are known to contain events
-    of the decider. This runs after the query, so it sees every earlier removal.
-    """
-    for stream in dict.fromkeys(record.stream_name for record in records):
-        history = yield from _log.read(stream, limit=1)
-        if history.first_missing is not None:
-            raise _incomplete(stream)
 
 
 def _incomplete(stream: str) -> IncompleteHistoryError:

@@ -97,7 +97,9 @@ class Annals:
     ) -> Done[S, E]:
         """Reads the command's query, decides, and appends. After a concurrency conflict, it decides again.
 
-        A `command_id` appends at most once for each name of a decider. The errors are those of `execute`.
+        A `command_id` appends at most once for each name of a decider, even if its events have since been removed.
+
+        Raises whatever `decide` raises, `BusyError` and `CodecError`.
         """
         return self._run(_commands.execute_by_query(decider, command, command_id=command_id, metadata=metadata))
 

@@ -78,6 +78,9 @@ class QueryDecider(Generic[S, C, E]):
 
     A command is decided on the events that match its query. Its events are appended only if no other matching event
     was appended in the meantime. The other fields are those of `Decider`.
+
+    The rules do not see events that were truncated, deleted or erased, or that have expired, and the server does not
+    report those.
     """
 
     name: str
@@ -92,8 +95,6 @@ class QueryDecider(Generic[S, C, E]):
     """Returns at most 31 tags for an event. They outlive an erasure, so they must not contain personal data."""
     stream: Callable[[E], str] | None = None
     """Returns the stream of a new event, which determines its permissions, retention and erasure."""
-    allow_incomplete: bool = False
-    """Append to streams that have lost events, instead of failing. Other streams are never checked."""
 
 
 @dataclass(frozen=True)
