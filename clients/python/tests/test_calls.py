@@ -9,7 +9,17 @@ from urllib.parse import urlsplit
 
 import grpc
 import pytest
-from annals_client import Annals, AnnalsError, AsyncAnnals, Done, Query, QueryItem, RequestError, UnavailableError
+from annals_client import (
+    Annals,
+    AnnalsError,
+    AsyncAnnals,
+    Done,
+    Query,
+    QueryItem,
+    RequestError,
+    Snapshots,
+    UnavailableError,
+)
 from annals_client.testing import TemporaryServer
 from kurrentdbclient import NewRecord
 from support import Account, Booked, Overdrawn, account, interrupted, tagged_account
@@ -37,7 +47,7 @@ class Proxy(grpc.GenericRpcHandler):
 
     upstream: grpc.Channel
     url: str
-    faults: list[Fault] = field(default_factory=list)
+    faults: list[Fault | None] = field(default_factory=list)
     dropped_header: str | None = None
 
     def service(self, handler_call_details: grpc.HandlerCallDetails) -> Any:
@@ -121,6 +131,15 @@ def test_a_written_command_is_not_reported_as_rejected_if_its_entity_cannot_be_l
     with Annals(proxy.url) as client, pytest.raises(UnavailableError):
         client.execute(truncating, name, 1, command_id="key")
     assert annals.read(account.stream(name)).first_missing is not None
+
+
+def test_a_snapshot_that_is_denied_causes_a_warning(proxy: Proxy, name: str, caplog: pytest.LogCaptureFixture) -> None:
+    cached = replace(account, snapshots=Snapshots(Account, version=1, every=0))
+    proxy.faults = [None, None, DENIED]
+    with Annals(proxy.url) as annals:
+        annals.execute(cached, name, 1)
+        assert annals.execute(cached, name, 1).state == Account(2)
+    assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
 def test_a_node_that_ignores_queries_is_not_trusted(proxy: Proxy, name: str) -> None:

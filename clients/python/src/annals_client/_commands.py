@@ -28,7 +28,15 @@ from ._calls import Operation, Sleep, backoff
 from ._snapshots import Folded, Place
 from .codec import Codec
 from .deciders import Decider, Done, Loaded, QueryDecider
-from .errors import AnnalsError, BusyError, ConflictError, IncompleteHistoryError, StaleError, UnavailableError
+from .errors import (
+    AnnalsError,
+    BusyError,
+    ConflictError,
+    IncompleteHistoryError,
+    RequestError,
+    StaleError,
+    UnavailableError,
+)
 from .events import Condition, Query, QueryItem, TaggedRecord, tags_of
 
 S = TypeVar("S")
@@ -41,6 +49,9 @@ logger = logging.getLogger("annals_client")
 ATTEMPTS_MAX = 32
 
 _COMMAND_TAG_PREFIX = "es.command:"
+
+# After an erasure, the server rejects new snapshots of the stream for ten minutes with this code.
+_SNAPSHOTS_PAUSED_CODE = "ANN-2018"
 
 
 @dataclass(frozen=True)
@@ -273,7 +284,9 @@ def _save_snapshot(snapshot: NewRecord) -> Operation[None]:
     try:
         yield from _log.append([snapshot], is_optional=True)
     except AnnalsError as error:
-        logger.warning("cannot save %s: %s", snapshot.stream_name, error)
+        is_paused = isinstance(error, RequestError) and error.code == _SNAPSHOTS_PAUSED_CODE
+        level = logging.DEBUG if is_paused else logging.WARNING
+        logger.log(level, "cannot save %s: %s", snapshot.stream_name, error)
 
 
 def _load_matches(decider: QueryDecider[S, C, E], query: Query, command_tag: str) -> Operation[_Matches[S]]:
