@@ -1,12 +1,14 @@
 """Tests of what both kinds of deciders guarantee."""
 
+import asyncio
 from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
-from annals_client import Annals, Codec, Decider, Query, QueryDecider, QueryItem, Snapshots
+from annals_client import Annals, AsyncAnnals, Codec, Decider, Query, QueryDecider, QueryItem, Snapshots
+from annals_client.testing import TemporaryServer
 from kurrentdbclient import NewRecord
-from support import Account, account, tagged_account
+from support import Account, Booked, account, tagged_account
 
 
 @dataclass(frozen=True)
@@ -62,3 +64,63 @@ def test_a_name_and_a_separator_must_form_a_category(category: str, separator: s
 def test_an_entity_needs_an_id(annals: Annals, missing: Any) -> None:
     with pytest.raises(ValueError):
         annals.execute(account, missing, 1)
+
+
+def forgets_to_return(_state: Account, _argument: object) -> None:
+    pass
+
+
+async def is_async(state: Account, _argument: object) -> Account:
+    return state
+
+
+@pytest.mark.parametrize("mistake", [forgets_to_return, is_async])
+@pytest.mark.parametrize("rule", ["evolve", "decide"])
+def test_a_rule_without_a_result_appends_nothing(annals: Annals, name: str, rule: str, mistake: Any) -> None:
+    stream = account.stream(name)
+    with pytest.raises(TypeError, match=f"{rule} of account"):
+        annals.execute(replace(account, **{rule: mistake}), name, 1)
+    with pytest.raises(TypeError, match=f"{rule} of {stream}"):
+        annals.execute_by_query(replace(tagged_account(stream), **{rule: mistake}), 1)
+    assert annals.read(stream).events == ()
+
+
+def test_a_load_fails_if_evolve_returns_no_state(annals: Annals, name: str) -> None:
+    by_query = tagged_account(account.stream(name))
+    annals.execute_by_query(by_query, 1)
+    mistake: Any = forgets_to_return
+    with pytest.raises(TypeError, match="returned None for Booked"):
+        annals.load(replace(account, evolve=mistake), name)
+    with pytest.raises(TypeError, match="returned None for Booked"):
+        annals.load_by_query(replace(by_query, evolve=mistake), by_query.query(0))
+    with pytest.raises(TypeError, match="returned None for Booked"):
+        annals.execute_by_query(replace(by_query, evolve=mistake), 0)
+
+
+def test_a_state_that_starts_as_none_can_become_none_again(annals: Annals, name: str) -> None:
+    optional = Decider[int | None, int, Booked](
+        name="optional",
+        codec=account.codec,
+        initial=lambda: None,
+        evolve=lambda _state, event: event.amount or None,
+        decide=lambda _state, amount: [Booked(amount)],
+    )
+    assert [annals.execute(optional, name, amount).state for amount in (1, 0, 2)] == [1, None, 2]
+
+
+@pytest.mark.parametrize("rule", ["evolve", "decide"])
+def test_stop_iteration_from_a_rule_is_a_failure_in_both_clients(
+    annals: Annals, annals_server: TemporaryServer, name: str, rule: str
+) -> None:
+    mistake: Any = lambda _state, _argument: next(iter([]))
+    broken = replace(account, **{rule: mistake})
+
+    async def execute_in_both() -> list[object]:
+        async with AsyncAnnals(annals_server.url) as client:
+            commands = [client.execute(broken, name, 1), asyncio.to_thread(annals.execute, broken, name, 1)]
+            return list(await asyncio.wait_for(asyncio.gather(*commands, return_exceptions=True), timeout=60))
+
+    for error in asyncio.run(execute_in_both()):
+        assert isinstance(error, RuntimeError) and isinstance(error.__cause__, StopIteration)
+        assert f"{rule} of account raised StopIteration" in str(error)
+    assert annals.load(account, name).revision is None

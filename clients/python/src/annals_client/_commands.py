@@ -23,7 +23,7 @@ from uuid import NAMESPACE_URL, UUID, uuid4, uuid5
 
 from kurrentdbclient import NewRecord, RecordedEvent, StreamState
 
-from . import _log, _snapshots
+from . import _log, _rules, _snapshots
 from ._calls import Operation, Sleep, backoff
 from ._snapshots import Folded, Place
 from .codec import Codec
@@ -99,7 +99,7 @@ def execute(
 
         # Encode the snapshot now, because `decide` and `evolve` may modify the state.
         snapshot = _snapshot_if_due(decider, stream, entity)
-        events = deepcopy(tuple(decider.decide(loaded.state, command)))
+        events = _rules.decide(decider, loaded.state, command)
         if not events:
             return Done(loaded.state, (), loaded.as_of, loaded.revision, duplicate=False)
 
@@ -108,7 +108,7 @@ def execute(
         records[-1] = replace(records[-1], id=last_id)
         state = loaded.state
         for event in events:
-            state = decider.evolve(state, deepcopy(event))
+            state = _rules.evolve(decider, state, deepcopy(event))
 
         expected = StreamState.NO_STREAM if loaded.revision is None else loaded.revision
         try:
@@ -138,7 +138,7 @@ def load_by_query(
     history = yield from _log.read(decider.codec.with_old_types(query), as_of=as_of, min_position=min_position)
     state = decider.initial()
     for event in history.events:
-        state = decider.evolve(state, decider.codec.decode(event))
+        state = _rules.evolve(decider, state, decider.codec.decode(event))
     return state
 
 
@@ -162,7 +162,7 @@ def execute_by_query(
         matches = yield from _load_matches(decider, query, command_tag)
         if matches.executed_at is not None:
             return Done(matches.state, (), matches.executed_at, None, duplicate=True)
-        events = deepcopy(tuple(decider.decide(matches.state, command)))
+        events = _rules.decide(decider, matches.state, command)
         if not events:
             return Done(matches.state, (), matches.as_of, None, duplicate=False)
 
@@ -260,7 +260,7 @@ def _load_entity(
 
 def _fold(decider: Decider[S, C, E], folded: Folded[S], events: Sequence[RecordedEvent]) -> None:
     for event in events:
-        folded.state = decider.evolve(folded.state, decider.codec.decode(event))
+        folded.state = _rules.evolve(decider, folded.state, decider.codec.decode(event))
         folded.last = Place(event.stream_position, event.commit_position)
         # Only event ids that are derived from a command id are version 5 UUIDs.
         if event.id.version == 5:
@@ -303,7 +303,7 @@ def _load_matches(decider: QueryDecider[S, C, E], query: Query, command_tag: str
             # The command's own event was read even if it does not belong to the state.
             if not query.matches(event.type, tags):
                 continue
-        state = decider.evolve(state, decider.codec.decode(event))
+        state = _rules.evolve(decider, state, decider.codec.decode(event))
     return _Matches(state, history.as_of, executed_at)
 
 
@@ -317,7 +317,7 @@ def _prepare_by_query(
         record = _record(decider.codec, event, stream, decider.tags(event), metadata)
         records.append(record)
         if query.matches(record.type, record.tags):
-            state = decider.evolve(state, deepcopy(event))
+            state = _rules.evolve(decider, state, deepcopy(event))
     return records, state
 
 

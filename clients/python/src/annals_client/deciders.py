@@ -50,7 +50,7 @@ class Decider(Generic[S, C, E]):
     initial: Callable[[], S]
     """Returns a new state for an entity without events."""
     evolve: Callable[[S, E], S]
-    """Returns the state after an event. It may modify its argument."""
+    """Returns the state after an event. It may modify its argument. It may return None only if `initial` does."""
     decide: Callable[[S, C], Sequence[E]]
     """Returns the events of a command, or none if there is nothing to do. It rejects a command by raising."""
     tags: Callable[[E], Iterable[str]] = _no_tags

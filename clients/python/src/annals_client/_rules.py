@@ -1,0 +1,42 @@
+"""Calls `evolve` and `decide` of an application, and reports the mistakes that Python would let pass or obscure."""
+
+import inspect
+from collections.abc import Callable
+from copy import deepcopy
+from typing import TypeVar
+
+from .deciders import Decider, QueryDecider
+
+S = TypeVar("S")
+C = TypeVar("C")
+E = TypeVar("E")
+T = TypeVar("T")
+
+
+def evolve(decider: Decider[S, C, E] | QueryDecider[S, C, E], state: S, event: E) -> S:
+    """Returns the state after an event. Raises `TypeError` if `evolve` returns no state."""
+    evolved = _call(f"evolve of {decider.name}", lambda: decider.evolve(state, event))
+    if evolved is None and decider.initial() is not None:
+        raise TypeError(f"evolve of {decider.name} returned None for {type(event).__name__}: it must return the state")
+    return evolved
+
+
+def decide(decider: Decider[S, C, E] | QueryDecider[S, C, E], state: S, command: C) -> tuple[E, ...]:
+    """Returns copies of the events of a command, which share no objects with the state."""
+    events = _call(f"decide of {decider.name}", lambda: decider.decide(state, command))
+    if events is None:
+        raise TypeError(f"decide of {decider.name} returned None: it must return a list, which may be empty")
+    return deepcopy(tuple(events))
+
+
+def _call(what: str, function: Callable[[], T]) -> T:
+    try:
+        result = function()
+    except StopIteration as error:
+        # It cannot be passed on. A coroutine cannot raise it, and from the blocking client it would silently end a
+        # loop over `map`, or make `asyncio.to_thread` wait forever.
+        raise RuntimeError(f"{what} raised StopIteration, for example in next() without a default") from error
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError(f"{what} must not be async")
+    return result
