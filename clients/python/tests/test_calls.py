@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace
 from typing import Any
 from urllib.parse import urlsplit
@@ -164,9 +165,11 @@ def test_a_closed_client_leaves_a_shared_official_client_open(annals: Annals) ->
 
 def test_concurrent_tasks_never_overdraw_an_account(annals_server: TemporaryServer, name: str) -> None:
     async def withdraw_ten_times() -> list[object]:
-        async with AsyncAnnals(annals_server.url) as annals:
+        # The commands of one client would take turns, and never reach the server's check.
+        async with AsyncAnnals(annals_server.url) as annals, AsyncExitStack() as stack:
+            clients = [await stack.enter_async_context(AsyncAnnals(annals.official)) for _ in range(10)]
             await annals.execute(account, name, 4)
-            withdrawals = [annals.execute(account, name, -1) for _ in range(10)]
+            withdrawals = [client.execute(account, name, -1) for client in clients]
             return list(await asyncio.gather(*withdrawals, return_exceptions=True))
 
     outcomes = [type(outcome) for outcome in asyncio.run(withdraw_ten_times())]

@@ -1,7 +1,7 @@
 """What the blocking and the asynchronous client share: calls, retries and the choice of a node.
 
-An *operation* is a generator that does no I/O. It yields a `Call` or a `Sleep`, and a client sends the reply back or
-throws the error into it. So each operation is written once, and both clients behave the same.
+An *operation* is a generator that does no I/O. It yields a `Call`, a `Sleep` or a `TakeTurn`, and a client sends the
+reply back or throws the error into it. So each operation is written once, and both clients behave the same.
 
 Invariants:
 - Every call can be repeated: it is a read, or a write that the server deduplicates by its ids.
@@ -23,6 +23,7 @@ from kurrentdbclient.client import BaseKurrentDBClient
 from kurrentdbclient.common import handle_rpc_error
 from kurrentdbclient.exceptions import ConsistencyChecksFailedError, DiscoveryFailedError
 
+from ._queues import TakeTurn
 from .errors import AnnalsError, ConflictError, RequestError, UnavailableError
 
 M = TypeVar("M", bound=Message)
@@ -83,7 +84,7 @@ class Reply(Generic[M]):
         return _number(self.headers, header)
 
 
-Operation = Generator[Call[Any] | Sleep, Any, T]
+Operation = Generator[Call[Any] | Sleep | TakeTurn, Any, T]
 
 
 def send(call: Call[M]) -> Operation[Reply[M]]:

@@ -14,7 +14,7 @@ Invariants:
 
 import json
 import logging
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -25,6 +25,7 @@ from kurrentdbclient import NewRecord, RecordedEvent, StreamState
 
 from . import _log, _rules, _snapshots
 from ._calls import Operation, Sleep, backoff
+from ._queues import TakeTurn
 from ._snapshots import Folded, Place
 from .codec import Codec
 from .deciders import Decider, Done, Loaded, QueryDecider
@@ -87,6 +88,9 @@ def execute(
     stream = decider.stream(entity_id)
     # The id of the last event is derived from the command id, so that a duplicate can find it.
     last_id = uuid4() if command_id is None else _scoped_id(command_id, stream)
+
+    # Let this client's earlier commands on the entity go first.
+    yield TakeTurn(frozenset([stream]))
 
     delays = backoff()
     for _ in range(ATTEMPTS_MAX):
@@ -157,7 +161,9 @@ def execute_by_query(
     tag_index = f"$tag-{command_tag}"
 
     delays = backoff()
-    for _ in range(ATTEMPTS_MAX):
+    conflicts = 0
+    has_turn = False
+    while conflicts < ATTEMPTS_MAX:
         # The read is linearizable, so it extends beyond the position of any earlier conflict.
         matches = yield from _load_matches(decider, query, command_tag)
         if matches.executed_at is not None:
@@ -168,6 +174,13 @@ def execute_by_query(
 
         records, state = _prepare_by_query(decider, query, matches.state, events, metadata)
         records[-1] = replace(records[-1], tags=[*records[-1].tags, command_tag])
+
+        # Let this client's other commands on the same events go first. If there was one, the decision is out of date.
+        if not has_turn:
+            has_waited = yield TakeTurn(_contended_items(decider.name, query, records))
+            has_turn = True
+            if has_waited:
+                continue
 
         try:
             condition = Condition(query, after=matches.as_of)
@@ -180,6 +193,7 @@ def execute_by_query(
             if conflict.position is None:
                 # One of the streams is tombstoned, which no retry changes.
                 raise
+            conflicts += 1
             yield Sleep(next(delays))
             continue
         return Done(state, events, appended.position, None, duplicate=False)
@@ -319,6 +333,19 @@ def _prepare_by_query(
         if query.matches(record.type, record.tags):
             state = _rules.evolve(decider, state, deepcopy(event))
     return records, state
+
+
+def _contended_items(decider_name: str, query: Query, records: Sequence[TaggedRecord]) -> frozenset[Hashable]:
+    """Returns a key for each item that the new events match.
+
+    An item that a command only reads, such as a price list, must not make all commands wait for each other.
+    """
+    keys: set[Hashable] = set()
+    # A query without items matches what an item without types and tags matches.
+    for item in query.items or [QueryItem()]:
+        if any(item.matches(record.type, record.tags) for record in records):
+            keys.add((decider_name, frozenset(item.tags)))
+    return frozenset(keys)
 
 
 def _incomplete(stream: str) -> IncompleteHistoryError:

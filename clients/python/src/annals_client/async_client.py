@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from datetime import datetime
 from typing import Any, TypeVar
 from uuid import UUID
@@ -12,6 +12,7 @@ from kurrentdbclient import AsyncKurrentDBClient, NewRecord, StreamState
 
 from . import _commands, _log, _select
 from ._calls import Attempts, Call, Nodes, Operation, Reply, Sleep, discovery, text_headers
+from ._queues import Queues, TakeTurn, Ticket
 from .client import default_url
 from .deciders import Decider, Done, Loaded, QueryDecider
 from .erasures import Erasure
@@ -49,6 +50,7 @@ class AsyncAnnals:
         """The official client, for subscriptions, consumer groups and the management of projections."""
         self._nodes = Nodes(connection, credentials)
         self._timeout = timeout
+        self._queues = Queues()
         self._channels: dict[str, grpc.aio.Channel] = {}
         self._is_closed = False
 
@@ -200,25 +202,43 @@ class AsyncAnnals:
         await self.close()
 
     async def _run(self, operation: Operation[T]) -> T:
-        """Performs the calls and sleeps of an operation, and returns its result."""
-        reply: Reply[Any] | None = None
+        """Performs the steps of an operation, and returns its result."""
+        reply: object = None
         failure: AnnalsError | None = None
-        while True:
-            try:
-                step = operation.send(reply) if failure is None else operation.throw(failure)
-            except StopIteration as end:
-                result: T = end.value
-                return result
+        with ExitStack() as at_end:
+            while True:
+                try:
+                    step = operation.send(reply) if failure is None else operation.throw(failure)
+                except StopIteration as end:
+                    result: T = end.value
+                    return result
 
-            reply = None
-            failure = None
-            if isinstance(step, Sleep):
-                await asyncio.sleep(step.seconds)
-                continue
-            try:
-                reply = await self._call(step)
-            except AnnalsError as error:
-                failure = error
+                reply = None
+                failure = None
+                try:
+                    if isinstance(step, Sleep):
+                        await asyncio.sleep(step.seconds)
+                    elif isinstance(step, TakeTurn):
+                        reply = await self._take_turn(step, at_end)
+                    else:
+                        reply = await self._call(step)
+                except AnnalsError as error:
+                    failure = error
+
+    async def _take_turn(self, turn: TakeTurn, at_end: ExitStack) -> bool:
+        """Waits for the turn of a command, which lasts until `at_end` is closed. Returns whether it had to wait."""
+        woken = asyncio.Event()
+        ticket = Ticket(turn.keys, woken.set)
+        at_end.callback(self._queues.leave, ticket)
+        if self._queues.join(ticket):
+            return False
+
+        # Before Python 3.12, `asyncio.wait_for` can lose a cancellation that coincides with the turn.
+        timer = asyncio.get_running_loop().call_later(self._timeout, woken.set)
+        at_end.callback(timer.cancel)
+        await woken.wait()
+        self._queues.require_turn(ticket, self._timeout)
+        return True
 
     async def _call(self, call: Call[Any]) -> Reply[Any]:
         attempts = Attempts(call, self._nodes, self._timeout)

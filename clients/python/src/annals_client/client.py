@@ -4,6 +4,7 @@ import os
 import threading
 import time
 from collections.abc import Iterable, Mapping
+from contextlib import ExitStack
 from datetime import datetime
 from typing import Any, TypeVar
 from uuid import UUID
@@ -13,6 +14,7 @@ from kurrentdbclient import KurrentDBClient, NewRecord, StreamState
 
 from . import _commands, _log, _select
 from ._calls import Attempts, Call, Nodes, Operation, Reply, Sleep, discovery, text_headers
+from ._queues import Queues, TakeTurn, Ticket
 from .deciders import Decider, Done, Loaded, QueryDecider
 from .erasures import Erasure
 from .errors import AnnalsError
@@ -49,7 +51,8 @@ class Annals:
         """Connects with a connection string, with the settings of an official client, or to `default_url()`.
 
         `credentials` replaces those of the connection string in the calls of this class, for example with a token.
-        `timeout` is the number of seconds that one request may take, including its retries.
+        `timeout` is the number of seconds that one request may take, including its retries. It also limits how long a
+        command waits for earlier commands of this client on the same entity or the same events.
         """
         self._owns_official = not isinstance(connection, KurrentDBClient)
         if not isinstance(connection, KurrentDBClient):
@@ -59,6 +62,8 @@ class Annals:
         """The official client, for subscriptions, consumer groups and the management of projections."""
         self._nodes = Nodes(connection, credentials)
         self._timeout = timeout
+        self._queues = Queues()
+        self._queued_threads: set[int] = set()
         self._channels: dict[str, grpc.Channel] = {}
         self._channels_lock = threading.Lock()
         self._is_closed = False
@@ -238,25 +243,47 @@ class Annals:
         self.close()
 
     def _run(self, operation: Operation[T]) -> T:
-        """Performs the calls and sleeps of an operation, and returns its result."""
-        reply: Reply[Any] | None = None
+        """Performs the steps of an operation, and returns its result."""
+        reply: object = None
         failure: AnnalsError | None = None
-        while True:
-            try:
-                step = operation.send(reply) if failure is None else operation.throw(failure)
-            except StopIteration as end:
-                result: T = end.value
-                return result
+        with ExitStack() as at_end:
+            while True:
+                try:
+                    step = operation.send(reply) if failure is None else operation.throw(failure)
+                except StopIteration as end:
+                    result: T = end.value
+                    return result
 
-            reply = None
-            failure = None
-            if isinstance(step, Sleep):
-                time.sleep(step.seconds)
-                continue
-            try:
-                reply = self._call(step)
-            except AnnalsError as error:
-                failure = error
+                reply = None
+                failure = None
+                try:
+                    if isinstance(step, Sleep):
+                        time.sleep(step.seconds)
+                    elif isinstance(step, TakeTurn):
+                        reply = self._take_turn(step, at_end)
+                    else:
+                        reply = self._call(step)
+                except AnnalsError as error:
+                    failure = error
+
+    def _take_turn(self, turn: TakeTurn, at_end: ExitStack) -> bool:
+        """Waits for the turn of a command, which lasts until `at_end` is closed. Returns whether it had to wait."""
+        # A command that is started within another, for example by `decide` in a test, must not wait for that one.
+        thread = threading.get_ident()
+        if thread in self._queued_threads:
+            return False
+        at_end.callback(self._queued_threads.discard, thread)
+        self._queued_threads.add(thread)
+
+        woken = threading.Event()
+        ticket = Ticket(turn.keys, woken.set)
+        at_end.callback(self._queues.leave, ticket)
+        if self._queues.join(ticket):
+            return False
+
+        woken.wait(self._timeout)
+        self._queues.require_turn(ticket, self._timeout)
+        return True
 
     def _call(self, call: Call[Any]) -> Reply[Any]:
         attempts = Attempts(call, self._nodes, self._timeout)

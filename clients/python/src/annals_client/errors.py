@@ -46,7 +46,7 @@ class StaleError(AnnalsError):
 
 
 class BusyError(AnnalsError):
-    """Every attempt of a command had a concurrency conflict. Retry later."""
+    """Every attempt of a command had a concurrency conflict, or it waited too long for others. Retry later."""
 
 
 class IncompleteHistoryError(AnnalsError):
