@@ -42,7 +42,7 @@ export interface Decider<State, Command, Event extends DomainEvent> extends Rule
   name: string;
   /** Replaces the dash in the names of its streams, for a log whose naming conventions have another separator. */
   separator?: string;
-  /** Returns the state after an event. It may modify its argument. */
+  /** Returns the state after an event. It may modify its argument. It may return undefined only if `initial` does. */
   evolve(state: State, event: Event): State;
   /** Returns the tags of a new event, so that queries can find it. */
   tags?(event: Event): readonly string[];

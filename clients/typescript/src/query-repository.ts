@@ -17,6 +17,7 @@ import { ConditionFailedError, WrongRevisionError } from "./errors.js";
 import { type NewEvent, type Query, type QueryItem, type RecordedEvent, append, fold } from "./events.js";
 import { derivedUuid, uuidOf } from "./ids.js";
 import type { LoadOptions } from "./repository.js";
+import { evolve } from "./rules.js";
 
 /** The parts of a command that are the same in all attempts. */
 interface Execution<Command> {
@@ -96,7 +97,7 @@ export class QueryRepository<State, Command, Event extends DomainEvent> {
       if (index === events.length - 1) tags.push(tag);
       const newEvent = { stream: this.decider.stream(event), type: event.type, data: event.data, tags, metadata };
       const decoded = this.#codec.roundTrip(event);
-      if (matches(query, newEvent)) state = this.decider.evolve(state, decoded, command);
+      if (matches(query, newEvent)) state = evolve(this.decider, state, decoded, command);
       newEvents.push(newEvent);
     }
 
@@ -132,7 +133,7 @@ export class QueryRepository<State, Command, Event extends DomainEvent> {
         reading.executedAt = event.position;
         if (!matches(query, event)) return;
       }
-      reading.state = this.decider.evolve(reading.state, this.#codec.decode(event), command);
+      reading.state = evolve(this.decider, reading.state, this.#codec.decode(event), command);
     };
     const start = (): Reading<State> => ({ state: this.decider.initial() });
     const source = { query: commandTag === undefined ? query : [...query, { tags: [commandTag] }] };

@@ -17,6 +17,7 @@ import { AnnalsError, IncompleteHistoryError, UnavailableError, WrongRevisionErr
 import { type NewEvent, type PointInTime, type RecordedEvent, append, fold } from "./events.js";
 import { checkUnicode, derivedUuid, uuidOf } from "./ids.js";
 import { type Place, Replay } from "./replay.js";
+import { evolve } from "./rules.js";
 
 /** The point in time and the freshness of a load. */
 export interface LoadOptions extends Freshness {
@@ -146,7 +147,7 @@ export class Repository<State, Command, Event extends DomainEvent> {
     let state = loaded.state;
     const newEvents: NewEvent[] = [];
     for (const [index, event] of events.entries()) {
-      state = this.decider.evolve(state, this.#codec.roundTrip(event));
+      state = evolve(this.decider, state, this.#codec.roundTrip(event));
       const id = index === events.length - 1 ? lastId : randomUUID();
       const tags = this.decider.tags?.(event);
       newEvents.push({ id, stream, type: event.type, data: event.data, tags, metadata: options.metadata });
@@ -197,7 +198,7 @@ export class Repository<State, Command, Event extends DomainEvent> {
         restore(replay, event, snapshots);
         reading.found = wantedId === undefined ? undefined : replay.commands.get(wantedId);
       } else {
-        replay.advance(event, this.decider.evolve(replay.state, this.#codec.decode(event)));
+        replay.advance(event, evolve(this.decider, replay.state, this.#codec.decode(event)));
         if (event.id === wantedId) reading.found = replay.last;
       }
     };

@@ -11,6 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Codec } from "./codec.js";
 import type { Decider, DomainEvent, QueryDecider } from "./decider.js";
 import { matches } from "./query-repository.js";
+import { evolve } from "./rules.js";
 
 /** How to start a node. */
 export interface TestServerOptions {
@@ -63,7 +64,7 @@ export function given<State, Command, Event extends DomainEvent>(
       for (const event of history) {
         const isHidden =
           "query" in decider && !matches(decider.query(command), { type: event.type, tags: decider.tags(event) });
-        if (!isHidden) state = decider.evolve(state, codec.roundTrip(event), command);
+        if (!isHidden) state = evolve<State, Event, [Command]>(decider, state, codec.roundTrip(event), command);
       }
       return decider.decide(state, command).map((event) => codec.roundTrip(event));
     },

@@ -3,6 +3,7 @@ import { test } from "node:test";
 
 import { AnnalsError, BusyError, type Decider, DecodeError, WrongRevisionError } from "../src/index.js";
 import { CONFLICT, CommandRunner } from "../src/commands.js";
+import { given } from "../src/testing.js";
 import { type AccountEvent, Rejection, account, connect, countAccepted, unique } from "./support.js";
 
 const annals = connect();
@@ -206,4 +207,34 @@ test("an id that UTF-8 cannot tell from another one is rejected", async () => {
   await assert.rejects(accounts.execute("\ud800", [1]), TypeError);
   await assert.rejects(accounts.execute(unique(), [1], { id: "key\udc00" }), TypeError);
   await accounts.execute(`${unique()}\ud83d\ude00`, [1], { id: "\ud83d\ude00" });
+});
+
+test("an evolve that returns no state fails each command and load, and nothing is appended", async () => {
+  const mistakes = [() => {}, async () => 1] as unknown as (() => number)[];
+  const error = { name: "TypeError", message: /evolve of account/ };
+  for (const evolve of mistakes) {
+    const id = unique();
+    const rules = { ...account, evolve, tags: () => [id] };
+    const byStream = annals.repository(rules);
+    const byQuery = annals.queryRepository({ ...rules, query: () => [{ tags: [id] }], stream: () => `account-${id}` });
+    await assert.rejects(byStream.execute(id, [1]), error);
+    await assert.rejects(byQuery.execute([1]), error);
+
+    const { revision, events } = await annals.repository({ ...account, tags: rules.tags }).execute(id, [1]);
+    assert.equal(revision, 0n);
+    await assert.rejects(byStream.load(id), error);
+    await assert.rejects(byQuery.load([]), error);
+    assert.throws(() => given(rules, events).when([]), error);
+  }
+});
+
+test("a state that starts as undefined can become undefined again", async () => {
+  const optional = annals.repository<number | undefined, number[], AccountEvent>({
+    name: "optional",
+    events: account.events,
+    initial: () => undefined,
+    evolve: (_, { data }) => data.amount || undefined,
+    decide: (_, amounts) => account.decide(0, amounts),
+  });
+  assert.equal((await optional.execute(unique(), [1, 0])).state, undefined);
 });
