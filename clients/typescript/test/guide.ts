@@ -7,6 +7,9 @@ import { Annals, type Decider, type QueryDecider } from "annals-client";
 import { given, startAnnals } from "annals-client/testing";
 import { KurrentDBClient } from "@kurrent/kurrentdb-client";
 
+import { setTimeout as sleep } from "node:timers/promises";
+import { type AllStreamRecordedEvent, START, streamNameFilter } from "@kurrent/kurrentdb-client";
+
 type Event = { type: "Deposited"; data: { amount: number } } | { type: "Withdrawn"; data: { amount: number } };
 type Command = { type: "Deposit" | "Withdraw"; amount: number };
 
@@ -35,6 +38,7 @@ test("with a server", async (t) => {
   const annals = Annals.connect(server.url);
 
   await followTheGuide(annals);
+  await subscribe(annals);
   await actOnADeadline(annals);
   await shareAClient(server.url);
 });
@@ -137,6 +141,53 @@ async function followTheGuide(annals: Annals) {
 
   assert.ok(remaining.every((copy) => copy.state === "pending"));
   await seats.execute({ seat: "12A", guest: "90c1" });
+}
+
+async function subscribe(annals: Annals) {
+  type Handler = (event: AllStreamRecordedEvent) => Promise<void>;
+
+  /** Handles the events of all accounts after a position, in order, until the signal is aborted. */
+  async function followAccounts(after: bigint | undefined, handle: Handler, signal: AbortSignal) {
+    const filter = streamNameFilter({ prefixes: ["account-"] });
+    while (!signal.aborted) {
+      const fromPosition = after === undefined ? START : { commit: after, prepare: after };
+      const subscription = annals.official.subscribeToAll({ fromPosition, filter }, { signal });
+      try {
+        for await (const { event } of subscription) {
+          if (!event) continue;
+          await handle(event);
+          after = event.position.commit;
+        }
+      } catch (error) {
+        if (!signal.aborted) console.error(`the subscription failed after position ${after}: ${error}`);
+      }
+      // This fails if the subscription never had a connection.
+      await subscription.unsubscribe().catch(() => {});
+      if (!signal.aborted) await sleep(1000);
+    }
+  }
+
+  // The log has two events of Ada and one of Bob. A fourth is written while the subscription runs.
+  const handled: AllStreamRecordedEvent[] = [];
+  const first = new AbortController();
+  let hasFailed = false;
+  const failOnce: Handler = async (event) => {
+    if (event.type === "Withdrawn" && !hasFailed) {
+      hasFailed = true;
+      throw new Error("a failure that the test expects");
+    }
+    handled.push(event);
+    if (handled.length === 3) await annals.repository(account).execute("eve", { type: "Deposit", amount: 1 });
+    if (event.streamId === "account-eve") first.abort();
+  };
+  await followAccounts(undefined, failOnce, first.signal);
+  const names = handled.map(({ streamId, revision }) => `${streamId}@${revision}`);
+  assert.deepEqual(names, ["account-ada@0", "account-ada@1", "account-bob@0", "account-eve@0"]);
+
+  // After a restart, it resumes with the event after the stored position.
+  const second = new AbortController();
+  await followAccounts(handled[2]?.position.commit, async (event) => second.abort(event.streamId), second.signal);
+  assert.equal(second.signal.reason, "account-eve");
 }
 
 async function actOnADeadline(annals: Annals) {
