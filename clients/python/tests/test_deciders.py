@@ -70,6 +70,10 @@ def forgets_to_return(_state: Account, _argument: object) -> None:
     pass
 
 
+def finds_nothing(_state: Account, _argument: object) -> object:
+    return next(iter([]))
+
+
 async def is_async(state: Account, _argument: object) -> Account:
     return state
 
@@ -112,7 +116,7 @@ def test_a_state_that_starts_as_none_can_become_none_again(annals: Annals, name:
 def test_stop_iteration_from_a_rule_is_a_failure_in_both_clients(
     annals: Annals, annals_server: TemporaryServer, name: str, rule: str
 ) -> None:
-    mistake: Any = lambda _state, _argument: next(iter([]))
+    mistake: Any = finds_nothing
     broken = replace(account, **{rule: mistake})
 
     async def execute_in_both() -> list[object]:
