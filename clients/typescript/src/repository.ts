@@ -115,6 +115,10 @@ export class Repository<State, Command, Event extends DomainEvent> {
    */
   async execute(id: string, command: Command, options: EntityCommandOptions = {}): Promise<EntityDone<State, Event>> {
     checkMetadata(options.metadata);
+    // A number is never equal to a revision, so the command would look stale.
+    if (options.ifRevision !== undefined && typeof options.ifRevision !== "bigint") {
+      throw new TypeError("ifRevision must be a bigint");
+    }
     const stream = this.stream(id);
     const lastId = options.id === undefined ? randomUUID() : derivedUuid(uuidOf(options.id), stream);
     return this.#runner.run(async (takeTurn) => {

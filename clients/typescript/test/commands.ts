@@ -238,3 +238,9 @@ test("a state that starts as undefined can become undefined again", async () => 
   });
   assert.equal((await optional.execute(unique(), [1, 0])).state, undefined);
 });
+
+test("a revision that is not a bigint is reported as a mistake, not as a conflict", async () => {
+  const id = unique();
+  await accounts.execute(id, [1]);
+  await assert.rejects(accounts.execute(id, [1], { ifRevision: 0 as unknown as bigint }), TypeError);
+});
