@@ -227,7 +227,7 @@ def test_local_accounts_and_their_secrets_never_reach_the_directory(company, dir
 
     assert log_in(company, local, "the local password") == ACCEPTED
     assert log_in(company, local, directory.passwords[local]) == REJECTED
-    for spelling in [local.upper(), f"{local} "]:
+    for spelling in [local.upper(), f"{local} ", local.replace("a", "\uff41")]:
         assert log_in(company, spelling, "the local password") == REJECTED
     company.annals("user", "disable", local)
     assert log_in(company, local, directory.passwords[local]) == REJECTED

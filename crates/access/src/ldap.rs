@@ -146,11 +146,11 @@ impl Access {
         Err(Failure::Unauthenticated)
     }
 
-    /// Returns true if a login name is that of a local account, or becomes it in lower case and without
-    /// surrounding spaces. The password is then probably that account's.
+    /// Returns true if a login name is that of a local account, or becomes it without surrounding spaces
+    /// or in its plain spelling. The password is then probably that account's.
     fn resembles_account(&self, login: &str) -> Result<bool, Failure> {
         let trimmed = login.trim();
-        for name in [login, trimmed, &trimmed.to_lowercase()] {
+        for name in [login, trimmed, &plain_spelling(trimmed)] {
             // The leader may not have created a declared account yet.
             let is_declared = self.users_file().is_some_and(|file| file.declares(name));
             let stored = self.directory.accounts.find(self.log.store(), name)?;
@@ -322,6 +322,20 @@ async fn within_timeout<T>(work: impl Future<Output = Result<T, Error>>) -> Resu
     result.unwrap_or(Err(Error::Timeout))
 }
 
+/// Returns a login name in lower case, with ASCII in the place of full-width characters. A directory
+/// ignores both differences, and both result from typing with the wrong keyboard mode.
+fn plain_spelling(login: &str) -> String {
+    const FULL_WIDTH_OFFSET: u32 = 0xfee0;
+    let narrow = |character: char| match character {
+        '\u{ff01}'..='\u{ff5e}' => {
+            char::from_u32(u32::from(character) - FULL_WIDTH_OFFSET).unwrap_or(character)
+        }
+        _ => character,
+    };
+    let narrowed: String = login.chars().map(narrow).collect();
+    narrowed.to_lowercase()
+}
+
 /// Returns false for a secret that is valid elsewhere. A mistyped login name must not reveal it to the
 /// directory.
 fn may_send_to_directory(password: &str) -> bool {
@@ -332,6 +346,14 @@ fn may_send_to_directory(password: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_plain_spelling_has_no_capitals_and_no_full_width_characters() {
+        for login in ["ops-1", "OPS-1", "\u{ff2f}\u{ff50}s\u{ff0d}\u{ff11}"] {
+            assert_eq!(plain_spelling(login), "ops-1");
+        }
+        assert_eq!(plain_spelling("\u{ff01}\u{ff5e}é"), "!~é");
+    }
 
     #[test]
     fn only_ordinary_passwords_are_sent_to_the_directory() {
