@@ -293,6 +293,11 @@ def test_a_directory_that_hangs_affects_only_new_logins(company, directory):
     assert log_in(company, "bob", directory.passwords["bob"]) == UNAVAILABLE
     assert node.metric("annals_ldap_failing") == 1
 
+    # This account is new, so the node has no cached result for it.
+    local = f"local-{uuid4().hex}"
+    company.annals("user", "create", local, "--password-stdin", stdin="the local password")
+    assert log_in(company, local, "the local password") == ACCEPTED
+
     directory.process.send_signal(signal.SIGCONT)
     assert log_in(company, "bob", directory.passwords["bob"]) == ACCEPTED
 

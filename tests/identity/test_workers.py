@@ -1,4 +1,4 @@
-"""Connector workers and backups with a token file that rotates, and with an API key."""
+"""Connector workers, projections and backups with a token file that rotates, and with an API key."""
 
 import contextlib
 import json
@@ -21,7 +21,7 @@ def site(tmp_path_factory):
     """One node. Its provider allows no clock skew, so that tokens end when they expire."""
     directory = tmp_path_factory.mktemp("workers")
     with Company.launch(directory, size=1) as site, TokenIssuer(directory / "oidc") as site.oidc:
-        mapping = {"shop-team": ["$connectors", "$ops"]}
+        mapping = {"shop-team": ["$connectors", "$deployers", "$ops", "analysts"]}
         site.add_provider(site.oidc, site.oidc.definition(mapping, clock_skew_seconds=0))
         site.annals("stream", "meta", "set", "$all", '{"$acl": {"$r": "$connectors"}}')
         yield site
@@ -106,6 +106,20 @@ def test_a_worker_runs_with_an_api_key(site, tmp_path):
     (tmp_path / "key").write_text(site.create_service("worker", "$connectors"))
     url = site.url_for().replace("://", "://worker@") + f"&passwordFile={tmp_path}/key"
     check_connector(site, url, "key", tmp_path, seconds=0)
+
+
+def test_a_projection_outlives_the_token_of_its_author(site, tmp_path):
+    site.annals("user", "create", "reports", "--service")
+    site.annals("user", "delegates", "reports", "analysts")
+    script = tmp_path / "last.js"
+    script.write_text("fromStream('visit-1').when({Visited: (state, event) => event.data})")
+    with rotating_token_file(site, tmp_path / "token") as url:
+        site.annals("projection", "create", "last-visit", "--file", script, "--run-as", "reports", url=url)
+
+    # The file is no longer replaced, so its last token expires.
+    wait_until("the token has expired", lambda: site.run("whoami", url=url).returncode != 0)
+    site.annals("stream", "append", "visit-1", "--type", "Visited", "--data", '{"page": "home"}')
+    wait_until("the event is handled", lambda: site.annals("projection", "state", "last-visit") == [{"page": "home"}])
 
 
 def test_a_throttled_backup_outlives_its_token(site, tmp_path):
