@@ -278,7 +278,7 @@ fn write(path: &Path, text: &str, is_executable: bool) -> std::io::Result<()> {
     }
     fs::write(path, text)?;
     if is_executable {
-        // Whoever may read the file may execute it, which respects the umask.
+        // Add an execute bit for each read bit, so that the umask is respected.
         let mode = fs::metadata(path)?.permissions().mode();
         let execute_bits = (mode & 0o444) >> 2;
         fs::set_permissions(path, fs::Permissions::from_mode(mode | execute_bits))?;

@@ -1,8 +1,8 @@
 //! The categories of a sink, whose streams depend on the naming conventions of the log.
 //!
-//! Parsing a definition needs no server, and assumes the default rule. Whoever reads events for a
-//! definition calls [`ConnectorDefinition::load_conventions`] first. Once a connector is defined, the
-//! conventions no longer change.
+//! Parsing a definition needs no server, and assumes the default rule. Call
+//! [`ConnectorDefinition::load_conventions`] before reading events for a definition. Once a connector
+//! is defined, the conventions no longer change.
 
 use annals_client::connectors::EventSelection;
 use annals_client::conventions::{CategoryEnd, CategoryRule};
