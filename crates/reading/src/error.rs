@@ -23,7 +23,7 @@ pub enum Error {
         /// The log position at which it was seen to be empty.
         as_of: Position,
     },
-    /// An event matches a query that must not omit any, and the reader may not read its stream.
+    /// An event matches a query or a tag whose read must not omit any, and the reader may not read its stream.
     #[error("an event matches the query, but is in a stream that the account may not read")]
     Unreadable,
     /// The filter cannot decide on the next event.

@@ -49,6 +49,8 @@ pub enum Source {
     Tag {
         /// The tag.
         tag: Tag,
+        /// True if a visible event that the reader may not read is an error. Otherwise it is omitted.
+        fails_if_unreadable: bool,
         /// A position.
         start: Start<Revision>,
     },
@@ -78,7 +80,8 @@ pub enum Source {
 }
 
 impl Source {
-    /// Returns the stream or index that is read under this name.
+    /// Returns the stream or index that is read under this name. An index omits the events
+    /// that the reader may not read.
     pub fn named(name: StreamName, start: Start<Revision>) -> Source {
         if !name.is_system() {
             return Source::Stream { name, start };
@@ -87,7 +90,11 @@ impl Source {
             return Source::Index { index, start };
         }
         match Tag::of_stream(&name) {
-            Some(tag) => Source::Tag { tag, start },
+            Some(tag) => Source::Tag {
+                tag,
+                fails_if_unreadable: false,
+                start,
+            },
             None => Source::Stream { name, start },
         }
     }

@@ -166,8 +166,13 @@ impl Source {
                 index,
                 start: revision,
             },
-            Source::Tag { tag, .. } => Source::Tag {
+            Source::Tag {
                 tag,
+                fails_if_unreadable,
+                ..
+            } => Source::Tag {
+                tag,
+                fails_if_unreadable,
                 start: revision,
             },
             Source::Query {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::filter::{Filter, Subject, TooCostly};
 use annals_core::query::Query;
+use annals_core::tag::Tag;
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position,
     Properties, Revision, StreamName, Timestamp,
@@ -1418,4 +1419,61 @@ fn a_query_fails_at_an_unreadable_match_only_until_it_is_deleted() {
     };
     next(&store, tombstone);
     assert_eq!(read_as_ann().expect("read"), [public]);
+}
+
+#[test]
+fn a_read_of_a_tag_can_fail_at_an_unreadable_event_until_it_is_deleted() {
+    let (store, _directory) = store(&[]);
+    let raise = Housekeeping::RaiseClusterVersion {
+        to: ClusterVersion::THIRD,
+    };
+    next(&store, Command::Housekeeping(raise));
+    write(&store, "$$secret", "", r#"{"$acl":{"$r":"bob"}}"#);
+    write(&store, "secret", r#"{"$tags":["a"]}"#, "{}");
+    write(&store, "public", r#"{"$tags":["a"]}"#, "{}");
+    let public = store.tail().get();
+
+    // Returns the results of a counted read and of a subscription.
+    let options = ReadOptions {
+        scope: scan::scope_of_ann(),
+        ..OPTIONS
+    };
+    let read_as_ann = |fails_if_unreadable: bool| {
+        let source = || Source::Tag {
+            tag: Tag::new("a").expect("a tag"),
+            fails_if_unreadable,
+            start: Start::Beginning,
+        };
+        let cursors = [
+            Cursor::counted(&store, source(), Direction::Forward, u64::MAX),
+            Cursor::subscription(&store, source()),
+        ];
+        cursors.map(|cursor| -> Result<Vec<u64>, Error> {
+            let mut cursor = cursor?;
+            let mut seen = Vec::new();
+            loop {
+                let mut page = Page::new(&store, &options, None, LIMIT, Kept::default());
+                let step = cursor.read(&mut page)?;
+                seen.extend(page.into_sink().positions());
+                if step.at_end {
+                    return Ok(seen);
+                }
+            }
+        })
+    };
+    for result in read_as_ann(true) {
+        assert!(matches!(result, Err(Error::Unreadable)), "{result:?}");
+    }
+    for result in read_as_ann(false) {
+        assert_eq!(result.expect("read"), [public]);
+    }
+
+    let tombstone = Command::Tombstone {
+        stream: name("secret"),
+        expected: Expected::Any,
+    };
+    next(&store, tombstone);
+    for result in read_as_ann(true) {
+        assert_eq!(result.expect("read"), [public]);
+    }
 }

@@ -125,10 +125,14 @@ impl Cursor {
                     bounds,
                 )
             }
-            Source::Tag { tag, start } => {
+            Source::Tag {
+                tag,
+                fails_if_unreadable,
+                start,
+            } => {
                 let tail = store.tail();
                 let bounds = span.of_log(tail)?;
-                let mut links = Matching::of_links(tag);
+                let mut links = Matching::of_links(tag, fails_if_unreadable);
                 links.end_at(store, before(Position::new(bounds.end)))?;
                 let next = first_number(start.number(), Some(links.tail.get()), direction);
                 (tail, List::Matching(links), next, bounds)
@@ -327,13 +331,18 @@ impl Cursor {
                     None,
                 )
             }
-            Source::Tag { tag, start } => {
+            Source::Tag {
+                tag,
+                fails_if_unreadable,
+                start,
+            } => {
                 let end = || {
                     let newest = store.newest_with_tag(&tag, store.tail())?;
                     Ok(newest.unwrap_or(Position::START).next().get())
                 };
                 let next = after(start.number(), end)?.max(1);
-                (List::Matching(Matching::of_links(tag)), next, None)
+                let links = Matching::of_links(tag, fails_if_unreadable);
+                (List::Matching(links), next, None)
             }
             Source::Query {
                 query,

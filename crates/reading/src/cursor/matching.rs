@@ -37,7 +37,11 @@ enum Form {
     /// As by a read of the log.
     Logged,
     /// As the links of the stream `$tag-X`.
-    Links { tag: Tag, name: StreamName },
+    Links {
+        tag: Tag,
+        name: StreamName,
+        fails_if_unreadable: bool,
+    },
 }
 
 impl Matching {
@@ -62,11 +66,15 @@ impl Matching {
     }
 
     /// Returns the stream of links to the events that have a tag.
-    pub(super) fn of_links(tag: Tag) -> Matching {
+    pub(super) fn of_links(tag: Tag, fails_if_unreadable: bool) -> Matching {
         let name = tag.stream();
         let query = Arc::new(Query::of_tag(tag.clone()));
         Matching {
-            form: Form::Links { tag, name },
+            form: Form::Links {
+                tag,
+                name,
+                fails_if_unreadable,
+            },
             ..Matching::of_query(query, false)
         }
     }
@@ -122,25 +130,40 @@ impl Matching {
             return Ok(false);
         }
         match &self.form {
-            Form::Links { name, .. } => page.entry(name, record.position().get(), record),
+            Form::Links {
+                name,
+                fails_if_unreadable,
+                ..
+            } => {
+                let is_shown = page.entry(name, record.position().get(), record)?;
+                if !is_shown && *fails_if_unreadable {
+                    fail_if_visible(page, record)?;
+                }
+                Ok(is_shown)
+            }
             Form::Logged => page.event(record).map(|()| true),
             Form::Visible {
                 fails_if_unreadable,
             } => match page.target(&record.stream_name())? {
                 Some(view) if shows(view, record) => page.event(record).map(|()| true),
                 None if *fails_if_unreadable => {
-                    // An event that nobody would get is not missing from a decision.
-                    let view = page.view(&record.stream_name())?;
-                    if shows(&view, record) {
-                        Err(Error::Unreadable.into())
-                    } else {
-                        Ok(false)
-                    }
+                    fail_if_visible(page, record)?;
+                    Ok(false)
                 }
                 Some(_) | None => Ok(false),
             },
         }
     }
+}
+
+/// Fails for an event that the reader may not read, unless it is hidden from every reader. An event that
+/// nobody would get is not missing from a decision.
+fn fail_if_visible<S: Sink>(page: &Page<'_, S>, record: &Record) -> Result<(), Error> {
+    let view = page.view(&record.stream_name())?;
+    if shows(&view, record) {
+        return Err(Error::Unreadable);
+    }
+    Ok(())
 }
 
 impl Cursor {

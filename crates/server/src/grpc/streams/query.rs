@@ -220,7 +220,17 @@ fn stream_source(
             (Some(_), _, _) => rejected("a snapshot read must go forwards from the start"),
         };
     }
-    Ok(Source::named(name, start))
+
+    // A client may decide on the events of a tag, and its check would not notice an omitted one.
+    let mut source = Source::named(name, start);
+    if let Source::Tag {
+        fails_if_unreadable,
+        ..
+    } = &mut source
+    {
+        *fails_if_unreadable = true;
+    }
+    Ok(source)
 }
 
 /// Returns the bounds that the period in a stream name sets for a read or a subscription.
@@ -662,6 +672,32 @@ mod tests {
             by(&["$idx-all", "a"]),
             Err(Failure::Invalid { .. })
         ));
+    }
+
+    #[test]
+    fn reads_and_subscriptions_of_a_tag_omit_no_event() {
+        for count_option in [Some(CountOption::Count(1)), subscription()] {
+            let stream_identifier = Some(StreamIdentifier {
+                stream_name: "$tag-a".into(),
+            });
+            let options = StreamOptions {
+                stream_identifier,
+                revision_option: Some(RevisionOption::Start(Empty {})),
+            };
+            let query = parse(Options {
+                stream_option: Some(StreamOption::Stream(options)),
+                count_option,
+                ..valid()
+            });
+            let source = query.expect("valid").source;
+            assert!(matches!(
+                source,
+                Source::Tag {
+                    fails_if_unreadable: true,
+                    ..
+                }
+            ));
+        }
     }
 
     #[test]
