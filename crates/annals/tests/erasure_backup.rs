@@ -582,6 +582,8 @@ fn an_import_reports_redacted_events_and_holds_and_skips_their_records() {
         exported.err.contains("an erasure has removed") && exported.err.contains("case-9"),
         "{exported:#?}"
     );
+    let lost_tags = "no longer fail conditions";
+    assert!(exported.err.contains(lost_tags), "{exported:#?}");
     let lines = fs::read_to_string(&file).expect("the export");
     assert!(lines.contains("$redactions") && !lines.contains(MARKER));
 
@@ -598,6 +600,9 @@ fn an_import_reports_redacted_events_and_holds_and_skips_their_records() {
             .run(&[&import[..], &["--allow-incomplete"]].concat())
             .exits(0);
         assert!(imported.err.contains("case-9"), "{imported:#?}");
+        if origin[0] == "--from" {
+            assert!(imported.err.contains(lost_tags), "{imported:#?}");
+        }
         assert_eq!(read(&target, "user-1").len(), 2);
         assert!(read(&target, "$redactions").is_empty());
     }

@@ -217,11 +217,22 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                     "warning: the history may be incomplete: an erasure has removed events before position {through}"
                 );
             }
+            if scavenged.is_some() || erased.is_some() {
+                warn_about_lost_tags();
+            }
             warn_about_holds(&holds);
             eprintln!("exported {events} events, to position {last}, hash {hash}");
         }
     }
     Ok(result?)
+}
+
+/// Warns that an import lacks what the source keeps of its erased and scavenged events.
+pub(super) fn warn_about_lost_tags() {
+    eprintln!(
+        "warning: an import does not copy the tags and types of erased or scavenged events. Such events no longer fail \
+         conditions in the target, so a unique name that one of them took is free there. A backup keeps them"
+    );
 }
 
 /// Warns that the legal holds with these names do not follow their events into another cluster.

@@ -16,14 +16,14 @@ use annals_backup::history::{self, EventSelection, Reader};
 use annals_backup::import::{Import, Incoming, Placing, Report};
 use annals_backup::line::{self, LINE_BYTES_MAX, PortableEvent};
 use annals_backup::{Error, Moved, Timestamp, rfc3339};
-use annals_client::Client;
+use annals_client::{Client, Place};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use self::conventions::ConventionsFilter;
 use crate::Connection;
-use crate::commands::export::warn_about_holds;
+use crate::commands::export::{warn_about_holds, warn_about_lost_tags};
 use crate::commands::last_position;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format};
@@ -215,6 +215,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         GapFinder::new(&target, placing, arguments.allow_incomplete)
     };
 
+    let lacks_events = match &arguments.from {
+        Some(url) => has_removed_events(url).await?,
+        None => false,
+    };
+
     // Start reading the source after the last saved position.
     let skipped = match &arguments.skip_rejected {
         Some(path) => Some(Arc::new(Mutex::new(Skipped::open(path, resumed)?))),
@@ -296,6 +301,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             import.incomplete_streams().len()
         );
     }
+    if lacks_events {
+        warn_about_lost_tags();
+    }
     warn_about_holds(&lock(&holds));
     conventions.report(result.as_ref().err());
     if has_providers.load(Ordering::Relaxed) {
@@ -322,6 +330,15 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         return Err(Failure::new(Code::Conflict, error));
     }
     Ok(())
+}
+
+/// True if a server reports that a scavenge or an erasure has removed events. Only Annals servers do.
+async fn has_removed_events(url: &str) -> Result<bool, Failure> {
+    let client = Client::from_connection_string(url).map_err(Failure::usage)?;
+    let located = client.events().locate(Place::Position(0), None).await.ok();
+    let scavenged = located.and_then(|located| located.scavenged);
+    let erased = history::last_redaction(&client).await.unwrap_or_default();
+    Ok(scavenged.is_some_and(|through| through > 0) || erased.is_some())
 }
 
 /// A source that is being read.

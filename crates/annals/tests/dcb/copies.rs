@@ -131,6 +131,14 @@ fn conditions_are_decided_alike_after_a_scavenge_a_catch_up_and_a_restore() {
     );
     history.assert_is_decided_by(leader);
 
+    // An export lacks them, and says what that means.
+    let exported = run(&["export", "--stream", "kept", "--server", &url(leader)]).exits(0);
+    assert!(
+        exported.err.contains("no longer fail conditions"),
+        "{}",
+        exported.err
+    );
+
     // The Raft log no longer has the events, so the node gets their stubs.
     eventually("the leader has purged its log", || {
         others.fill(500);
