@@ -10,9 +10,15 @@ use crate::Upcasts;
 /// Both functions are pure: no clock, no I/O, no randomness. The command must carry any external
 /// data that the decision needs.
 pub trait Decider: Default + Clone + Send + Sync + 'static {
-    /// The category of its streams, such as `order`. It must not contain a dash, because a category
-    /// ends at the first one.
+    /// The category of its streams, such as `order`. It must not contain
+    /// [`Decider::SEPARATOR`], because a category ends there.
     const NAME: &'static str;
+    /// The ASCII punctuation character between the name and the id in the name of a stream. Use the
+    /// category separator of the log. After a change, the entities no longer find their events.
+    ///
+    /// With another separator than the dash, get the id of an event's entity from
+    /// [`Recorded::entity_of`](crate::Recorded::entity_of).
+    const SEPARATOR: char = '-';
     /// The commands that the entity accepts.
     type Command: Sync;
     /// An enum of all events in its stream. Loading fails at an unknown type, so that no decision
@@ -41,11 +47,15 @@ pub trait Decider: Default + Clone + Send + Sync + 'static {
     fn stream(id: &str) -> String {
         const {
             assert!(
-                !has_dash(Self::NAME),
-                "the NAME of a decider must not have a dash: a category ends there"
-            )
+                Self::SEPARATOR.is_ascii_punctuation(),
+                "the SEPARATOR of a decider must be an ASCII punctuation character"
+            );
+            assert!(
+                !contains(Self::NAME, Self::SEPARATOR),
+                "the NAME of a decider must not have its SEPARATOR, by default a dash: a category ends there"
+            );
         };
-        format!("{}-{id}", Self::NAME)
+        format!("{}{}{id}", Self::NAME, Self::SEPARATOR)
     }
 }
 
@@ -56,10 +66,11 @@ pub trait Snapshot: Decider + Serialize + DeserializeOwned {
     const VERSION: u32;
 }
 
-const fn has_dash(name: &str) -> bool {
+/// True if a name has an ASCII character. `str::contains` is not a `const fn`.
+const fn contains(name: &str, character: char) -> bool {
     let mut rest = name.as_bytes();
     while let [first, others @ ..] = rest {
-        if *first == b'-' {
+        if *first as char == character {
             return true;
         }
         rest = others;

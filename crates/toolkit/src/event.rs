@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::Decider;
+
 /// A position in the global order of events. It is also the token for read-your-writes consistency.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
@@ -82,10 +84,20 @@ impl fmt::Display for Position {
 impl Recorded {
     /// Returns the part of the stream name after the first dash: `17` for `order-17`. Returns the
     /// whole name if it has no dash.
+    ///
+    /// This is only for streams with the default [`Decider::SEPARATOR`]. For others, use
+    /// [`Recorded::entity_of`]: the part of `account:ACC-001` after the dash is not its id.
     pub fn entity(&self) -> &str {
         self.stream
             .split_once('-')
             .map_or(&self.stream, |(_, id)| id)
+    }
+
+    /// Returns the id of the entity, if the event is in a stream of this decider: `ACC-001` for
+    /// `account:ACC-001`, if its name is `account` and its separator is `:`.
+    pub fn entity_of<D: Decider>(&self) -> Option<&str> {
+        let after_name = self.stream.strip_prefix(D::NAME)?;
+        after_name.strip_prefix(D::SEPARATOR)
     }
 
     /// Returns a field of the metadata, if it is a string.

@@ -198,3 +198,42 @@ fn wrong_expectations_fail() {
         catch_unwind(|| check_commands::<Account>([5, 6, -6], |account| account.0 < 10)).is_err()
     );
 }
+
+/// An entity of a log whose categories end at a colon.
+#[derive(Clone, Default)]
+struct BankAccount;
+
+impl Decider for BankAccount {
+    const NAME: &'static str = "bank-account";
+    const SEPARATOR: char = ':';
+    type Command = i64;
+    type Event = Event;
+    type Rejection = &'static str;
+
+    fn decide(&self, cents: &i64) -> Result<Vec<Event>, &'static str> {
+        Ok(vec![Event::Booked { cents: *cents }])
+    }
+
+    fn evolve(&mut self, _: &Event) {}
+}
+
+#[tokio::test]
+async fn a_decider_names_its_streams_with_its_separator() -> Outcome {
+    let store = Memory::default();
+    let repository: Repository<BankAccount, _> = Repository::new(store.clone());
+    let done = repository.execute("ACC-001", &5).await;
+    assert!(done.is_ok());
+
+    let events = store.read("bank-account:ACC-001", 0, 10).await?;
+    assert_eq!(events.len(), 1);
+    assert_eq!(events[0].entity_of::<BankAccount>(), Some("ACC-001"));
+    assert_eq!(events[0].entity_of::<Account>(), None);
+
+    // A name that only starts with that of the decider belongs to another category.
+    for (stream, id) in [("account-a-1", Some("a-1")), ("accounts-1", None)] {
+        append(&store, stream, "Booked", "{}").await;
+        let events = store.read(stream, 0, 1).await?;
+        assert_eq!(events[0].entity_of::<Account>(), id);
+    }
+    Ok(())
+}
