@@ -9,14 +9,19 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use annals_core::cluster_version::ClusterVersion;
+use annals_core::conventions::{self, Conventions};
 use annals_core::import::{Candidate, EVENTS_MAX, NO_TIME, TimeConflict};
+use annals_core::system_streams::names;
 use annals_core::{
-    Command, Content, Import, Imported, Outcome, Rejection, Revision, Timestamp, rfc3339,
+    Command, Content, Import, Imported, Outcome, Rejection, Revision, StreamName, Timestamp,
+    rfc3339,
 };
-use annals_log::{Author, Caller, Failure};
+use annals_log::{Author, Caller, Failure, blocking};
 use annals_proto::annals::v1::import_batch;
 use annals_proto::annals::v1::{ImportAnswer, ImportBatch};
 use annals_raft::Route;
+use annals_store::index::DELETIONS;
+use annals_store::{IndexName, Store};
 use futures::Stream;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -107,6 +112,7 @@ async fn decide(
     import: Import,
 ) -> Result<ImportAnswer, Status> {
     let deadline = Instant::now() + context.config.request_timeout();
+    let documents = documents_in(&import);
     let outcome = context
         .log
         .propose(
@@ -117,6 +123,9 @@ async fn decide(
         )
         .await;
     if let Ok(Outcome::TimeConflict(conflict)) = &outcome {
+        // The log checks times first. But new times do not help if it rejects the conventions next.
+        let checked = check_conventions(context, documents, deadline).await;
+        checked.map_err(|failure| reject_v1(context, &failure))?;
         return Err(time_conflict(conflict));
     }
     let outcome = outcome.and_then(|outcome| Ok(outcome.into_append()?));
@@ -133,6 +142,76 @@ async fn decide(
         }),
         Err(rejection) => Err(rejected(&rejection)),
     }
+}
+
+/// An imported event that sets the naming conventions.
+struct Document {
+    revision: Option<Revision>,
+    conventions: Conventions,
+}
+
+/// Returns the valid documents of naming conventions in a batch.
+fn documents_in(import: &Import) -> Vec<Document> {
+    let mut documents = Vec::new();
+    for imported in &import.events {
+        if imported.stream.as_str() == conventions::STREAM
+            && let Ok(conventions) = conventions::parse(imported.event.data())
+        {
+            documents.push(Document {
+                revision: imported.revision,
+                conventions,
+            });
+        }
+    }
+    documents
+}
+
+/// Fails if one of the documents would change conventions that are fixed. This only chooses the error for
+/// a batch that the log has rejected.
+async fn check_conventions(
+    context: &Context,
+    documents: Vec<Document>,
+    deadline: Instant,
+) -> Result<(), Failure> {
+    if documents.is_empty() {
+        return Ok(());
+    }
+    // A follower may not have applied what the leader's decision was based on.
+    context.log.read_barrier(deadline).await?;
+    let store = context.log.store().clone();
+    if store.registers().cluster_version() < conventions::MIN_CLUSTER_VERSION {
+        return Ok(());
+    }
+
+    blocking(move || {
+        let (current, set_at) = store.conventions()?;
+        let is_change = |document: &Document| {
+            // A repeated import has documents that the log has already.
+            let is_new = document.revision.is_none() || document.revision > set_at;
+            is_new && document.conventions != current
+        };
+        if documents.iter().any(is_change)
+            && let Some(rejection) = obstacle_in(&store)?
+        {
+            return Err(Failure::Conventions(rejection));
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Returns what has fixed the conventions of the log, by the rules of [`conventions`]. Blocking.
+fn obstacle_in(store: &Store) -> Result<Option<conventions::Rejection>, Failure> {
+    let deletions = IndexName::EventType(DELETIONS.to_owned());
+    if store.index_len(&IndexName::Streams)? > 0 || store.index_len(&deletions)? > 0 {
+        return Ok(Some(conventions::Rejection::HasEvents));
+    }
+    if !store.projections().is_empty() {
+        return Ok(Some(conventions::Rejection::HasProjections));
+    }
+    let connectors = StreamName::new(names::CONNECTOR_DEFINITIONS)?;
+    let has_connectors = store.head(&connectors)?.last.is_some();
+    Ok(has_connectors.then_some(conventions::Rejection::HasConnectors))
 }
 
 fn time_conflict(conflict: &TimeConflict) -> Status {
