@@ -84,6 +84,8 @@ pub async fn check(
         check_version(projections, what, annals_core::origin::MIN_CLUSTER_VERSION).await?;
     }
 
+    check_categories(projections, source).await?;
+
     // Store the source with the definition, and check that the owner may read it.
     let saved_at = Some(Timestamp::from(SystemTime::now()).ticks());
     let definition = Definition {
@@ -96,6 +98,22 @@ pub async fn check(
     let owner = owner(projections, definition.run_as.as_deref())?;
     blocking(move || filter.check(&store, owner.as_ref())).await?;
     Ok(definition.encode())
+}
+
+/// Checks that streams can have the categories of a new script. Stored scripts are not checked, so that
+/// a projection that an earlier release accepted keeps running.
+pub(crate) async fn check_categories(
+    projections: &Projections,
+    source: &Source,
+) -> Result<(), Failure> {
+    let log = &projections.log;
+    let check = || source.check_categories(log.store().category_rule());
+    // The conventions may have been set through another node just now.
+    if check().is_err() {
+        log.read_barrier(Instant::now() + log.request_timeout())
+            .await?;
+    }
+    check().map_err(|error| Failure::invalid_script(error.to_string()))
 }
 
 /// Checks that the cluster version allows a feature. It never decreases, so the log will agree.

@@ -14,7 +14,7 @@ use annals_projector::messages::{Change, Define, Fold, OnError, Only};
 use bytes::Bytes;
 
 use crate::blame::{BatchOutcome, EventFailure};
-use crate::changes::{check_length, run_as};
+use crate::changes::{check_categories, check_length, run_as};
 use crate::definition::Definition;
 use crate::engines::EngineTurn;
 use crate::feed::Feed;
@@ -80,6 +80,7 @@ impl LiveQuery {
         let folder = Folder::new(define, turn.engine(), Arc::default()).await?;
 
         let schema = folder.schema()?;
+        check_categories(projections, folder.source()).await?;
 
         // Open the source that the script has described. One partition may need only its own stream.
         let definition = definition.with_source(folder.source());

@@ -4,6 +4,8 @@
 //! from a client or a file. They depend only on stream names, event types and the log's rule
 //! for categories. Permissions, retention and link resolution are up to the caller.
 
+use std::fmt;
+
 use annals_system_streams::conventions::CategoryRule;
 use annals_system_streams::names;
 
@@ -33,7 +35,40 @@ fn is_system(stream: &str) -> bool {
     stream.starts_with('$')
 }
 
+/// A script reads a category that no stream can have, so it would never receive an event from there.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImpossibleCategory {
+    category: String,
+    rule: CategoryRule,
+}
+
+impl fmt::Display for ImpossibleCategory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ImpossibleCategory { category, rule } = self;
+        write!(f, "invalid category {category:?}: a category is {rule}")
+    }
+}
+
+impl std::error::Error for ImpossibleCategory {}
+
 impl Source {
+    /// Checks the categories that the script reads, with `fromCategory()` or through their indexes.
+    ///
+    /// # Errors
+    /// No stream can have one of them under this rule.
+    pub fn check_categories(&self, rule: CategoryRule) -> Result<(), ImpossibleCategory> {
+        let named = self.categories.iter().map(String::as_str);
+        let streams = self.streams.iter();
+        let indexed = streams.filter_map(|stream| stream.strip_prefix(names::CATEGORY));
+        match named.chain(indexed).find(|name| !rule.is_category(name)) {
+            Some(category) => Err(ImpossibleCategory {
+                category: category.to_owned(),
+                rule,
+            }),
+            None => Ok(()),
+        }
+    }
+
     /// Returns true if no stream or index is narrow enough, so that the whole log must be read.
     pub fn needs_whole_log(&self) -> bool {
         self.all && self.all_events
@@ -180,6 +215,26 @@ mod tests {
         let source = placed_orders();
         assert_eq!(source.selected_category(rule, "order:A-1"), Some("order"));
         assert_eq!(source.selected_category(rule, "order-1"), None);
+    }
+
+    #[test]
+    fn a_category_must_be_possible_under_the_rule() {
+        let by_colon = CategoryRule::new(":", "first").expect("a valid rule");
+        let by_last_dash = CategoryRule::new("-", "last").expect("a valid rule");
+        let named = Source {
+            categories: strings(&["order", "bank-account"]),
+            ..Source::default()
+        };
+        let indexed = Source {
+            streams: strings(&["order-1", "$ce-bank-account"]),
+            ..Source::default()
+        };
+        for source in [named, indexed] {
+            let error = source.check_categories(RULE).expect_err("it has a dash");
+            assert_eq!(error.category, "bank-account");
+            assert_eq!(source.check_categories(by_colon), Ok(()));
+            assert_eq!(source.check_categories(by_last_dash), Ok(()));
+        }
     }
 
     #[test]

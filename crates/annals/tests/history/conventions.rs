@@ -100,6 +100,22 @@ async fn readers_projections_and_the_console_use_the_conventions() {
     });
     assert_eq!(continued, "mail:1");
 
+    // A script cannot read a category that no stream can have.
+    let impossible = SCRIPT.replace("'account'", "'account:ACC'");
+    let script = node.path("impossible.js");
+    fs::write(&script, &impossible).expect("written");
+    let file = node.path("events.ndjson");
+    node.run(&["export", "--to", &file]).exits(0);
+    for arguments in [
+        &["projection", "create", "impossible", "--file", &script][..],
+        &["projection", "query", "--file", &script],
+        &["projection", "test", &script],
+        &["projection", "test", &script, "--events", &file],
+    ] {
+        let rejected = node.run(arguments);
+        assert!(rejected.err.contains("invalid category"), "{rejected:#?}");
+    }
+
     // A restored node derives the same from the records, which `verify` checks.
     node.back_up(&[]);
     let restored = node.restore(&[]).start();
@@ -190,8 +206,11 @@ async fn an_import_brings_its_conventions_unless_the_target_has_set_its_own() {
     let used = Node::start();
     append(&used, "order-1", json!({})).await;
     let with_new_times = [&import[..], &["--allow-new-times"]].concat();
-    let rejected = used.run(&with_new_times).exits(4);
-    assert!(rejected.err.contains("without flags"), "{rejected:#?}");
+    for arguments in [&import[..], &with_new_times[..]] {
+        let rejected = used.run(arguments).exits(4);
+        assert!(rejected.err.contains("ANN-2027"), "{rejected:#?}");
+        assert!(rejected.err.contains("without flags"), "{rejected:#?}");
+    }
     used.run(&["conventions", "set"]).exits(0);
     let kept = used.run(&with_new_times).exits(0);
     assert!(kept.err.contains("keeps its own"), "{kept:#?}");

@@ -27,7 +27,8 @@ const LINK: &str = "$>";
 /// script's own source.
 ///
 /// # Errors
-/// The server cannot be reached, or rejects the read; or the given stream does not exist.
+/// The server cannot be reached, or rejects the read; or the given stream does not exist; or no stream
+/// can have a category of the script.
 pub(super) async fn from_server(
     client: &Client,
     source: &Source,
@@ -35,6 +36,9 @@ pub(super) async fn from_server(
     limit: usize,
 ) -> Result<Vec<Event>, Failure> {
     let conventions = &client.conventions().await?.conventions;
+    source
+        .check_categories(conventions.category())
+        .map_err(Failure::usage)?;
     if let Some(name) = stream {
         return Ok(read(client, source, conventions, stream_of(name), limit).await?);
     }
@@ -210,7 +214,8 @@ fn deletion(event: &Event) -> Option<(String, EventKind)> {
 /// conventions apply, unless a line sets others, as in an export.
 ///
 /// # Errors
-/// A line is not a valid event. The message includes its number.
+/// A line is not a valid event. The message includes its number. Or no stream can have a category
+/// of the script.
 pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Vec<Event>, Failure> {
     let mut conventions = Conventions::default();
     let mut lengths = HashMap::new();
@@ -239,6 +244,11 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
             break;
         }
     }
+
+    // The rule is known only now, because any line may set it.
+    source
+        .check_categories(conventions.category())
+        .map_err(Failure::usage)?;
     Ok(events)
 }
 
