@@ -1,9 +1,12 @@
 //! Run-time settings of jemalloc.
 
 use std::hint::black_box;
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
 use std::time::Duration;
 
-use tikv_jemalloc_ctl::{Access as _, AsName as _, Error};
+use tikv_jemalloc_ctl::{Access as _, AsName as _, Error, background_thread};
 
 /// The interval at which large buffers that jemalloc has missed are released.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
@@ -38,6 +41,16 @@ pub(crate) async fn release_missed_buffers() -> Result<(), Error> {
         tokio::time::sleep(RELEASE_INTERVAL).await;
         setting.name().write(decay_ms)?;
     }
+}
+
+/// Replaces this process with a command. Returns only if that fails.
+///
+/// Linux creates no thread during an `exec`. jemalloc starts its background threads on demand, and would
+/// print an error for each attempt, so they are stopped first.
+pub(crate) fn exec(command: &mut Command) -> io::Error {
+    // If they cannot be stopped, the worst result is that message.
+    let _ = background_thread::write(false);
+    command.exec()
 }
 
 /// Returns the name of the setting for the time that the arena of large buffers keeps freed pages.

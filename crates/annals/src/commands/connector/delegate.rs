@@ -1,6 +1,5 @@
 //! Delegates to `annals-connect` what the command line cannot do without the connector code.
 
-use std::os::unix::process::CommandExt as _;
 use std::process::Stdio;
 
 use annals_client::connectors::ConnectorEntry;
@@ -14,7 +13,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use crate::failure::Failure;
-use crate::{Connection, connect_program};
+use crate::{Connection, allocator, connect_program};
 
 /// Replaces this process with the worker, which keeps its process id and so receives its signals.
 /// Returns only if that fails.
@@ -25,7 +24,8 @@ pub(super) async fn exec_worker(
     let program = connect_program::find().await?;
     let mut command = std::process::Command::new(&program);
     connection.pass_to(&mut command)?;
-    let error = command.arg("run").args(flags.to_arguments()).exec();
+    command.arg("run").args(flags.to_arguments());
+    let error = allocator::exec(&mut command);
     Err(anyhow!("cannot start {}: {error}", program.display()).into())
 }
 

@@ -1,6 +1,5 @@
 //! `annals projection test`: folds events on this machine and prints each step.
 
-use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 
 use annals_client::Client;
@@ -206,10 +205,9 @@ fn ensure_utc() {
         return;
     }
     if let Ok(program) = std::env::current_exe() {
-        let _ = std::process::Command::new(program)
-            .args(std::env::args_os().skip(1))
-            .env("TZ", "UTC")
-            .exec();
+        let mut command = std::process::Command::new(program);
+        command.args(std::env::args_os().skip(1)).env("TZ", "UTC");
+        let _ = crate::allocator::exec(&mut command);
     }
 }
 
