@@ -104,7 +104,8 @@ impl fmt::Display for Tag {
 
 fn check(tag: &str) -> Result<(), TagError> {
     let has_valid_length = (1..=BYTES_MAX).contains(&tag.len());
-    if has_valid_length && !tag.chars().any(char::is_control) {
+    let is_printable_ascii = tag.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+    if has_valid_length && (is_printable_ascii || !tag.chars().any(char::is_control)) {
         Ok(())
     } else {
         Err(TagError::Invalid)
@@ -124,6 +125,31 @@ pub struct TagList {
 impl TagList {
     /// Finds the tags in JSON metadata. Of several `$tags`, the last one counts.
     pub fn in_json(metadata: &[u8]) -> TagList {
+        TagList::in_plain_json(metadata).unwrap_or_else(|| TagList::in_any_json(metadata))
+    }
+
+    /// A shortcut for the most common form, `{"$tags":["a","b"]}`: no other field, no space between the
+    /// tokens and no escape. Returns `None` for any other metadata, and if a tag is invalid.
+    fn in_plain_json(metadata: &[u8]) -> Option<TagList> {
+        let strings = metadata.strip_prefix(br#"{"$tags":[""#)?;
+        let strings = strings.strip_suffix(br#""]}"#)?;
+        if memchr::memchr(b'\\', strings).is_some() {
+            return None;
+        }
+        let mut rest = std::str::from_utf8(strings).ok()?;
+
+        // Without escapes, a quotation mark can only end a string.
+        let mut list = TagList::default();
+        list.encoded.reserve(rest.len().min(BYTES_MAX));
+        while let Some(end) = memchr::memchr(b'"', rest.as_bytes()) {
+            list.push(&rest[..end]);
+            rest = rest[end..].strip_prefix(r#"",""#)?;
+        }
+        list.push(rest);
+        list.problem.is_none().then_some(list)
+    }
+
+    fn in_any_json(metadata: &[u8]) -> TagList {
         static QUOTED_KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"$tags\""));
         static ESCAPE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\\u00"));
 
@@ -215,10 +241,21 @@ pub fn add_to_json(metadata: &[u8], tags: &[String]) -> Result<Vec<u8>, TagError
     }
     tags.iter().try_for_each(|tag| check(tag))?;
 
-    let object = match metadata.trim_ascii() {
-        [] => b"{}",
-        object => object,
-    };
+    // The capacity is enough unless a tag needs escapes.
+    let list_bytes: usize = tags.iter().map(|tag| tag.len() + r#""","#.len()).sum();
+    let mut json = Vec::with_capacity(metadata.len() + r#"{"$tags":[]}"#.len() + list_bytes);
+    match metadata.trim_ascii() {
+        [] => json.push(b'{'),
+        object => reopen(object, &mut json)?,
+    }
+    json.extend_from_slice(br#""$tags":"#);
+    serde_json::to_writer(&mut json, tags).expect("strings can be written to memory");
+    json.push(b'}');
+    Ok(json)
+}
+
+/// Writes a JSON object that has no tags, up to the place where a further field would begin.
+fn reopen(object: &[u8], out: &mut Vec<u8>) -> Result<(), TagError> {
     let mut has_fields = false;
     let mut has_tags = false;
     let parsed = for_each_field(object, |key, _| {
@@ -231,9 +268,11 @@ pub fn add_to_json(metadata: &[u8], tags: &[String]) -> Result<Vec<u8>, TagError
     if parsed.is_err() || has_tags {
         return Err(TagError::NotExtensible);
     }
-    let separator = if has_fields { "," } else { "" };
-    let field = format!(r#"{separator}"{KEY}":{}}}"#, serde_json::json!(tags));
-    Ok([before_brace, field.as_bytes()].concat())
+    out.extend_from_slice(before_brace);
+    if has_fields {
+        out.push(b',');
+    }
+    Ok(())
 }
 
 /// Returns the tags in [`TagList::encoded`].
@@ -266,7 +305,27 @@ impl<'a> Visitor<'a> for &mut TagList {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+
+    proptest! {
+        #[test]
+        fn the_shortcut_agrees_with_the_parser(
+            json in r#"\{"\$tags":\[("(a|b|é|,| |\]|\}|"|\\"|\\u0061|\x01|\x7f){0,2}"(,|,|,|, |\],"x":\[)?){0,3}("a")?\]\}"#,
+        ) {
+            let metadata = json.as_bytes();
+            prop_assert_eq!(TagList::in_json(metadata), TagList::in_any_json(metadata));
+        }
+    }
+
+    #[test]
+    fn tags_that_were_added_to_empty_metadata_take_the_shortcut() {
+        let tags = ["course:c1".to_owned(), "a,é]}".to_owned()];
+        let metadata = add_to_json(b"", &tags).expect("valid tags");
+        let list = TagList::in_plain_json(&metadata).expect("the common form");
+        assert_eq!(list.iter().collect::<Vec<_>>(), tags);
+    }
 
     fn found(metadata: &str) -> (Vec<String>, Option<TagError>) {
         let list = TagList::in_json(metadata.as_bytes());
