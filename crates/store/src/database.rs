@@ -179,7 +179,7 @@ impl Database {
     }
 
     /// A column that is known to exist.
-    fn column(&self, column: Column) -> Handle<'_> {
+    pub(crate) fn column(&self, column: Column) -> Handle<'_> {
         self.rocks
             .cf_handle(column.name())
             .expect("every column family is opened")

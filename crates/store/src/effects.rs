@@ -573,7 +573,8 @@ impl<'s> Effects<'s> {
     }
 
     /// Returns the effects, to be committed.
-    pub(crate) fn seal(self) -> Sealed {
+    pub(crate) fn seal(mut self) -> Sealed {
+        self.put_tags();
         let Effects {
             mut batch,
             totals,

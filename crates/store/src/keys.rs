@@ -372,7 +372,17 @@ impl fmt::Display for Key {
 
 /// The key that says that the event at a position has a tag.
 pub(crate) fn tagged(tag: &[u8], position: Position) -> Vec<u8> {
-    [tag, &[END_OF_TAG], &number(position.get())].concat()
+    let mut key = Vec::with_capacity(tag.len() + 9);
+    tagged_into(tag, position, &mut key);
+    key
+}
+
+/// As [`tagged`], but replaces the content of `out`.
+pub(crate) fn tagged_into(tag: &[u8], position: Position, out: &mut Vec<u8>) {
+    out.clear();
+    out.extend_from_slice(tag);
+    out.push(END_OF_TAG);
+    out.extend_from_slice(&number(position.get()));
 }
 
 /// Returns the position in a key of this tag, or `None` if it is not such a key.

@@ -297,12 +297,12 @@ impl State {
             recent.replace(stubs);
         }
         if !tags.is_empty() {
-            self.recent_tags.write().add(&tags, totals.tail);
+            self.recent_tags.write().add(&tags);
         }
         let mut newest = self.newest.write();
         lists.add_to(&mut newest.delta, &self.watches);
         let mut watch_key = Vec::new();
-        for tag in tags.tags() {
+        for (tag, _) in tags.iter() {
             tags::watch_key(tag, &mut watch_key);
             self.watches.wake(&watch_key);
         }

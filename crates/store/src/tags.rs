@@ -16,6 +16,7 @@
 //! - A key is written in the batch of its record, before the tail moves. A lookup is bounded by a tail that
 //!   its caller has seen, so it never finds a part of an entry.
 
+mod added;
 mod candidates;
 mod extract;
 mod recent;
@@ -24,9 +25,10 @@ use annals_core::query::{Indexes, Query, Search, SearchStep};
 use annals_core::tag::Tag;
 use annals_core::{Position, StreamName};
 
+pub(crate) use self::added::AddedTags;
 pub use self::candidates::Candidates;
 pub use self::extract::tags_of;
-pub(crate) use self::recent::{AddedTags, RecentTags};
+pub(crate) use self::recent::RecentTags;
 use crate::database::{Reach, reading};
 use crate::error::Error;
 use crate::heads::IndexHead;
@@ -65,11 +67,11 @@ impl State {
         through: Position,
         reach: Reach,
     ) -> Result<Option<Position>, Error> {
-        if through <= after || !self.database.has(Column::Tags) {
+        if through <= after || self.recent_tags.read().excludes(tag, after) {
             return Ok(None);
         }
-        if let Some(known) = self.recent_tags.read().newest(tag, after, through) {
-            return Ok(known.position());
+        if !self.database.has(Column::Tags) {
+            return Ok(None);
         }
 
         let from = keys::tagged(tag.as_bytes(), after.next());

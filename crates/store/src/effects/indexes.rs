@@ -9,19 +9,33 @@ use crate::keys::{self, Column, ListKind};
 use crate::record::Record;
 
 impl Effects<'_> {
-    /// Writes a key for each tag of a record.
+    /// Notes the tags of a record. Their keys are written when the effects are sealed.
     #[inline]
     pub(super) fn add_to_tags(&mut self, record: &Record) -> Result<(), Error> {
         if !record.has_tags() {
             return Ok(());
         }
-        let column = self.state.database.make(Column::Tags)?;
+        if self.tags.is_empty() {
+            self.state.database.make(Column::Tags)?;
+        }
         for tag in record.tags() {
-            let key = keys::tagged(tag.as_bytes(), record.position());
-            self.batch.put_cf(&column, key, []);
             self.tags.add(tag, record.position());
         }
         Ok(())
+    }
+
+    /// Puts the keys of the added tags into the batch. They are sorted, because the memtable inserts a key
+    /// faster if it is near the previous one.
+    pub(super) fn put_tags(&mut self) {
+        if self.tags.is_empty() {
+            return;
+        }
+        let column = self.state.database.column(Column::Tags);
+        let mut key = Vec::new();
+        self.tags.visit_sorted(|tag, position| {
+            keys::tagged_into(tag.as_bytes(), position, &mut key);
+            self.batch.put_cf(&column, &key, []);
+        });
     }
 
     /// See [`annals_core::query::Indexes::newest_with_tag`].

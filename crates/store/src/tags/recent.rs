@@ -1,120 +1,57 @@
-//! The tags of the latest events, in memory.
+//! A filter that tells from memory that a tag has not occurred lately.
 //!
 //! Nearly every condition asks whether a tag has occurred in the last few milliseconds, and nearly always
-//! it has not. This answers that without a seek in RocksDB. It is only a cache: with or without it, a
-//! lookup has the same result.
+//! it has not. This answers that without a seek in RocksDB. With or without the filter, a lookup has the
+//! same result: tags that share a slot only cause the seek.
+//!
+//! # Invariants
+//! - No event after `since` has a position above the slot of any of its tags.
 
 use annals_core::Position;
-use hashbrown::HashMap;
+use xxhash_rust::xxh3::xxh3_64;
 
-/// The approximate memory of one generation, in bytes. There are two.
-const GENERATION_BYTES_MAX: usize = 2 * 1024 * 1024;
+use super::AddedTags;
 
-/// The memory of an entry besides its tag, in bytes.
-const ENTRY_BYTES: usize = 64;
+/// The number of slots, of 8 bytes each. After 2,600 other tags, 1 % of the lookups need a seek.
+const SLOTS: usize = 256 * 1024;
 
-/// The tags of the events of one entry, each with its positions in ascending order.
-#[derive(Default)]
-pub(crate) struct AddedTags(HashMap<String, Vec<Position>>);
-
-impl AddedTags {
-    pub(crate) fn add(&mut self, tag: &str, position: Position) {
-        self.0.entry_ref(tag).or_default().push(position);
-    }
-
-    /// Returns the highest position up to `through` of an event with this tag.
-    pub(crate) fn newest(&self, tag: &str, through: Position) -> Option<Position> {
-        let positions = self.0.get(tag)?;
-        let count = positions.partition_point(|position| *position <= through);
-        positions[..count].last().copied()
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(crate) fn tags(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(String::as_str)
-    }
-}
-
-/// An answer of the cache.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Known {
-    /// This is the newest event in the range that has the tag.
-    At(Position),
-    /// No event in the range has the tag.
-    Absent,
-}
-
-impl Known {
-    pub(crate) fn position(self) -> Option<Position> {
-        match self {
-            Known::At(position) => Some(position),
-            Known::Absent => None,
-        }
-    }
-}
-
-/// For each tag of the events after some position, the position of its newest event.
+/// For each hash of a tag, the position of the newest event that has such a tag.
 pub(crate) struct RecentTags {
-    current: Generation,
-    previous: Generation,
-}
-
-struct Generation {
-    /// The generation has the tags of the events after this position, up to the next generation.
-    after: Position,
-    newest: HashMap<String, Position>,
-    bytes: usize,
-}
-
-impl Generation {
-    fn after(after: Position) -> Generation {
-        Generation {
-            after,
-            newest: HashMap::new(),
-            bytes: 0,
-        }
-    }
+    /// The filter knows the events after this position.
+    since: Position,
+    /// Empty until the first tag is added.
+    slots: Vec<u64>,
 }
 
 impl RecentTags {
-    /// Creates the cache of a state with this tail.
+    /// Creates the filter of a state with this tail.
     pub(crate) fn new(tail: Position) -> RecentTags {
         RecentTags {
-            current: Generation::after(tail),
-            previous: Generation::after(tail),
+            since: tail,
+            slots: Vec::new(),
         }
     }
 
-    /// Adds the tags of the next entry, whose last event is at `tail`. Call this before that tail is
-    /// published.
-    pub(crate) fn add(&mut self, added: &AddedTags, tail: Position) {
-        for (tag, positions) in &added.0 {
-            let newest = *positions.last().expect("a tag was added with a position");
-            if let Some(known) = self.current.newest.get_mut(tag) {
-                *known = newest;
-            } else {
-                self.current.newest.insert(tag.clone(), newest);
-                self.current.bytes += ENTRY_BYTES + tag.len();
-            }
+    /// Adds the tags of the next entry. Call this before its tail is published.
+    pub(crate) fn add(&mut self, added: &AddedTags) {
+        if self.slots.is_empty() {
+            self.slots = vec![0; SLOTS];
         }
-        if self.current.bytes > GENERATION_BYTES_MAX {
-            self.previous = std::mem::replace(&mut self.current, Generation::after(tail));
+        for (tag, newest) in added.iter() {
+            let slot = &mut self.slots[slot_of(tag)];
+            *slot = newest.get().max(*slot);
         }
     }
 
-    /// Looks for the newest event with a tag in `after + 1 ..= through`. `None` if the cache cannot tell.
-    pub(crate) fn newest(&self, tag: &str, after: Position, through: Position) -> Option<Known> {
-        let newest = self.current.newest.get(tag);
-        match newest.or_else(|| self.previous.newest.get(tag)) {
-            Some(newest) if *newest <= after => Some(Known::Absent),
-            Some(newest) if *newest <= through => Some(Known::At(*newest)),
-            None if after >= self.previous.after => Some(Known::Absent),
-            Some(_) | None => None,
-        }
+    /// True if it is certain that no event after this position has the tag.
+    pub(crate) fn excludes(&self, tag: &str, after: Position) -> bool {
+        let newest = self.slots.get(slot_of(tag)).copied().unwrap_or(0);
+        self.since <= after && newest <= after.get()
     }
+}
+
+fn slot_of(tag: &str) -> usize {
+    (xxh3_64(tag.as_bytes()) % SLOTS as u64) as usize
 }
 
 #[cfg(test)]
@@ -122,24 +59,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cache_never_denies_a_tag_that_it_has_forgotten() {
+    fn the_filter_never_excludes_a_tag_that_may_have_occurred() {
         let at = Position::new;
         let mut recent = RecentTags::new(at(10));
-        assert_eq!(recent.newest("a", at(9), at(10)), None);
-        assert_eq!(recent.newest("a", at(10), at(10)), Some(Known::Absent));
+        assert!(!recent.excludes("a", at(9)));
+        assert!(recent.excludes("a", at(10)));
 
-        let tail = 10 + 3 * (GENERATION_BYTES_MAX / ENTRY_BYTES) as u64;
+        // Many of these tags share a slot.
+        let tail = 10 + SLOTS as u64 / 4;
+        let mut added = AddedTags::default();
         for position in 11..=tail {
-            let mut added = AddedTags::default();
             added.add(&position.to_string(), at(position));
-            recent.add(&added, at(position));
         }
+        recent.add(&added);
         for position in 11..=tail {
-            let known = recent.newest(&position.to_string(), at(position - 1), at(tail));
-            assert!(known.is_none_or(|known| known == Known::At(at(position))));
+            let tag = position.to_string();
+            assert!(!recent.excludes(&tag, at(position - 1)));
+            assert!(recent.excludes(&tag, at(tail)));
         }
-        assert_eq!(recent.newest("11", at(10), at(tail)), None);
-        let newest = recent.newest(&tail.to_string(), at(0), at(tail));
-        assert_eq!(newest, Some(Known::At(at(tail))));
     }
 }
