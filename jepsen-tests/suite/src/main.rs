@@ -110,7 +110,7 @@ enum Command {
         /// Shorten randomly scheduled faults by this factor.
         #[arg(long, default_value_t = 1.0)]
         hurry: f64,
-        /// The seeded bug to enable: S1 … S52. Needs a build from jepsen-tests/seeded-bugs.
+        /// The seeded bug to enable: S1 … S54. Needs a build from jepsen-tests/seeded-bugs.
         #[arg(long)]
         seeded_bug: Option<String>,
         /// The program of an earlier release, with which the scenario `upgrade` starts.
@@ -148,7 +148,7 @@ enum Command {
     Bugs {
         #[command(flatten)]
         common: Common,
-        /// The bugs to test: S1 … S52. Default: all.
+        /// The bugs to test: S1 … S54. Default: all.
         bugs: Vec<String>,
         /// The first seed to try.
         #[arg(long, default_value_t = 1)]
