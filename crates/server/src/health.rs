@@ -4,20 +4,26 @@
 //! or lag, because a restart fixes none of these. *Ready* means that the node can serve clients: it
 //! has recovered and is not stopping, it is in contact with a quorum ([`Contact`]), and an account
 //! exists if authentication is enabled. Contact outlasts an election, so an election does not
-//! remove all nodes from a load balancer at once.
+//! remove all nodes from a load balancer at once. A new cluster is ready when it has raised its version.
 //!
 //! Readiness is only advice for load balancers. A node without contact still serves local reads and
 //! its peers.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use annals_access::Access;
+use annals_core::Position;
+use annals_log::Log;
 use annals_raft::{Contact, Phase, Status};
 
 /// The process is considered hung after this long without progress.
 const TICK_AGE_MAX: Duration = Duration::from_secs(30);
+
+/// How long readiness waits for a new cluster to raise its version. That fails if a member is down or has
+/// an older release, and the cluster must be usable then too.
+const VERSION_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The interval at which [`Health::tick`] has to be called.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
@@ -32,6 +38,10 @@ pub struct Health {
     withdrawn: AtomicBool,
     /// Reports whether the first account exists.
     access: Arc<Access>,
+    /// Reports whether a new cluster has raised its version.
+    log: Arc<Log>,
+    /// The time at which readiness first waited for that.
+    awaits_version_since: OnceLock<Instant>,
 }
 
 /// A condition of readiness.
@@ -48,7 +58,7 @@ pub struct Check {
 
 impl Health {
     /// Creates the state of a live process.
-    pub(crate) fn new(access: Arc<Access>) -> Self {
+    pub(crate) fn new(access: Arc<Access>, log: Arc<Log>) -> Self {
         Health {
             started: Instant::now(),
             ticked: AtomicU64::new(0),
@@ -56,6 +66,8 @@ impl Health {
             drained: AtomicBool::new(false),
             withdrawn: AtomicBool::new(false),
             access,
+            log,
+            awaits_version_since: OnceLock::new(),
         }
     }
 
@@ -118,6 +130,9 @@ impl Health {
             draining = Some("this node is about to be removed from its cluster".to_owned());
         }
         let recovered = match status.phase {
+            Phase::Ready if self.awaits_version(status) => {
+                Some("the new cluster has not raised its version yet".to_owned())
+            }
             Phase::Ready => None,
             phase @ (Phase::Waiting
             | Phase::Bootstrapping
@@ -152,6 +167,25 @@ impl Health {
                 counts: false,
             },
         ]
+    }
+
+    /// Returns true while a new cluster is expected to raise its version. It needs all members for that,
+    /// and an append before it would leave the cluster at version 1.
+    fn awaits_version(&self, status: &Status) -> bool {
+        let store = self.log.store();
+        if store.tail() > Position::START {
+            return false;
+        }
+        let versions = store.cluster_versions();
+        if versions.log == versions.newest {
+            return false;
+        }
+        // The time of the first election does not count.
+        if status.leader.is_none() && self.awaits_version_since.get().is_none() {
+            return true;
+        }
+        let since = self.awaits_version_since.get_or_init(Instant::now);
+        since.elapsed() < VERSION_WAIT_MAX
     }
 
     fn now(&self) -> u64 {

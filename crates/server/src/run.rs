@@ -272,7 +272,7 @@ impl Server {
             metrics,
             tracing,
             logs,
-            health: Health::new(access.clone()),
+            health: Health::new(access.clone(), log.clone()),
             shutdown_asked: CancellationToken::new(),
             leaving: Leaving::new(&stopping),
             maintenance: Maintenance::default(),

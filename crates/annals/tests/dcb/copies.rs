@@ -107,11 +107,10 @@ fn delete_and_scavenge(cluster: &Cluster, stream: &str) {
 
 #[test]
 fn conditions_are_decided_alike_after_a_scavenge_a_catch_up_and_a_restore() {
-    // A new cluster can raise its version only while all members respond.
+    // A cluster that is ready no longer needs all members to raise its version.
     let mut cluster = Cluster::start(3, SMALL_LOG);
-    eventually("the cluster has raised its version", || {
-        Some(cluster.status()).filter(|status| status.cluster_version == status.cluster_version_max)
-    });
+    let status = cluster.status();
+    assert_eq!(status.cluster_version, status.cluster_version_max);
 
     // One node misses all tagged events.
     let absent = cluster.follower();
