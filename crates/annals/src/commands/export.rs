@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use annals_backup::history::{self, EventSelection, Reader};
 use annals_backup::line::{self, PortableEvent, Rolling};
 use annals_client::printable;
+use annals_client::system_streams::{StreamKind, kind_of};
 use annals_client::{Client, Place};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -49,7 +50,7 @@ pub(crate) struct Arguments {
     to: Option<PathBuf>,
 
     /// Export this stream. May be repeated.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = stored_stream)]
     stream: Vec<String>,
 
     /// Export the streams whose names start with this prefix. May be repeated.
@@ -98,6 +99,16 @@ pub(crate) struct Exported {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(default)]
     holds: Vec<String>,
+}
+
+/// Rejects the name of an index. No event belongs to one, so the export would be empty.
+fn stored_stream(name: &str) -> Result<String, &'static str> {
+    if kind_of(name) == Some(StreamKind::Index) {
+        return Err(
+            "an index cannot be exported; use --prefix or --correlation, or name its streams",
+        );
+    }
+    Ok(name.to_owned())
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
@@ -286,4 +297,19 @@ fn open(path: &PathBuf, append: bool) -> Result<File, Failure> {
             anyhow::Error::new(error).context(format!("cannot write {}{hint}", path.display())),
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_index_is_rejected_as_a_stream() {
+        for name in ["$tag-student:s7", "$ce-order", "$et-Placed", "$bc-1"] {
+            assert!(stored_stream(name).is_err(), "{name}");
+        }
+        for name in ["order-1", "$$order-1", "$audit"] {
+            assert_eq!(stored_stream(name).as_deref(), Ok(name));
+        }
+    }
 }
