@@ -22,8 +22,9 @@ use annals_raft::{Contact, Phase, Status};
 const TICK_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// How long readiness waits for a new cluster to raise its version. That fails if a member is down or has
-/// an older release, and the cluster must be usable then too.
-const VERSION_WAIT_MAX: Duration = Duration::from_secs(10);
+/// an older release. If the founder crashed before it, only the first append raises the version. The cluster
+/// must become ready quickly in these cases too.
+const VERSION_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The interval at which [`Health::tick`] has to be called.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
