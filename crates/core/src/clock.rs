@@ -8,17 +8,20 @@
 //! Therefore the clock of a new log is *held*. While it is held, only imported events move it, and
 //! the server's own events get the time of the event before them. The first event that an
 //! application appends, or that is imported without a time, gets the current time and releases the
-//! clock permanently.
+//! clock permanently. So does an erasure.
 //!
 //! # Invariants
 //! - Times never decrease along the log, whether or not the clock is held.
 //! - The rule looks at commands and at the names of streams, not at who proposes a command. So it
 //!   also covers system streams that are added later.
+//! - A redaction always has the current time. The pause of snapshots is measured from it, and its
+//!   erasure reports that time as evidence.
 //! - The rule holds from [`crate::cluster_version::ClusterVersion::SECOND`] on.
 //! - [`crate::decide::Heads::time`] is always the present. Leases and scavenges are not affected.
 
 use crate::decide::Placed;
-use crate::{Command, StreamName};
+use crate::erasure::Change;
+use crate::{Command, Housekeeping, StreamName};
 
 /// True if a command that writes these events leaves a held clock held.
 #[inline]
@@ -27,17 +30,16 @@ pub fn may_stay_held(command: &Command, events: &[Placed]) -> bool {
         return false;
     };
     match command {
+        Command::For { command, .. } => may_stay_held(command, events),
         // What a projection writes follows from the imported events, and must not end their import.
         Command::Import(_) | Command::Project(_) => true,
-        Command::For { command, .. }
-            if matches!(**command, Command::Import(_) | Command::Project(_)) =>
-        {
-            true
-        }
+        Command::Housekeeping(Housekeeping::Erasure(change)) => match **change {
+            Change::Start(_) | Change::Redact { .. } => false,
+            Change::PlaceHold(_) | Change::LiftHold(_) => true,
+        },
         Command::Append(_)
         | Command::Delete { .. }
         | Command::Tombstone { .. }
-        | Command::For { .. }
         | Command::Housekeeping(_) => {
             // Nearly all appends end at the first check.
             first.stream.is_system()

@@ -295,6 +295,21 @@ mod regressions {
     }
 
     #[test]
+    fn a_redaction_pauses_snapshots_in_a_log_that_has_only_imported_events() {
+        assert_agrees(&[
+            Redact {
+                stream: CART,
+                back: 0,
+                rebuild: false,
+            },
+            Snapshot {
+                stream: CART,
+                back: 0,
+            },
+        ]);
+    }
+
+    #[test]
     fn erased_and_reclaimed_events_fail_conditions_in_every_copy_of_the_log() {
         let conditional = |guard, back| AppendIf {
             stream: "cart-2",
