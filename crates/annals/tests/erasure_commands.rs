@@ -2,8 +2,12 @@
 
 mod support;
 
+use annals_client::connectors::{ConnectorEntry, REPORT, reports};
+use annals_client::{Client, Expected, NewEvent};
 use serde_json::{Value, json};
-use support::{CommandOutput, Running, Serve, free_ports, wait_listening, wait_ready};
+use support::{
+    CommandOutput, Running, Serve, free_ports, run_with_input, wait_listening, wait_ready,
+};
 
 const ID: &str = "0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10";
 
@@ -136,4 +140,59 @@ fn what_does_not_exist_is_not_found() {
     run(&node, &format!("erasure status {ID}")).exits(3);
     run(&node, "hold lift case-17 --yes").exits(3);
     run(&node, "erasure status 4711").exits(2);
+}
+
+/// Imports the only event of a stream, with its time. That leaves the clock of the log held.
+fn import(node: &Running, stream: &str, created: &str) {
+    let id = uuid::Uuid::now_v7().to_string();
+    let event =
+        json!({"stream": stream, "id": id, "type": "Noted", "created": created, "data": {}});
+    let server = node.url();
+    let arguments = ["import", "--append", "--file", "-", "--server", &server];
+    run_with_input(&arguments, &format!("{event}\n")).exits(0);
+}
+
+#[test]
+fn an_erasure_after_an_import_has_the_current_time() {
+    let node = Running::dev(1, &[]);
+    import(&node, "customer-7", "2020-01-01T00:00:00Z");
+    run(&node, "event redact customer-7@0 --reason r --yes --wait").exits(0);
+
+    for stream in ["$redactions", "$erasures"] {
+        let first = run(&node, &format!("stream read {stream} --limit 1 -o json"));
+        let first = first.exits(0).json();
+        let created = first["created"].as_str().expect("a time");
+        assert!(created > "2021", "{first}");
+    }
+}
+
+#[tokio::test]
+async fn a_connector_that_is_deleted_during_an_import_may_have_sent_the_next_events() {
+    let node = Running::dev(1, &[]);
+    import(&node, "customer-7", "2020-01-01T00:00:00Z");
+
+    // A worker has reported that it sends all events to a target.
+    let client = Client::from_connection_string(&node.url()).expect("a client");
+    let connectors = client.connectors();
+    let applied = connectors.apply("crm", ConnectorEntry::default()).await;
+    applied.expect("the connector is created");
+    let target = json!({
+        "name": "the CRM", "removal": "unsupported", "selections": [{}],
+        "after": 0, "firstRedaction": 0, "erasedBefore": 0,
+    });
+    let report = json!({"version": 1, "history": {"systems": [target]}});
+    let report = NewEvent::new(REPORT, true, report.to_string());
+    let stream = reports("crm");
+    let reported = client.append(&stream, Expected::Any, vec![report]).await;
+    reported.expect("the report is appended");
+
+    // The worker needs some seconds to notice the deletion, in which the import can advance by years.
+    connectors.delete("crm").await.expect("it is deleted");
+    import(&node, "customer-8", "2022-01-01T00:00:00Z");
+
+    let erased = run(&node, "event redact customer-8@0 --reason r --yes --wait").exits(6);
+    assert!(
+        erased.out.contains("the CRM may have the events"),
+        "{erased:?}"
+    );
 }

@@ -347,6 +347,7 @@ impl Connectors {
                 ..ConnectorHistory::default()
             });
             history.is_deleted = true;
+            history.deleted_at = Some(millis(SystemTime::now()));
             report.error = None;
 
             let event = NewEvent::new(REPORT, true, json!(report).to_string());

@@ -125,6 +125,7 @@ impl StateMachine {
             ..ConnectorHistory::default()
         });
         history.is_deleted = false;
+        history.deleted_at = None;
         StateMachine { report: stored }
     }
 

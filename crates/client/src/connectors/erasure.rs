@@ -5,7 +5,7 @@
 //! has acknowledged `on_erase` for all of them.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_proto::annals::v1;
 use annals_proto::annals::v1::erasure_copy::State;
@@ -321,8 +321,11 @@ impl Connectors {
             let entry = entries.remove(&name);
             let mut trace = Trace::new(name, entry, report);
 
-            // A deleted connector has sent none of the later events.
-            let end = reported_at + DELETION_MARGIN;
+            // A deleted connector has sent none of the later events. The report has an old timestamp during an
+            // import, and the clock of whoever deleted the connector may be slow, so the later time counts.
+            let deleted_millis = trace.history.deleted_at.unwrap_or_default();
+            let deleted_at = UNIX_EPOCH + Duration::from_millis(deleted_millis);
+            let end = reported_at.max(deleted_at) + DELETION_MARGIN;
             if trace.entry.is_none() && trace.history.is_deleted && end < SystemTime::now() {
                 let located = self.client.events().locate(Place::Time(end), None).await?;
                 for system in &mut trace.history.systems {

@@ -30,6 +30,10 @@ pub struct ConnectorHistory {
     pub is_partial: bool,
     /// True in the report that the deletion of the connector has appended.
     pub is_deleted: bool,
+    /// The time of that deletion, in ms since 1970. The report's own timestamp is older while the clock of the log
+    /// is held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deleted_at: Option<u64>,
 }
 
 /// A target that a sink has written to, or a system that a source has read from.
