@@ -1,8 +1,9 @@
 //! Erases events and streams while the leader is killed, and while a node is down (P14).
 
+use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use annals_checker::erasure::{self, Record};
 use annals_checker::history::NodeNumber;
@@ -22,6 +23,12 @@ const READS_MIN: usize = 20;
 /// The exit code of `annals verify --search` if it has found the string.
 const EXIT_FOUND: i32 = 4;
 
+/// The last bytes of a complete SST file (`kBlockBasedTableMagicNumber` of RocksDB).
+const TABLE_MAGIC: [u8; 8] = 0x88e2_41b7_85f4_cff7_u64.to_le_bytes();
+
+/// The longest time for which an idle node may have an incomplete SST file.
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(30);
+
 pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     // With the default settings, only an erasure flushes the state and purges the log.
     let mut harness = Harness::start(job, Shape::default()).await?;
@@ -36,7 +43,7 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
 
     // Kill the nodes, so that a shutdown cannot remove what an erasure has left.
     for node in harness.testbed.nodes() {
-        harness.testbed.kill(node).await?;
+        kill_between_compactions(&harness, node).await?;
     }
     match history {
         Ok(mut records) => {
@@ -90,6 +97,36 @@ async fn miss_erasures(harness: &Harness, load: &ErasureLoad) -> Result<()> {
     let detail = format!("two erasures had ended by {erased}, the leader had purged to {purged}");
     harness.noted("F12", "outage-during-erasure", &[node], start, detail);
     Ok(())
+}
+
+/// Kills a node while it writes no SST file, because the search cannot decode an incomplete one. RocksDB
+/// also compacts on an idle node.
+async fn kill_between_compactions(harness: &Harness, node: NodeNumber) -> Result<()> {
+    let data = harness.testbed.spec(node).data;
+    let deadline = Instant::now() + COMPACTION_TIMEOUT;
+    loop {
+        harness.testbed.pause(node)?;
+        // A file that stays incomplete is a defect, which the search then reports.
+        if !has_incomplete_table(&data)? || Instant::now() > deadline {
+            return harness.testbed.kill(node).await;
+        }
+        harness.testbed.resume(node)?;
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+fn has_incomplete_table(directory: &Path) -> Result<bool> {
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() && has_incomplete_table(&path)? {
+            return Ok(true);
+        }
+        let is_table = path.extension().is_some_and(|extension| extension == "sst");
+        if is_table && !fs::read(&path)?.ends_with(&TABLE_MAGIC) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn search_files(binary: &Path, data: &Path, node: NodeNumber) -> Result<Record> {

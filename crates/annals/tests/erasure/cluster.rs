@@ -12,7 +12,9 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::secure::Certs;
-use crate::support::{CommandOutput, Running, Serve, free_ports, run, send_request, signal};
+use crate::support::{
+    CommandOutput, Running, Serve, eventually, free_ports, run, send_request, signal,
+};
 use crate::until;
 
 /// The password of every account.
@@ -20,6 +22,9 @@ pub(crate) const PASSWORD: &str = "correct-horse-battery";
 
 /// The exit code of a search that has found the string.
 pub(crate) const EXIT_FOUND: i32 = 4;
+
+/// The last bytes of a complete SST file (`kBlockBasedTableMagicNumber` of RocksDB).
+const TABLE_MAGIC: [u8; 8] = 0x88e2_41b7_85f4_cff7_u64.to_le_bytes();
 
 /// The number of lines of each node's log that a failing test prints.
 const LOG_LINES_SHOWN: usize = 25;
@@ -82,6 +87,23 @@ impl Cluster {
         self.running.remove(&port).expect("it is running").kill();
     }
 
+    /// Kills a node while it writes no SST file, because a search cannot decode an incomplete one.
+    /// RocksDB also compacts on an idle node.
+    pub(crate) fn kill_for_search(&mut self, port: u16) {
+        let pid = self.running[&port].child.id();
+        let data = self.data(port);
+        eventually("the node writes no SST file", || {
+            signal(pid, "STOP");
+            eventually("the node is paused", || is_paused(pid).then_some(()));
+            if has_incomplete_table(&data) {
+                signal(pid, "CONT");
+                return None;
+            }
+            Some(())
+        });
+        self.kill(port);
+    }
+
     /// Stops a node with SIGTERM, so that it need not apply any entry again when it starts.
     pub(crate) fn terminate(&mut self, port: u16) {
         let node = self.running.remove(&port).expect("it is running");
@@ -102,9 +124,10 @@ impl Cluster {
         self.running.insert(port, node);
     }
 
+    /// Kills all running nodes, so that their files can be searched.
     pub(crate) fn kill_all(&mut self) {
         for port in self.running() {
-            self.kill(port);
+            self.kill_for_search(port);
         }
     }
 
@@ -274,6 +297,29 @@ impl Cluster {
         let quoting: Vec<&str> = log.lines().filter(|line| line.contains(marker)).collect();
         assert!(quoting.is_empty(), "node {port} has logged {quoting:#?}");
     }
+}
+
+/// True if every thread of a process has stopped. Without `/proc`, that is assumed.
+fn is_paused(pid: u32) -> bool {
+    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
+        return true;
+    };
+    threads.flatten().all(|thread| {
+        let status = fs::read_to_string(thread.path().join("status"));
+        status.is_ok_and(|status| status.contains("\nState:\tT"))
+    })
+}
+
+fn has_incomplete_table(directory: &Path) -> bool {
+    let mut entries = fs::read_dir(directory).expect("a data directory");
+    entries.any(|entry| {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            return has_incomplete_table(&path);
+        }
+        let is_table = path.extension().is_some_and(|extension| extension == "sst");
+        is_table && !fs::read(&path).expect("a file").ends_with(&TABLE_MAGIC)
+    })
 }
 
 impl Drop for Cluster {

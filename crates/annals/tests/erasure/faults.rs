@@ -76,7 +76,7 @@ async fn a_member_that_is_removed_before_it_has_erased_is_reported_manual() {
     cluster.search(removed, &marker).exits(EXIT_FOUND);
     for port in cluster.running() {
         assert_eq!(state_of_node(&report, port), State::Done);
-        cluster.kill(port);
+        cluster.kill_for_search(port);
         cluster.assert_files_clean(port, &marker);
     }
 }

@@ -295,7 +295,7 @@ async fn a_stream_that_exceeds_one_batch_of_the_job_loses_the_copies_of_every_ba
     erasures.wait(&request.id).await;
     assert_eq!(cluster.read("outbox").await, []);
     let port = cluster.leader().await;
-    cluster.kill(port);
+    cluster.kill_for_search(port);
     cluster.assert_files_clean(port, &marker);
 }
 

@@ -205,6 +205,6 @@ async fn a_held_copy_is_reported_manual_and_a_retry_erases_it_once_the_hold_is_l
     assert!(!format!("{report:?}").contains(HOLD), "{report:#?}");
     assert_eq!(cluster.read("mail-ada").await, []);
     let port = cluster.leader().await;
-    cluster.kill(port);
+    cluster.kill_for_search(port);
     cluster.assert_files_clean(port, &marker);
 }
