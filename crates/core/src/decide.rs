@@ -193,7 +193,7 @@ pub fn decide<H: Heads>(heads: &H, command: &Command) -> Result<Decision, H::Err
     if let Some(rejection) = conventions::forbids(heads, &decision.events)? {
         return Ok(Decision::of(Outcome::Conventions(rejection)));
     }
-    erasure::enforce(heads, decision)
+    erasure::enforce(heads, command, decision)
 }
 
 fn decide_command<H: Heads>(heads: &H, command: &Command) -> Result<Decision, H::Error> {

@@ -12,7 +12,8 @@
 //!   more.
 //! - A snapshot becomes obsolete when its stream is deleted, or truncated so far that every visible
 //!   event is newer than the snapshot. A scavenge then reclaims it.
-//! - A snapshot that precedes a redaction in its stream is neither loaded nor shown.
+//! - A snapshot that precedes a redaction in its stream is neither loaded nor shown, and none can
+//!   be imported after it.
 //! - Nothing is lost without it, and it never hides an event.
 
 use serde::Deserialize;

@@ -674,6 +674,28 @@ fn snapshots_of_a_stream_are_paused_after_a_redaction_in_it() {
 }
 
 #[test]
+fn no_snapshot_of_a_stream_is_imported_after_a_redaction_in_it() {
+    let mut log = Log::new();
+    log.append("a-1", "{}");
+    log.applies(erase_events(1, &[1]));
+
+    log.now = log.now.plus_seconds(SNAPSHOT_PAUSE_SECONDS);
+    let import = Command::Import(Import {
+        events: vec![Imported {
+            stream: name("$snapshot-state@a-1"),
+            revision: None,
+            created: log.now,
+            event: log.next_event("{}"),
+        }],
+        keeps_times: false,
+    });
+    for command in [import.clone(), for_node(import)] {
+        let stream = "a-1".to_owned();
+        assert_eq!(log.rejects(command), Rejection::SnapshotImported { stream });
+    }
+}
+
+#[test]
 fn a_redacted_snapshot_does_not_compete_with_later_ones() {
     let revision = Revision::saturating;
     let covered = Head {

@@ -587,6 +587,7 @@ impl From<erasure::Rejection> for Failure {
             | Rejection::Held { .. }
             | Rejection::Immutable { .. }
             | Rejection::SnapshotsPaused { .. }
+            | Rejection::SnapshotImported { .. }
             | Rejection::HoldExists { .. }
             | Rejection::TooManyHolds => Failure::Erasure(Box::new(rejection)),
         }

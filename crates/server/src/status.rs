@@ -106,7 +106,9 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         Failure::Erasure(rejection) => match **rejection {
             Rejection::Held { .. } | Rejection::Immutable { .. } => ErrorCode::LegalHold,
             Rejection::Protected { .. } => ErrorCode::EventProtected,
-            Rejection::SnapshotsPaused { .. } => ErrorCode::SnapshotsPaused,
+            Rejection::SnapshotsPaused { .. } | Rejection::SnapshotImported { .. } => {
+                ErrorCode::SnapshotsPaused
+            }
             Rejection::TooManyHolds => ErrorCode::LimitExceeded,
             _ => ErrorCode::InvalidRequest,
         },

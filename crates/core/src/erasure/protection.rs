@@ -6,7 +6,7 @@ use super::{Holds, Protection, Rejection};
 use crate::decide::{Decision, Heads, Placed};
 use crate::projection::{self, Registry};
 use crate::scavenge::keeps_data;
-use crate::{Metadata, Outcome, Position, Revision, StreamName, cluster_version};
+use crate::{Command, Metadata, Outcome, Position, Revision, StreamName, cluster_version};
 
 /// The time after a redaction during which no snapshot of the event's stream is accepted, in seconds.
 ///
@@ -94,14 +94,18 @@ pub fn obstacle(
 
 /// Returns the decision, or a rejection if one of its events is forbidden by a hold or a recent redaction.
 ///
-/// This examines the events and not the command, so it also covers commands that are added later.
+/// This examines the events of any command, so it also covers commands that are added later.
 #[inline]
-pub(crate) fn enforce<H: Heads>(heads: &H, decision: Decision) -> Result<Decision, H::Error> {
+pub(crate) fn enforce<H: Heads>(
+    heads: &H,
+    command: &Command,
+    decision: Decision,
+) -> Result<Decision, H::Error> {
     for placed in &decision.events {
         if placed.is_ordinary() {
             continue;
         }
-        if let Some(rejection) = forbids(heads, placed)? {
+        if let Some(rejection) = forbids(heads, command, placed)? {
             return Ok(Decision::of(Outcome::Erasure(rejection.into())));
         }
     }
@@ -109,7 +113,11 @@ pub(crate) fn enforce<H: Heads>(heads: &H, decision: Decision) -> Result<Decisio
 }
 
 #[cold]
-fn forbids<H: Heads>(heads: &H, placed: &Placed) -> Result<Option<Rejection>, H::Error> {
+fn forbids<H: Heads>(
+    heads: &H,
+    command: &Command,
+    placed: &Placed,
+) -> Result<Option<Rejection>, H::Error> {
     if heads.registers().cluster_version() < super::MIN_CLUSTER_VERSION {
         return Ok(None);
     }
@@ -125,7 +133,7 @@ fn forbids<H: Heads>(heads: &H, placed: &Placed) -> Result<Option<Rejection>, H:
         return Ok(hides_more(&before, &after).then_some(rejection));
     }
     match placed.stream.snapshot_of() {
-        Some(covered) => snapshots_paused(heads, &covered),
+        Some(covered) => stale_snapshot(heads, command, &covered),
         None => Ok(None),
     }
 }
@@ -150,13 +158,23 @@ fn hides_more(before: &Metadata, after: &Metadata) -> bool {
         || is_lower(before.max_age_seconds, after.max_age_seconds)
 }
 
-fn snapshots_paused<H: Heads>(
+/// Returns the rejection for a snapshot of a stream, if it may have been computed from a redacted event.
+fn stale_snapshot<H: Heads>(
     heads: &H,
+    command: &Command,
     covered: &StreamName,
 ) -> Result<Option<Rejection>, H::Error> {
     let Some(redaction) = heads.head(covered)?.redacted_at else {
         return Ok(None);
     };
+
+    // An imported snapshot was computed from another copy of the stream, so no pause is long enough.
+    if is_import(command) {
+        return Ok(Some(Rejection::SnapshotImported {
+            stream: covered.to_string(),
+        }));
+    }
+
     let redacted = heads.event(redaction)?.created;
     if heads.time() >= redacted.plus_seconds(SNAPSHOT_PAUSE_SECONDS) {
         return Ok(None);
@@ -164,4 +182,11 @@ fn snapshots_paused<H: Heads>(
     Ok(Some(Rejection::SnapshotsPaused {
         stream: covered.to_string(),
     }))
+}
+
+fn is_import(command: &Command) -> bool {
+    if let Command::For { command, .. } = command {
+        return is_import(command);
+    }
+    matches!(command, Command::Import(_))
 }

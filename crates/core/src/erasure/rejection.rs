@@ -91,6 +91,15 @@ pub enum Rejection {
         /// The name of the stream that the snapshot covers.
         stream: String,
     },
+    /// The imported snapshot may have been computed from an event that was redacted in this log.
+    #[error(
+        "An event of stream '{stream}' was erased, so its snapshots cannot be imported. Run `annals \
+         import` again, which omits them."
+    )]
+    SnapshotImported {
+        /// The name of the stream that the snapshot covers.
+        stream: String,
+    },
     /// Another hold has the name.
     #[error("A different legal hold with the name '{hold}' exists.")]
     HoldExists {

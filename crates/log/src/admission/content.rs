@@ -64,6 +64,7 @@ pub(super) async fn check(
         // one that is ahead of its stream is never used.
         Command::Import(import) => {
             super::conditions::check_import(log, import, wait).await?;
+            Box::pin(erasure::check_import(log, import)).await?;
             for imported in &import.events {
                 check_settings(&imported.stream, &imported.event)?;
                 erasure::check_metadata(&imported.stream, &imported.event)?;

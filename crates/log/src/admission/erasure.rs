@@ -7,7 +7,7 @@ use annals_core::erasure::{
     self, Change, EVENTS_MAX, Protection, REASON_BYTES_MAX, Rejection, Request,
     SNAPSHOT_PAUSE_SECONDS, Subject,
 };
-use annals_core::{Event, Metadata, Position, StreamName, Timestamp};
+use annals_core::{Event, Import, Metadata, Position, Revision, StreamName, Timestamp};
 use annals_store::{Record, Store};
 
 use super::accounts;
@@ -123,6 +123,34 @@ pub(super) async fn check_snapshot(log: &Log, covered: &StreamName) -> Result<()
         }
         let stream = covered.to_string();
         Err(Rejection::SnapshotsPaused { stream }.into())
+    })
+    .await
+}
+
+/// Rejects an import with a snapshot of a stream that has a redaction, before the Raft log has its content.
+pub(super) async fn check_import(log: &Log, import: &Import) -> Result<(), Failure> {
+    if log.store().registers().last_redaction.is_none() {
+        return Ok(());
+    }
+    let covered_streams: Vec<StreamName> = import
+        .events
+        .iter()
+        .filter(|imported| imported.revision != Some(Revision::TOMBSTONE))
+        .filter_map(|imported| imported.stream.snapshot_of())
+        .collect();
+    if covered_streams.is_empty() {
+        return Ok(());
+    }
+
+    let store = log.store().clone();
+    blocking(move || {
+        for covered in covered_streams {
+            if store.head(&covered)?.redacted_at.is_some() {
+                let stream = covered.to_string();
+                return Err(Rejection::SnapshotImported { stream }.into());
+            }
+        }
+        Ok(())
     })
     .await
 }
