@@ -1,8 +1,8 @@
 //! Notices commands that send erased content again.
 //!
-//! A client may repeat an append after its events were redacted. That writes no event, but the Raft log has
-//! the command, and only a scrub removes it. Every node notices such a command when it applies it, whether
-//! or not the client waits for the outcome.
+//! A client may repeat an append after its events were redacted, or send a snapshot of them through a node
+//! that lags. That writes no event, but the Raft log has the command, and only a scrub removes it. Every node
+//! notices such a command when it applies it, whether or not the client waits for the outcome.
 //!
 //! # Invariants
 //! - This changes no outcome, and nothing that nodes compare.
@@ -12,6 +12,7 @@
 //!   an ordinary conflict on a live stream never causes one.
 
 use annals_core::decide::Heads;
+use annals_core::erasure::{self, Answer};
 use annals_core::{Actual, Command, Outcome, Position, Rejection, Revision, Role, StreamName};
 use bytes::{Buf, BufMut};
 use rocksdb::WriteBatch;
@@ -116,6 +117,8 @@ pub(crate) fn notice<H: Heads>(
         notice_repeated(heads, command, &appended.revisions, notice)?;
     } else if let Outcome::Rejected(rejection) = outcome {
         notice_rejected(heads, command, rejection, notice)?;
+    } else if let Outcome::Erasure(Answer::Rejected(rejection)) = outcome {
+        notice_stale_snapshots(heads, command, rejection, notice)?;
     }
     Ok(())
 }
@@ -160,6 +163,36 @@ fn notice_rejected<H: Heads>(
         if is_deleted
             && let Some(latest_redaction) = heads.head(&violation.stream)?.redacted_at
             && written_streams(command).contains(&Some(&violation.stream))
+        {
+            let resent = Resent {
+                at: heads.tail(),
+                redacted_from: latest_redaction,
+                redacted_through: latest_redaction,
+            };
+            resent.add_to(notice);
+        }
+    }
+    Ok(())
+}
+
+/// Examines a command that a rule about erasures has rejected. The rejection names only its first snapshot.
+#[cold]
+fn notice_stale_snapshots<H: Heads>(
+    heads: &H,
+    command: &Command,
+    rejection: &erasure::Rejection,
+    notice: &mut Option<Resent>,
+) -> Result<(), H::Error> {
+    let has_stale_snapshot = matches!(
+        rejection,
+        erasure::Rejection::SnapshotsPaused { .. } | erasure::Rejection::SnapshotImported { .. }
+    );
+    if !has_stale_snapshot {
+        return Ok(());
+    }
+    for stream in written_streams(command).into_iter().flatten() {
+        if let Some(covered) = stream.snapshot_of()
+            && let Some(latest_redaction) = heads.head(&covered)?.redacted_at
         {
             let resent = Resent {
                 at: heads.tail(),

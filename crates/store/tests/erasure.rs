@@ -299,6 +299,20 @@ fn a_node_that_was_down_redacts_its_records_without_being_sent_stubs() {
     assert_equal(&follower, &leader);
 }
 
+#[test]
+fn a_snapshot_that_is_rejected_after_a_redaction_needs_another_scrub() {
+    let entries = [first_entry(), filler("$snapshot-state@a-1", 2_000, 1)];
+    let (_data, store) = open(small());
+    apply_rest(&store, &entries[..1]);
+    let tail = store.tail();
+    assert_eq!(*store.watch_resent().borrow(), None);
+
+    apply_rest(&store, &entries);
+    assert_eq!(store.tail(), tail, "the snapshot is rejected");
+    let resent = store.watch_resent().borrow().expect("a notice");
+    assert_eq!(Some(resent.redacted_from), store.registers().last_redaction);
+}
+
 /// Returns an entry that appends one event with this data. `id` must be unique.
 fn entry_with(stream: &str, id: u128, data: &'static str) -> Batch {
     let mut batch = filler(stream, id, 1);
