@@ -26,6 +26,7 @@ pub(crate) struct Recorded {
     pub(crate) request: Started,
     /// The author of the request; `None` without authentication.
     pub(crate) requested_by: Option<String>,
+    /// The time of the request. After a restore, this is still the time in the original cluster.
     pub(crate) requested_at: Timestamp,
     /// The position of the request.
     pub(crate) position: Position,
@@ -47,17 +48,18 @@ pub(crate) fn erasure(store: &Store, id: Uuid) -> Result<Option<Recorded>, Failu
     };
     let request: Started = parse(&first)?;
 
-    let progress = match store.record_at(&stream, revision)? {
+    let progress: Progress = match store.record_at(&stream, revision)? {
         Some(latest) if revision > Revision::FIRST => parse(&latest)?,
         Some(_) | None => Progress {
             rebuild: request.rebuild,
             ..Progress::default()
         },
     };
+    let original_time = progress.originally_requested.map(Timestamp::from_ticks);
     Ok(Some(Recorded {
         request,
         requested_by: first.created_by().map(str::to_owned),
-        requested_at: first.created(),
+        requested_at: original_time.unwrap_or(first.created()),
         position: first.position(),
         progress,
         revision,

@@ -119,6 +119,7 @@ impl Erasures {
             clean_after: recorded.progress.clean_after,
             members: recorded.progress.members,
             cluster: recorded.progress.cluster,
+            originally_requested: recorded.progress.originally_requested,
             ..Progress::default()
         };
 

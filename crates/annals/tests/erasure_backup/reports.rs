@@ -43,6 +43,29 @@ fn a_report_is_done_after_the_earlier_backups_are_forgotten() {
 }
 
 #[test]
+fn an_erasure_keeps_the_time_of_its_request_through_restores_and_retries() {
+    let site = Site::new();
+    site.register("user-1", MARKER);
+    let (old, _) = site.back_up(&[]);
+    let id = site.erase(&["event", "redact", "user-1@0"]);
+    let requested_at = wait_for_erasure(&site.node, &id)["requestedAt"].clone();
+    assert!(requested_at.is_string());
+    let (new, _) = site.back_up(&[]);
+
+    let restore = site.restore("first", &["--backup", &old, "--erasures-from", &new]);
+    let first = restore.start_without_marker();
+    assert_eq!(wait_for_erasure(&first, &id)["requestedAt"], requested_at);
+    assert_eq!(retry(&first, &id, &[])["requestedAt"], requested_at);
+
+    // The next restore takes the erasure from the restored cluster.
+    let newer = site.path("newer");
+    first.run(&["backup", "create", "--to", &newer]).exits(0);
+    let restore = site.restore("second", &["--backup", &old, "--erasures-from", &newer]);
+    let second = restore.start_without_marker();
+    assert_eq!(wait_for_erasure(&second, &id)["requestedAt"], requested_at);
+}
+
+#[test]
 fn a_retry_lists_a_later_backup_only_if_it_redacts_more() {
     let site = Site::new();
     site.register("user-1", MARKER);

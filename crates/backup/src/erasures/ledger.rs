@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use annals_core::Revision;
 use annals_core::decide::own_id;
 use annals_core::erasure::{self, CopyKind, CopyState, Holds, Progress, Started};
 use annals_core::system_streams::names;
+use annals_core::{Revision, Timestamp};
 use annals_store::Record;
 use uuid::Uuid;
 
@@ -40,6 +40,8 @@ pub(super) struct Erasure {
     pub(super) started: Started,
     /// The position of the request.
     pub(super) requested_at: u64,
+    /// The time of the request, in the cluster in which it was first made.
+    pub(super) request_time: Timestamp,
     /// The author of the request, if it was authenticated.
     pub(super) requested_by: Option<String>,
     pub(super) redactions: Redactions,
@@ -155,6 +157,7 @@ impl Ledger {
             redactions: self.early.remove(&started.id).unwrap_or_default(),
             started,
             requested_at: position.get(),
+            request_time: record.created(),
             requested_by: record.created_by().map(str::to_owned),
             finished_at: None,
             projections: BTreeSet::new(),
@@ -173,6 +176,9 @@ impl Ledger {
 
         // Progress that cannot be read counts as unfinished, which is the safe assumption.
         let progress: Progress = serde_json::from_slice(record.data_slice()).unwrap_or_default();
+        if let Some(ticks) = progress.originally_requested {
+            erasure.request_time = Timestamp::from_ticks(ticks);
+        }
         if progress.is_finished {
             erasure.finished_at.get_or_insert(record.position().get());
         } else {

@@ -146,6 +146,14 @@ impl Recorder<'_> {
                 rebuild: erasure.started.rebuild,
             };
             self.change(Change::Start(request), erasure.requested_by.as_deref())?;
+
+            // The repeated request has the time of the restore, but reports must show the original one.
+            let progress = Progress {
+                rebuild: erasure.started.rebuild,
+                originally_requested: Some(erasure.request_time.ticks()),
+                ..Progress::default()
+            };
+            self.append(erasure::stream_of(id), Progress::TYPE, progress.to_json())?;
         }
 
         for chunk in remaining.chunks(EVENTS_MAX) {
@@ -194,6 +202,7 @@ impl Recorder<'_> {
 
         let progress = Progress {
             rebuild: finished.rebuild,
+            originally_requested: finished.originally_requested,
             ..Progress::default()
         };
         self.append(stream, Progress::TYPE, progress.to_json())

@@ -25,6 +25,10 @@ pub struct Progress {
     pub members: Vec<u64>,
     /// The id of the cluster to which `members` belong. A restored cluster has another one.
     pub cluster: String,
+    /// The time of the original request, in [`crate::Timestamp`] ticks, if a restore has repeated the request
+    /// in this log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub originally_requested: Option<u64>,
 }
 
 impl Progress {

@@ -217,7 +217,7 @@ fn obstacle_in(store: &Store) -> Result<Option<conventions::Rejection>, Failure>
 fn time_conflict(conflict: &TimeConflict) -> Status {
     let cause = if conflict.assigned > conflict.own {
         "the log contains a later event, and timestamps never decrease. Import into a cluster to \
-         which no application has written"
+         which no application has written, and in which nothing was erased"
     } else {
         "its timestamp is in the future. Retry when the leader's clock has reached it"
     };
