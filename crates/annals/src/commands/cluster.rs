@@ -213,6 +213,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             let node =
                 confirm_removal(&cluster, &node, &consent, force, confirm.as_deref()).await?;
             print_change(cluster.remove(node, force).await?, "removed", format)?;
+            eprintln!(
+                "note: delete the node's data directory. It has a copy of the events, which erasures no \
+                 longer reach"
+            );
         }
         Command::Replace {
             node,
