@@ -1,5 +1,7 @@
 //! Erasures in backups, restores, exports and imports, with the real binary.
 
+#[path = "erasure_backup/imports.rs"]
+mod imports;
 #[path = "erasure_backup/reports.rs"]
 mod reports;
 mod support;

@@ -1,15 +1,17 @@
 //! The events of a server, in the order of its log, read through the public protocol:
 //! from Annals as from any server that speaks it.
 
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use annals_client::{
     Client, Cursor, Direction, Filter, Item, ReadOptions, Reading, Recorded, Source,
 };
 use annals_core::conventions::{self, Conventions};
-use annals_core::erasure::Holds;
+use annals_core::erasure::{Holds, Redacted};
 use annals_core::system_streams::{StreamKind, SystemStream, Writers, kind_of, names};
-use annals_core::{Timestamp, metadata, snapshot};
+use annals_core::{EventId, Position, Timestamp, metadata, snapshot};
+use uuid::Uuid;
 
 use crate::error::Error;
 
@@ -108,7 +110,7 @@ impl EventSelection {
 
 /// Splits the name of a snapshot stream into the name of the snapshots and the stream that they
 /// cover.
-pub(crate) fn snapshot_parts(stream: &str) -> Option<(&str, &str)> {
+pub fn snapshot_parts(stream: &str) -> Option<(&str, &str)> {
     snapshot::split(stream.strip_prefix(snapshot::PREFIX)?)
 }
 
@@ -254,6 +256,53 @@ pub async fn holds_in_force(client: &Client) -> Result<Vec<String>, Error> {
 pub async fn last_redaction(client: &Client) -> Result<Option<u64>, Error> {
     let latest = latest_event(client, names::REDACTIONS).await?;
     Ok(latest.map(|event| event.position))
+}
+
+/// The ids of redacted events, by the name of their stream.
+pub type RedactedIds = HashMap<String, HashSet<Uuid>>;
+
+/// Returns all events that a server has redacted. Each takes some tens of bytes of memory.
+///
+/// # Errors
+/// The server cannot be reached, or the caller may not read `$redactions`.
+pub async fn redacted_ids(client: &Client) -> Result<RedactedIds, Error> {
+    let options = ReadOptions {
+        source: Source::Stream {
+            name: names::REDACTIONS.to_owned(),
+            from: Cursor::Start,
+            resolve_links: false,
+        },
+        direction: Direction::Forwards,
+        count: u64::MAX,
+    };
+    let mut ids = RedactedIds::new();
+    let read = async {
+        let mut reading = client.read(options).await?;
+        while let Some(item) = reading.next().await? {
+            if let Item::Event(resolved) = item
+                && let Some(redaction) = resolved.event.as_ref().and_then(redaction_in)
+            {
+                for event in redaction.events {
+                    ids.entry(event.stream).or_default().insert(event.id);
+                }
+            }
+        }
+        Ok(())
+    };
+    match read.await {
+        Ok(()) | Err(annals_client::Error::StreamNotFound(_)) => Ok(ids),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn redaction_in(event: &Recorded) -> Option<Redacted> {
+    Redacted::in_event(
+        &event.stream,
+        Position::new(event.position),
+        EventId::new(event.id)?,
+        &event.event_type,
+        &event.data,
+    )
 }
 
 async fn latest_event(client: &Client, stream: &str) -> Result<Option<Recorded>, Error> {

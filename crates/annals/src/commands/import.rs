@@ -1,6 +1,7 @@
 //! `annals import`: imports events from newline-delimited JSON or from another server.
 
 mod conventions;
+mod erased;
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use self::conventions::ConventionsFilter;
+use self::erased::ErasedFilter;
 use crate::Connection;
 use crate::commands::export::{warn_about_holds, warn_about_lost_tags};
 use crate::commands::last_position;
@@ -63,7 +65,8 @@ events have been written. The error names its line. Use --rename to rename a str
 
 System streams, whose names start with $, are omitted unless --system is given. Stream metadata
 is imported with its stream, and $tb is adjusted if the stream's revisions change. Erasures,
-legal holds, sessions, identity providers and revoked identities are never imported.
+legal holds, sessions, identity providers and revoked identities are never imported. Neither are
+events that were erased in the target, and the snapshots of their streams.
 
 The naming conventions of the source are imported, unless those of the target were set.
 
@@ -205,11 +208,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     };
 
     let conventions = ConventionsFilter::for_target(&target).await?;
+    let erased = ErasedFilter::for_target(&target, placing).await?;
 
     // Validate the whole source before anything is written, unless it is a pipe.
     let gaps = if can_be_read_twice {
         let mut gaps = GapFinder::for_preview(&target, placing, arguments.allow_incomplete);
-        preview(&arguments, state.after, &conventions, &mut gaps).await?;
+        preview(&arguments, state.after, &conventions, &erased, &mut gaps).await?;
         gaps.restart()
     } else {
         GapFinder::new(&target, placing, arguments.allow_incomplete)
@@ -233,6 +237,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         skips_silently: false,
         holds: Arc::clone(&holds),
         has_providers: Arc::clone(&has_providers),
+        erased: erased.clone(),
         conventions: conventions.clone(),
     };
     let SourceEvents { incoming, end } = read_source(&arguments, state.after, validator).await?;
@@ -304,6 +309,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     if lacks_events {
         warn_about_lost_tags();
     }
+    erased.report();
     warn_about_holds(&lock(&holds));
     conventions.report(result.as_ref().err());
     if has_providers.load(Ordering::Relaxed) {
@@ -399,6 +405,7 @@ async fn preview(
     arguments: &Arguments,
     after: u64,
     conventions: &ConventionsFilter,
+    erased: &ErasedFilter,
     gaps: &mut GapFinder<'_>,
 ) -> Result<(), Failure> {
     let skips_silently = arguments.skip_rejected.is_some();
@@ -408,6 +415,7 @@ async fn preview(
         skips_silently,
         holds: SourceHolds::default(),
         has_providers: Arc::default(),
+        erased: erased.for_preview(),
         conventions: conventions.clone(),
     };
     let SourceEvents { mut incoming, end } = read_source(arguments, after, validator).await?;
@@ -544,6 +552,7 @@ struct EventValidator {
     holds: SourceHolds,
     /// Set when an event about an identity provider is omitted.
     has_providers: Arc<AtomicBool>,
+    erased: ErasedFilter,
     conventions: ConventionsFilter,
 }
 
@@ -570,8 +579,12 @@ impl EventValidator {
         {
             return Ok(None);
         }
-        let error = match event.and_then(|event| self.renames.admit(&event)) {
-            Ok(event) => return Ok(Some(event)),
+        let admitted = event.and_then(|event| {
+            let renamed = self.renames.admit(&event)?;
+            self.erased.admit(&event.stream, renamed)
+        });
+        let error = match admitted {
+            Ok(admitted) => return Ok(admitted),
             Err(_) if self.skips_silently => return Ok(None),
             Err(error) => error,
         };
