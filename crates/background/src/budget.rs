@@ -172,6 +172,17 @@ impl Budget {
         self.state.lock().controller.record_overload();
     }
 
+    /// Announces work that every node of the cluster starts at this time, until the guard is dropped.
+    ///
+    /// The nodes then measure their baselines at the same times, counted from this call. Otherwise each
+    /// would take the latency that the others cause for its baseline.
+    pub fn announce_cluster_wide_work(&self) -> ClusterWideGuard<'_> {
+        let mut state = self.current();
+        let now = state.refilled_at;
+        state.controller.start_cluster_wide_work(now);
+        ClusterWideGuard { budget: self }
+    }
+
     /// True if the node has foreground work, so that steps may have to wait.
     pub fn is_limited(&self) -> bool {
         self.current().controller.share().is_some()
@@ -301,6 +312,18 @@ impl State {
         let queue = Arc::new(Turn::new(()));
         self.queues.insert(key.clone(), Arc::downgrade(&queue));
         queue
+    }
+}
+
+/// Ends the work of [`Budget::announce_cluster_wide_work`] when it is dropped.
+#[must_use = "the work ends when the guard is dropped"]
+pub struct ClusterWideGuard<'b> {
+    budget: &'b Budget,
+}
+
+impl Drop for ClusterWideGuard<'_> {
+    fn drop(&mut self) {
+        self.budget.current().controller.end_cluster_wide_work();
     }
 }
 

@@ -5,6 +5,10 @@
 //! baseline is learned whenever no background work runs. If background work never stops, the
 //! controller *probes*: it holds the share at its minimum for a few seconds and measures then.
 //!
+//! Some work runs on all nodes at once, and each node's part slows the writes of the others. A node that
+//! measured its baseline alone would then accept more latency, and the others would follow. During such
+//! *cluster-wide work*, the nodes probe at the same times, and do not raise their baselines in between.
+//!
 //! Time is divided into windows. After each, the share is multiplied by a factor that depends on how
 //! many requests were slow. The controller has no task and no clock: its caller passes the time.
 
@@ -36,6 +40,11 @@ const MEASURE: Duration = Duration::from_secs(2);
 const BASELINE_AGE_MAX: Duration = Duration::from_secs(120);
 /// The shortest time from one probe to the next that is started for a missing or old baseline.
 const PROBE_INTERVAL_MIN: Duration = Duration::from_secs(20);
+
+/// The time from the start of cluster-wide work to its first probe, and between its probes. A higher
+/// foreground load can throttle the work for this long. An earlier probe would measure the first steps
+/// of a scrub, a purge of the log and a flush, which cannot be paused.
+const JOINT_PROBE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The settings of a [`Budget`](crate::Budget).
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -89,6 +98,14 @@ enum Phase {
     Measuring { until: Instant },
 }
 
+/// Work that all nodes have started at the same time.
+struct ClusterWideWork {
+    /// The number of such tasks on this node. At least 1.
+    tasks: usize,
+    /// The time at which all nodes start their next probe.
+    next_probe: Instant,
+}
+
 /// The state of the control loop.
 pub(crate) struct Controller {
     settings: Settings,
@@ -110,6 +127,7 @@ pub(crate) struct Controller {
     /// The time since which the share is close to its minimum.
     near_min_since: Option<Instant>,
     last_probe: Option<Instant>,
+    cluster_wide: Option<ClusterWideWork>,
 }
 
 impl Controller {
@@ -132,6 +150,7 @@ impl Controller {
             last_demand: None,
             near_min_since: None,
             last_probe: None,
+            cluster_wide: None,
         }
     }
 
@@ -171,6 +190,24 @@ impl Controller {
         self.was_overloaded = true;
     }
 
+    /// Records that a task has started, and that the other nodes have started theirs now too.
+    pub(crate) fn start_cluster_wide_work(&mut self, now: Instant) {
+        let tasks = self.cluster_wide.as_ref().map_or(0, |work| work.tasks);
+        self.cluster_wide = Some(ClusterWideWork {
+            tasks: tasks + 1,
+            next_probe: now + JOINT_PROBE_INTERVAL,
+        });
+    }
+
+    /// Records that such a task has ended.
+    pub(crate) fn end_cluster_wide_work(&mut self) {
+        let work = self.cluster_wide.as_mut().expect("the work was started");
+        work.tasks -= 1;
+        if work.tasks == 0 {
+            self.cluster_wide = None;
+        }
+    }
+
     /// Ends the current window if it is over. Call it before any other method.
     pub(crate) fn advance(&mut self, now: Instant) {
         let elapsed = now.saturating_duration_since(self.window_start);
@@ -185,7 +222,8 @@ impl Controller {
 
         // Learn the baseline if nothing disturbs it. Otherwise compare the window with it.
         let has_demand = self.last_demand.is_some_and(|at| now - at < SETTLE);
-        if has_demand {
+        if has_demand || self.cluster_wide.is_some() {
+            self.start_joint_probe_if_due(now);
             self.control(now);
         } else {
             self.learn(now);
@@ -233,9 +271,28 @@ impl Controller {
             }
             Phase::Adapting => {
                 self.adjust_share();
-                self.probe_if_stuck_at_minimum(now);
+                // During cluster-wide work, the other nodes may be what keeps the latency high.
+                if self.cluster_wide.is_none() {
+                    self.probe_if_stuck_at_minimum(now);
+                }
             }
         }
+    }
+
+    /// Starts a probe if the other nodes start theirs now.
+    fn start_joint_probe_if_due(&mut self, now: Instant) {
+        let Some(work) = &mut self.cluster_wide else {
+            return;
+        };
+        if now < work.next_probe {
+            return;
+        }
+        // The schedule is kept even if this node is late, because the others keep it.
+        while work.next_probe <= now {
+            work.next_probe += JOINT_PROBE_INTERVAL;
+        }
+        let until = now + SETTLE;
+        self.phase = Phase::Settling { until };
     }
 
     fn learn(&mut self, now: Instant) {
@@ -326,29 +383,31 @@ mod tests {
             }
         }
 
-        /// Runs 1,000 commits per second. Their latencies are spread evenly from half of
-        /// `millis(share used)` to all of it. Returns the share that was used in each window.
+        /// Returns the share that was used in each window of these seconds.
         fn run(&mut self, seconds: u32, millis: impl Fn(f64) -> f64) -> Vec<f64> {
-            let mut history = Vec::new();
-            for _ in 0..seconds * 10 {
-                let share = self.controller.share().unwrap_or(f64::INFINITY);
-                let used = share.min(self.demand);
-                if self.demand > 0.0 {
-                    self.controller.record_work(WINDOW.mul_f64(used), self.now);
-                }
-                if self.demand > share {
-                    self.controller.record_throttling(self.now);
-                }
-                for commit in 1..=100 {
-                    let seconds = millis(used) / 1e3 * (0.5 + f64::from(commit) / 200.0);
-                    let latency = Duration::from_secs_f64(seconds);
-                    self.controller.record_latency(Signal::Write, latency);
-                }
-                self.now += WINDOW;
-                self.controller.advance(self.now);
-                history.push(used);
+            let windows = 0..seconds * 10;
+            windows.map(|_| self.run_window(&millis)).collect()
+        }
+
+        /// Runs 100 commits. Their latencies are spread evenly from half of `millis(share used)` to
+        /// all of it. Returns the share that was used.
+        fn run_window(&mut self, millis: impl Fn(f64) -> f64) -> f64 {
+            let share = self.controller.share().unwrap_or(f64::INFINITY);
+            let used = share.min(self.demand);
+            if self.demand > 0.0 {
+                self.controller.record_work(WINDOW.mul_f64(used), self.now);
             }
-            history
+            if self.demand > share {
+                self.controller.record_throttling(self.now);
+            }
+            for commit in 1..=100 {
+                let seconds = millis(used) / 1e3 * (0.5 + f64::from(commit) / 200.0);
+                let latency = Duration::from_secs_f64(seconds);
+                self.controller.record_latency(Signal::Write, latency);
+            }
+            self.now += WINDOW;
+            self.controller.advance(self.now);
+            used
         }
     }
 
@@ -413,6 +472,60 @@ mod tests {
         let shares = node.run(15, |_| 40.0);
         assert!(shares.iter().all(|share| *share >= 0.005), "{shares:?}");
         assert_eq!(shares.last(), Some(&1.0));
+    }
+
+    /// Runs three nodes whose latency depends on the work of all of them. Each reaches the tolerance at
+    /// another total share. Returns the total share of each window after the first minute.
+    fn run_three_nodes(is_announced: bool) -> Vec<f64> {
+        let mut nodes = [(); 3].map(|()| Simulation::new());
+        for node in &mut nodes {
+            node.run(5, contended);
+            if is_announced {
+                node.controller.start_cluster_wide_work(node.now);
+            }
+            node.demand = 2.0;
+        }
+
+        let mut shares = [0.0; 3];
+        let mut totals = Vec::new();
+        for _ in 0..6_000 {
+            for (index, node) in nodes.iter_mut().enumerate() {
+                let others = shares.iter().sum::<f64>() - shares[index];
+                let sensitivity = 1.0 + index as f64 / 4.0;
+                let millis = |own| contended((own + others) * sensitivity);
+                shares[index] = node.run_window(millis);
+            }
+            totals.push(shares.iter().sum());
+        }
+        totals.split_off(600)
+    }
+
+    #[test]
+    fn nodes_that_work_at_the_same_time_do_not_raise_each_others_baselines() {
+        let announced = mean(&run_three_nodes(true));
+        assert!((0.04..0.1).contains(&announced), "{announced}");
+
+        // Otherwise each node takes the work of the others for foreground load.
+        let unannounced = mean(&run_three_nodes(false));
+        assert!(unannounced > 2.0 * announced, "{unannounced}");
+    }
+
+    #[test]
+    fn a_higher_load_throttles_cluster_wide_work_until_the_next_joint_probe() {
+        let mut node = Simulation::new();
+        node.run(5, |_| 4.0);
+        node.controller.start_cluster_wide_work(node.now);
+        node.demand = 1.0;
+        node.run(20, |_| 4.0);
+
+        // The first probe runs from 60 to 64 seconds after the start.
+        let shares = node.run(60, |_| 40.0);
+        assert!(shares[30..430].iter().all(|share| *share == 0.005));
+        assert_eq!(shares.last(), Some(&1.0));
+
+        node.controller.end_cluster_wide_work();
+        let shares = node.run(15, |_| 400.0);
+        assert_eq!(shares.last(), Some(&1.0), "the node probes alone again");
     }
 
     #[test]

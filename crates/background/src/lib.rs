@@ -40,7 +40,7 @@ mod controller;
 mod latency;
 mod task;
 
-pub use budget::{Budget, Kind, KindUsage, Usage, WAIT_MAX};
+pub use budget::{Budget, ClusterWideGuard, Kind, KindUsage, Usage, WAIT_MAX};
 pub use ceiling::Ceiling;
 pub use controller::{Settings, Signal};
 pub use task::{Permit, Progress, StepSize, Task};

@@ -42,6 +42,9 @@ impl Log {
         }
         let started = Instant::now();
 
+        // All nodes see the request for a scrub at the same time.
+        let _cluster_wide = self.background().announce_cluster_wide_work();
+
         // The log comes first, because that frees the space that the compactions need.
         let scrub = async {
             self.node.scrub_log().await.map_err(log_failure)?;
