@@ -1,18 +1,19 @@
 //! Notices commands that send erased content again.
 //!
-//! A client may repeat an append after its events were redacted, or send a snapshot of them through a node
-//! that lags. That writes no event, but the Raft log has the command, and only a scrub removes it. Every node
-//! notices such a command when it applies it, whether or not the client waits for the outcome.
+//! A client may repeat an append or an import after its events were redacted, or send a snapshot of them
+//! through a node that lags. That writes no event, but the Raft log has the command, and only a scrub removes
+//! it. Every node notices such a command when it applies it, whether or not the client waits for the outcome.
 //!
 //! # Invariants
 //! - This changes no outcome, and nothing that nodes compare.
 //! - A notice is written before the effects of its entry. So after a restart, the node either applies that
 //!   entry again or finds the notice. A dismissal is not written, because handling a notice twice is harmless.
 //! - A notice may be needless, because a stream's head does not show which of its events were redacted. But
-//!   an ordinary conflict on a live stream never causes one.
+//!   a conflict of an ordinary append on a live stream never causes one.
+//! - For imports and snapshots, the notice depends on what the command contains, and not on why it was rejected.
 
 use annals_core::decide::Heads;
-use annals_core::erasure::{self, Answer};
+use annals_core::erasure;
 use annals_core::{Actual, Command, Outcome, Position, Rejection, Revision, Role, StreamName};
 use bytes::{Buf, BufMut};
 use rocksdb::WriteBatch;
@@ -111,16 +112,21 @@ pub(crate) fn notice<H: Heads>(
     outcome: &Outcome,
     notice: &mut Option<Resent>,
 ) -> Result<(), H::Error> {
-    if let Outcome::Appended(appended) = outcome
-        && appended.repeated
-    {
-        notice_repeated(heads, command, &appended.revisions, notice)?;
-    } else if let Outcome::Rejected(rejection) = outcome {
-        notice_rejected(heads, command, rejection, notice)?;
-    } else if let Outcome::Erasure(Answer::Rejected(rejection)) = outcome {
-        notice_stale_snapshots(heads, command, rejection, notice)?;
+    match outcome {
+        Outcome::Appended(appended) if appended.repeated => {
+            notice_repeated(heads, command, &appended.revisions, notice)
+        }
+        // The content is in new events, which an erasure can redact like any other.
+        Outcome::Appended(_) => Ok(()),
+        // Whatever the reason, the command has left its content only in the Raft log.
+        _ if heads.registers().last_redaction.is_some() => {
+            if let Outcome::Rejected(rejection) = outcome {
+                notice_deleted(heads, command, rejection, notice)?;
+            }
+            notice_copies(heads, command, notice)
+        }
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// Examines a command that has found its events at these revisions.
@@ -149,7 +155,7 @@ fn notice_repeated<H: Heads>(
 
 /// Examines a rejected command. A retry to an erased stream can be rejected because that stream is deleted,
 /// before any id is compared.
-fn notice_rejected<H: Heads>(
+fn notice_deleted<H: Heads>(
     heads: &H,
     command: &Command,
     rejection: &Rejection,
@@ -175,32 +181,33 @@ fn notice_rejected<H: Heads>(
     Ok(())
 }
 
-/// Examines a command that a rule about erasures has rejected. The rejection names only its first snapshot.
-#[cold]
-fn notice_stale_snapshots<H: Heads>(
+/// Examines a command that has written nothing, for content that was copied before a redaction: an import
+/// into a stream with a redacted event, or a snapshot that may be stale.
+fn notice_copies<H: Heads>(
     heads: &H,
     command: &Command,
-    rejection: &erasure::Rejection,
     notice: &mut Option<Resent>,
 ) -> Result<(), H::Error> {
-    let has_stale_snapshot = matches!(
-        rejection,
-        erasure::Rejection::SnapshotsPaused { .. } | erasure::Rejection::SnapshotImported { .. }
-    );
-    if !has_stale_snapshot {
-        return Ok(());
-    }
     for stream in written_streams(command).into_iter().flatten() {
-        if let Some(covered) = stream.snapshot_of()
-            && let Some(latest_redaction) = heads.head(&covered)?.redacted_at
-        {
-            let resent = Resent {
-                at: heads.tail(),
-                redacted_from: latest_redaction,
-                redacted_through: latest_redaction,
-            };
-            resent.add_to(notice);
-        }
+        let original = match stream.snapshot_of() {
+            Some(covered) if erasure::stale_snapshot(heads, command, &covered)?.is_some() => {
+                covered
+            }
+            None if erasure::is_import(command) => stream.clone(),
+            Some(_) | None => continue,
+        };
+        let Some(latest_redaction) = heads.head(&original)?.redacted_at else {
+            continue;
+        };
+
+        // The content may be that of any erasure in the stream.
+        let first_event = heads.event_at(&original, Revision::FIRST)?;
+        let resent = Resent {
+            at: heads.tail(),
+            redacted_from: first_event.map_or(Position::START, |(_, position)| position),
+            redacted_through: latest_redaction,
+        };
+        resent.add_to(notice);
     }
     Ok(())
 }

@@ -13,7 +13,8 @@ use annals_core::decide::Heads as _;
 use annals_core::erasure::{Change, Hold, Request, Scope, Subject};
 use annals_core::origin::SaltSeed;
 use annals_core::{
-    Batch, Command, Housekeeping, Position, Principal, Proof, Reclaim, Scavenge, Timestamp,
+    Batch, Command, Expected, Housekeeping, Position, Principal, Proof, Reclaim, Scavenge,
+    Timestamp,
 };
 use annals_store::verify::{Audience, Problems, verify};
 use annals_store::{Direction, Durable, Options, PageLimit, Record, Store};
@@ -301,16 +302,27 @@ fn a_node_that_was_down_redacts_its_records_without_being_sent_stubs() {
 
 #[test]
 fn a_snapshot_that_is_rejected_after_a_redaction_needs_another_scrub() {
-    let entries = [first_entry(), filler("$snapshot-state@a-1", 2_000, 1)];
-    let (_data, store) = open(small());
-    apply_rest(&store, &entries[..1]);
-    let tail = store.tail();
-    assert_eq!(*store.watch_resent().borrow(), None);
+    // With the second expectation, a conflict rejects the snapshot before the pause does.
+    for expected in [Expected::Any, Expected::Exists] {
+        let mut snapshot = filler("$snapshot-state@a-1", 2_000, 1);
+        let Command::Append(append) = &mut snapshot.commands[0] else {
+            panic!("a filler appends");
+        };
+        append.targets[0].expected = expected;
+        let entries = [first_entry(), snapshot];
+        let (_data, store) = open(small());
+        apply_rest(&store, &entries[..1]);
+        let tail = store.tail();
+        assert_eq!(*store.watch_resent().borrow(), None);
 
-    apply_rest(&store, &entries);
-    assert_eq!(store.tail(), tail, "the snapshot is rejected");
-    let resent = store.watch_resent().borrow().expect("a notice");
-    assert_eq!(Some(resent.redacted_from), store.registers().last_redaction);
+        apply_rest(&store, &entries);
+        assert_eq!(store.tail(), tail, "the snapshot is rejected");
+        let resent = store.watch_resent().borrow().expect("a notice");
+        assert_eq!(
+            Some(resent.redacted_through),
+            store.registers().last_redaction
+        );
+    }
 }
 
 /// Returns an entry that appends one event with this data. `id` must be unique.

@@ -159,7 +159,10 @@ fn hides_more(before: &Metadata, after: &Metadata) -> bool {
 }
 
 /// Returns the rejection for a snapshot of a stream, if it may have been computed from a redacted event.
-fn stale_snapshot<H: Heads>(
+///
+/// # Errors
+/// The state cannot be read.
+pub fn stale_snapshot<H: Heads>(
     heads: &H,
     command: &Command,
     covered: &StreamName,
@@ -184,7 +187,8 @@ fn stale_snapshot<H: Heads>(
     }))
 }
 
-fn is_import(command: &Command) -> bool {
+/// True for an import, with or without an author.
+pub fn is_import(command: &Command) -> bool {
     if let Command::For { command, .. } = command {
         return is_import(command);
     }
