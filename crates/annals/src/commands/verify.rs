@@ -108,6 +108,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Format::Table => {
             let mut lines = vec![table(&verification)];
             lines.extend(searched.iter().flat_map(Searched::lines));
+            let is_absent = searched.iter().all(|searched| searched.check().is_ok());
+            if verification.problems.is_empty() && is_absent {
+                lines.push("no problems found".to_owned());
+            }
             lines.join("\n")
         }
     };
@@ -378,9 +382,6 @@ fn table(verification: &Verification) -> String {
     let omitted = verification.problems.count - verification.problems.told.len() as u64;
     if omitted > 0 {
         lines.push(format!("and {omitted} more problems"));
-    }
-    if verification.problems.is_empty() {
-        lines.push("no problems found".to_owned());
     }
     lines.join("\n")
 }
