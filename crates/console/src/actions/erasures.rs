@@ -137,6 +137,7 @@ fn describe(request: &Request, preview: &Preview) -> Markup {
             p { "Each copy is shown with the state that it would end in." }
             (copies(&preview.copies))
         }
+        p { "The erasure also redacts the snapshots, results and other events that were derived from these. A preview does not search for them." }
         @if request.rebuild { p.notice.warning { (REBUILD_WARNING) } }
     }
 }

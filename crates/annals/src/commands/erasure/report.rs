@@ -211,6 +211,11 @@ pub(super) fn describe_preview(request: &Request, preview: &Preview) -> Vec<Stri
             copy.detail
         ));
     }
+    lines.push(
+        "The erasure also redacts the snapshots, results and other events that were derived from these. A \
+         preview does not search for them."
+            .to_owned(),
+    );
     if request.rebuild {
         lines.push(
             "A projection that is rebuilt loses the effect of every event that retention has removed."
