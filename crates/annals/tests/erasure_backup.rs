@@ -642,6 +642,12 @@ fn an_export_selects_by_streams_prefixes_and_correlation_ids_including_hidden_ev
         streams(&["--correlation", "checkout-1"]),
         ["user-1", "cart-1", "order-1-a", "payments", "$$cart-1"]
     );
+
+    // A mistyped name must not pass for a person without data.
+    let export = ["export", "--stream", "user-1", "--stream", "usr-10"];
+    let warnings = site.node.run(&export).exits(0).err;
+    assert!(warnings.contains("\"usr-10\" has no events"), "{warnings}");
+    assert!(!warnings.contains("user-1"), "{warnings}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! `annals export`: writes events as newline-delimited JSON.
 
+use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
@@ -99,6 +100,10 @@ pub(crate) struct Exported {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(default)]
     holds: Vec<String>,
+    /// The streams of --stream from which no event was exported, if there are any.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[schemars(default)]
+    streams_without_events: BTreeSet<String>,
 }
 
 /// Rejects the name of an index. No event belongs to one, so the export would be empty.
@@ -113,6 +118,7 @@ fn stored_stream(name: &str) -> Result<String, &'static str> {
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let client = arguments.connection.client()?;
+    let mut streams_without_events = BTreeSet::from_iter(arguments.stream.iter().cloned());
     let selection = EventSelection {
         streams: arguments.stream,
         correlations: arguments.correlation,
@@ -189,6 +195,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         out.write_all(encoded.as_bytes())?;
         out.write_all(b"\n")?;
         hash.add(&event, revision);
+        streams_without_events.remove(&event.stream);
         events += 1;
         last = position;
         progress.report(last, end, |seconds| {
@@ -213,6 +220,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 scavenged,
                 erased,
                 holds,
+                streams_without_events,
             };
             eprintln!(
                 "{}",
@@ -232,6 +240,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 warn_about_lost_tags();
             }
             warn_about_holds(&holds);
+            if result.is_ok() {
+                for stream in &streams_without_events {
+                    eprintln!(
+                        "warning: stream {stream:?} has no events in this export; check its name"
+                    );
+                }
+            }
             eprintln!("exported {events} events, to position {last}, hash {hash}");
         }
     }
