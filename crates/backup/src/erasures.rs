@@ -11,6 +11,7 @@
 //!   restore that ends where they were saved and that knows nothing of later events: it continues the
 //!   old cluster exactly, including its unfinished jobs.
 //! - Erasures are taken only from a log with the same chain hash, so positions name the same events.
+//! - The new log names every erased event of the old one, also those after its end (`unrestored`).
 //! - The records of the backup are not changed. What the restore records follows them.
 //!
 //! # Limitations
@@ -22,10 +23,12 @@
 mod ledger;
 mod plan;
 mod record;
+mod unrestored;
 
 use uuid::Uuid;
 
 pub(crate) use self::plan::Plan;
+pub(crate) use self::unrestored::Unrestored;
 use crate::error::Error;
 use crate::manifest::Manifest;
 use crate::place::Place;
@@ -122,6 +125,9 @@ pub struct Applied {
     /// The erasures of restored events whose job had not finished in the backup. Derived copies can
     /// be served until the job has finished in the new cluster.
     pub unfinished: Vec<Uuid>,
+    /// The number of erased events that came after the end of the restore. It has recorded their ids, so
+    /// that an import does not bring them back.
+    pub unrestored_events: u64,
     /// The names of the holds that it has lifted, because the old cluster had lifted them.
     pub lifted_holds: Vec<String>,
     /// The names of the holds that it has placed, because the old cluster had placed them.

@@ -13,6 +13,7 @@ use annals_core::system_streams::{StreamKind, SystemStream, Writers, kind_of, na
 use annals_core::{EventId, Position, Timestamp, metadata, snapshot};
 use uuid::Uuid;
 
+use crate::erasures::Unrestored;
 use crate::error::Error;
 
 /// The number of consecutive attempts without an event before the read fails.
@@ -258,39 +259,75 @@ pub async fn last_redaction(client: &Client) -> Result<Option<u64>, Error> {
     Ok(latest.map(|event| event.position))
 }
 
-/// The ids of redacted events, by the name of their stream.
-pub type RedactedIds = HashMap<String, HashSet<Uuid>>;
+/// Ids of events, by the name of their stream.
+pub type IdsByStream = HashMap<String, HashSet<Uuid>>;
 
-/// Returns all events that a server has redacted. Each takes some tens of bytes of memory.
+/// The events that were erased in a cluster. Each takes some tens of bytes of memory.
+#[derive(Debug, Default)]
+pub struct ErasedEvents {
+    /// The events whose stubs are in its log.
+    pub redacted: IdsByStream,
+    /// The events that were erased in a cluster from which it was restored, and that the restore did not reach.
+    pub unrestored: IdsByStream,
+}
+
+/// Returns all erased events that a server knows of.
 ///
 /// # Errors
-/// The server cannot be reached, or the caller may not read `$redactions`.
-pub async fn redacted_ids(client: &Client) -> Result<RedactedIds, Error> {
+/// The server cannot be reached, or the caller is not an administrator.
+pub async fn erased_events(client: &Client) -> Result<ErasedEvents, Error> {
+    let mut erased = ErasedEvents::default();
+
+    for_each_event(client, names::REDACTIONS, |recorded| {
+        let Some(redaction) = redaction_in(recorded) else {
+            return;
+        };
+        for event in redaction.events {
+            let ids = erased.redacted.entry(event.stream).or_default();
+            ids.insert(event.id);
+        }
+    })
+    .await?;
+
+    for_each_event(client, names::UNRESTORED, |recorded| {
+        let list = Unrestored::in_event(&recorded.stream, &recorded.event_type, &recorded.data);
+        for event in list.into_iter().flat_map(|list| list.events) {
+            let ids = erased.unrestored.entry(event.stream).or_default();
+            ids.insert(event.id);
+        }
+    })
+    .await?;
+    Ok(erased)
+}
+
+/// Calls `visit` for each event of a stream, which need not exist.
+async fn for_each_event(
+    client: &Client,
+    stream: &str,
+    mut visit: impl FnMut(&Recorded),
+) -> Result<(), Error> {
     let options = ReadOptions {
         source: Source::Stream {
-            name: names::REDACTIONS.to_owned(),
+            name: stream.to_owned(),
             from: Cursor::Start,
             resolve_links: false,
         },
         direction: Direction::Forwards,
         count: u64::MAX,
     };
-    let mut ids = RedactedIds::new();
     let read = async {
         let mut reading = client.read(options).await?;
         while let Some(item) = reading.next().await? {
             if let Item::Event(resolved) = item
-                && let Some(redaction) = resolved.event.as_ref().and_then(redaction_in)
+                && let Some(event) = &resolved.event
             {
-                for event in redaction.events {
-                    ids.entry(event.stream).or_default().insert(event.id);
-                }
+                visit(event);
             }
         }
         Ok(())
     };
     match read.await {
-        Ok(()) | Err(annals_client::Error::StreamNotFound(_)) => Ok(ids),
+        Ok(()) | Err(annals_client::Error::StreamNotFound(_)) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }

@@ -61,6 +61,9 @@ pub const REDACTIONS: &str = "$redactions";
 pub const ERASURES: &str = "$erasures";
 /// The prefix of the stream of one erasure: its request, and then its progress.
 pub const ERASURE: &str = "$erasure-";
+/// The erased events that a restored log lacks, because they came after its end. The name has the prefix
+/// [`ERASURE`], so the rules for those streams apply.
+pub const UNRESTORED: &str = "$erasure-unrestored";
 /// The requests to remove erased content from the files of all nodes, and the report of each node.
 pub const SCRUBS: &str = "$scrubs";
 /// The legal holds. The latest event lists all that are in force.

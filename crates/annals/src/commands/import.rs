@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use self::conventions::ConventionsFilter;
-use self::erased::ErasedFilter;
+use self::erased::{ErasedFilter, Verdict};
 use crate::Connection;
 use crate::commands::export::{warn_about_holds, warn_about_lost_tags};
 use crate::commands::last_position;
@@ -309,7 +309,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     if lacks_events {
         warn_about_lost_tags();
     }
-    erased.report();
+    erased.report(&target).await;
     warn_about_holds(&lock(&holds));
     conventions.report(result.as_ref().err());
     if has_providers.load(Ordering::Relaxed) {
@@ -579,12 +579,11 @@ impl EventValidator {
         {
             return Ok(None);
         }
-        let admitted = event.and_then(|event| {
-            let renamed = self.renames.admit(&event)?;
-            self.erased.admit(&event.stream, renamed)
-        });
-        let error = match admitted {
-            Ok(admitted) => return Ok(admitted),
+        let renamed = event.and_then(|event| Ok((self.renames.admit(&event)?, event.stream)));
+        let error = match renamed {
+            Ok((event, source_stream)) => {
+                return self.admit_unless_erased(event, &source_stream, place);
+            }
             Err(_) if self.skips_silently => return Ok(None),
             Err(error) => error,
         };
@@ -594,6 +593,33 @@ impl EventValidator {
             return Err(Error::Invalid(format!("{place}: {error}; {hint}")));
         };
         lock(skipped).add(format!("{place}: {error}"), &line()?)?;
+        Ok(None)
+    }
+
+    /// Returns a valid event, or `None` if it is skipped because of an erasure in the target.
+    fn admit_unless_erased(
+        &self,
+        event: PortableEvent,
+        source_stream: &str,
+        place: &str,
+    ) -> Result<Option<PortableEvent>, Error> {
+        match self.erased.check(source_stream, &event) {
+            Verdict::Send => return Ok(Some(event)),
+            Verdict::Omit => return Ok(None),
+            Verdict::Reject if self.skips_silently => return Ok(None),
+            Verdict::Reject => {}
+        }
+        let id = event.id;
+        let reason =
+            format!("{place}: event {id} of stream {source_stream:?} was erased in this cluster");
+        let Some(skipped) = &self.skipped else {
+            let hint = "use --skip-rejected FILE to skip such events";
+            return Err(Error::Invalid(format!("{reason}; {hint}")));
+        };
+
+        // The file must not become another copy. Without a type, its line cannot be imported by mistake.
+        let line = serde_json::json!({ "stream": source_stream, "id": id, "erased": true });
+        lock(skipped).add(reason, line.to_string().as_bytes())?;
         Ok(None)
     }
 }

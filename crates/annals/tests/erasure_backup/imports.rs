@@ -4,7 +4,8 @@ use std::fs;
 
 use serde_json::json;
 
-use crate::{MARKER, Site, read, serves_marker};
+use crate::support::run;
+use crate::{MARKER, Site, read, serves_marker, wait_for_erasure};
 
 /// Returns a site that has imported two events of `user-1` and erased the second, and the path of the
 /// source. That now also has a snapshot of both events, and an event of `user-2` with its snapshot.
@@ -63,6 +64,11 @@ fn an_import_that_appends_rejects_an_erased_event() {
     let rejected = site.path("rejected.ndjson");
     let skipping = [&import[..], &["--skip-rejected", &rejected]].concat();
     site.node.run(&skipping).exits(4);
+    let skipped = fs::read_to_string(&rejected).expect("the file is written");
+    assert!(
+        skipped.contains("user-1") && !skipped.contains(MARKER),
+        "{skipped}"
+    );
     assert!(!serves_marker(&site.node));
     assert_eq!(read(&site.node, "user-2").len(), 1);
 }
@@ -84,4 +90,99 @@ fn another_stream_name_does_not_bring_an_erased_event_back() {
     assert!(imported.err.contains("was erased"), "{imported:#?}");
     assert!(!serves_marker(&site.node));
     assert_eq!(read(&site.node, "user-9").len(), 1);
+}
+
+#[test]
+fn an_erased_event_that_is_newer_than_the_restored_backup_is_not_imported() {
+    let site = Site::new();
+    site.register("user-2", "bob@example.com");
+    let (old, end) = site.back_up(&[]);
+    site.register("user-1", MARKER);
+    site.register("user-3", "carol@example.com");
+    let source = site.path("source.ndjson");
+    let after = end.to_string();
+    site.node
+        .run(&["export", "--after-position", &after, "--to", &source])
+        .exits(0);
+    site.erase(&["stream", "erase", "user-1"]);
+    let (newer, _) = site.back_up(&["--incremental"]);
+
+    // The second restore learns of the erasure only from a backup of the first.
+    let of_first = site.path("backups-of-first");
+    let first = site.restore("first", &["--backup", &old, "--erasures-from", &newer]);
+    first
+        .start()
+        .run(&["backup", "create", "--to", &of_first])
+        .exits(0);
+
+    for (name, flags) in [
+        ("newer", &["--backup", &old, "--erasures-from", &newer][..]),
+        ("position", &["--to-position", &after]),
+        (
+            "second",
+            &[
+                "--backup",
+                &old,
+                "--erasures-from",
+                &of_first,
+                "--ignore-later-erasures",
+            ],
+        ),
+    ] {
+        let restore = site.restore(name, flags);
+        assert_eq!(restore.report()["applied"]["unrestoredEvents"], 1, "{name}");
+        let node = restore.start();
+        let import = ["import", "--allow-incomplete", "--file", &source];
+        let stopped = node.run(&import).exits(2);
+        assert!(stopped.err.contains("was erased"), "{name}: {stopped:#?}");
+
+        // The record of the restore does not force new timestamps on the other events.
+        let rejected = site.path(&format!("rejected-{name}.ndjson"));
+        let imported = node
+            .run(&[&import[..], &["--skip-rejected", &rejected]].concat())
+            .exits(4);
+        assert!(!serves_marker(&node), "{name}");
+        assert_eq!(read(&node, "user-3").len(), 1, "{name}: {imported:#?}");
+    }
+}
+
+#[test]
+fn a_rejected_import_leaves_no_erased_content_in_the_raft_log() {
+    let (site, source) = erased_during_a_migration();
+    site.register("user-2", "someone-else@example.com");
+
+    // A restored node has a data directory that can be searched.
+    site.back_up(&[]);
+    let restore = site.restore("node", &[]);
+    let node = restore.start_without_marker();
+    let erasures = node.run(&["erasure", "ls", "-o", "json"]).lines();
+    let erasure = erasures[0]["id"].as_str().expect("an id");
+    wait_for_erasure(&node, erasure);
+
+    // The conflict in another stream rejects the batch that has the erased event.
+    let rejected = node.run(&["import", "--file", &source]).exits(4);
+    assert!(rejected.err.contains("user-2"), "{rejected:#?}");
+    wait_for_erasure(&node, erasure);
+    assert_eq!(node.stop("TERM"), Some(0));
+    run(&["verify", "--data", &restore.data, "--search", MARKER]).exits(0);
+}
+
+#[test]
+fn an_import_warns_of_an_event_with_the_id_of_one_that_was_erased_under_another_name() {
+    let site = Site::new();
+    let id = uuid::Uuid::now_v7().to_string();
+    let line = json!({"stream": "old-1", "id": id, "type": "Noted", "data": {}});
+    let source = site.path("source.ndjson");
+    fs::write(&source, format!("{line}\n")).expect("the source is written");
+    let import = ["import", "--file", &source];
+    site.node
+        .run(&[&import[..], &["--rename", "old-1=new-1"]].concat())
+        .exits(0);
+    site.erase(&["stream", "erase", "new-1"]);
+
+    let warnings = site.node.run(&import).exits(0).err;
+    assert!(
+        warnings.contains(&id) && warnings.contains("\"old-1\""),
+        "{warnings}"
+    );
 }

@@ -12,6 +12,7 @@ use annals_core::{Revision, Timestamp};
 use annals_store::Record;
 use uuid::Uuid;
 
+use super::unrestored::{Unrestored, UnrestoredEvent};
 use crate::error::Error;
 use crate::manifest::{LastPositions, Manifest};
 use crate::place::Place;
@@ -26,6 +27,8 @@ pub(super) struct Ledger {
     pub(super) holds: Holds,
     /// The position of the last change of the holds; 0 if there was none.
     pub(super) holds_changed_at: u64,
+    /// The erased events of which the restored log has neither a stub nor a record.
+    pub(super) unrestored: BTreeSet<UnrestoredEvent>,
     /// The index of each erasure in `erasures`.
     indexes: HashMap<Uuid, usize>,
     /// Redactions whose request has not come yet. The first one precedes it.
@@ -72,7 +75,8 @@ pub(super) struct StreamRedactions {
 }
 
 impl Ledger {
-    /// Reads the ledger as of the position `through` from a backup and its ancestors.
+    /// Reads the ledger as of the position `through` from a backup and its ancestors, for a restore that
+    /// ends at `restored_end`.
     ///
     /// # Errors
     /// A file cannot be read, or is damaged.
@@ -80,6 +84,7 @@ impl Ledger {
         place: &Place,
         lineage: &[Manifest],
         through: u64,
+        restored_end: u64,
     ) -> Result<Ledger, Error> {
         let mut ledger = Ledger::default();
         for manifest in lineage {
@@ -93,14 +98,14 @@ impl Ledger {
                     is_wanted.then_some(record)
                 };
                 for record in segment::pick_from(place, manifest, index, pick).await? {
-                    ledger.add(record)?;
+                    ledger.add(record, restored_end)?;
                 }
             }
         }
         Ok(ledger)
     }
 
-    fn add(&mut self, record: Record) -> Result<(), Error> {
+    fn add(&mut self, record: Record, restored_end: u64) -> Result<(), Error> {
         let position = record.position();
         let request = self.request.take();
         if let Some(redacted) = record.redaction() {
@@ -109,6 +114,12 @@ impl Ledger {
                 None => self.early.entry(redacted.erasure).or_default(),
             };
             for event in redacted.events {
+                if event.position > restored_end {
+                    self.unrestored.insert(UnrestoredEvent {
+                        stream: event.stream.clone(),
+                        id: event.id,
+                    });
+                }
                 redactions
                     .events
                     .entry(event.position)
@@ -120,6 +131,13 @@ impl Ledger {
                 let of_stream = redactions.streams.entry(event.stream).or_insert(first);
                 of_stream.first_revision = of_stream.first_revision.min(event.revision);
                 of_stream.last_at = position.get();
+            }
+        } else if let Some(listed) =
+            Unrestored::in_event(record.stream(), record.event_type(), record.data_slice())
+        {
+            // The old cluster was itself restored.
+            if position.get() > restored_end {
+                self.unrestored.extend(listed.events);
             }
         } else if record.stream() == names::HOLDS {
             self.holds = Holds::parse(record.data_slice());

@@ -76,7 +76,7 @@ impl Plan {
         };
         let is_strict = matches!(later, LaterErasures::OfNewerBackup { .. });
 
-        let ledger = Ledger::read(source_place, source, through).await?;
+        let ledger = Ledger::read(source_place, source, through, end).await?;
         let mut newest_projections = Registry::default();
         if !ledger.erasures.is_empty() && !newest.states.is_empty() {
             match states::read(source_place, newest, 0).await {

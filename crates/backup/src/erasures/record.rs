@@ -3,6 +3,8 @@
 //! It applies the commands that an administrator and the job would propose, so the same rules decide
 //! them. The events that they redact are stubs already.
 
+use std::collections::BTreeSet;
+
 use annals_core::backup::Completed;
 use annals_core::erasure::{
     self, Answer, Change, EVENTS_MAX, Hold, MIN_CLUSTER_VERSION, Progress, Request, Subject,
@@ -17,6 +19,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::ledger::Erasure;
+use super::unrestored::{Unrestored, UnrestoredEvent};
 use super::{Applied, AppliedErasure, Plan};
 use crate::error::Error;
 
@@ -35,6 +38,8 @@ impl Plan {
             state,
             applied: Applied::default(),
         };
+
+        recorder.list_unrestored(&self.ledger.unrestored)?;
 
         // A backup that started before this position may have content of an erasure whose job runs.
         let mut clean_from = 0;
@@ -88,6 +93,22 @@ struct Recorder<'a> {
 }
 
 impl Recorder<'_> {
+    /// Records the erased events that came after the end of the restored log.
+    fn list_unrestored(&mut self, events: &BTreeSet<UnrestoredEvent>) -> Result<(), Error> {
+        let stream = StreamName::new(names::UNRESTORED).expect("our own names are valid");
+        let events = Vec::from_iter(events.iter().cloned());
+        for chunk in events.chunks(EVENTS_MAX) {
+            let list = Unrestored {
+                events: chunk.to_vec(),
+            };
+            let data = serde_json::to_vec(&list).expect("a plain struct is always JSON");
+            let append = json_append(stream.clone(), Unrestored::TYPE, data.into());
+            expect_appended(self.state.append_undated(append)?)?;
+        }
+        self.applied.unrestored_events = events.len() as u64;
+        Ok(())
+    }
+
     /// Lifts the holds that cover these events. The old cluster redacted the events, so it must have
     /// lifted the holds before.
     fn clear_obstacles(&mut self, erasure: &Erasure, positions: &[Position]) -> Result<(), Error> {
@@ -226,19 +247,8 @@ impl Recorder<'_> {
         event_type: &'static str,
         data: Bytes,
     ) -> Result<(), Error> {
-        let event = Event::new(
-            EventId::new(Uuid::new_v4()).expect("a random id is not nil"),
-            EventType::new(event_type).expect("our own types are valid"),
-            Content::Json,
-            Properties::Opaque,
-            Bytes::new(),
-            data,
-        );
-        let append = Append::single(stream, Expected::Any, vec![event]);
-        match self.state.apply(Command::Append(append))? {
-            Outcome::Appended(_) => Ok(()),
-            other => Err(unexpected(&other)),
-        }
+        let append = json_append(stream, event_type, data);
+        expect_appended(self.state.apply(Command::Append(append))?)
     }
 
     fn lift_hold(&mut self, name: String) -> Result<(), Error> {
@@ -293,6 +303,25 @@ impl Recorder<'_> {
             self.applied.raised_version = Some(version.get());
         }
         Ok(())
+    }
+}
+
+fn json_append(stream: StreamName, event_type: &'static str, data: Bytes) -> Append {
+    let event = Event::new(
+        EventId::new(Uuid::new_v4()).expect("a random id is not nil"),
+        EventType::new(event_type).expect("our own types are valid"),
+        Content::Json,
+        Properties::Opaque,
+        Bytes::new(),
+        data,
+    );
+    Append::single(stream, Expected::Any, vec![event])
+}
+
+fn expect_appended(outcome: Outcome) -> Result<(), Error> {
+    match outcome {
+        Outcome::Appended(_) => Ok(()),
+        other => Err(unexpected(&other)),
     }
 }
 

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use annals_core::projection::{Id, Registry};
-use annals_core::{Batch, Command, Outcome, Position, Timestamp};
+use annals_core::{Append, Batch, Command, Outcome, Position, Timestamp};
 use annals_store::{CatchUp, CatchUpError, ChainHash, Mark, Options, Store};
 use bytes::Bytes;
 use openraft::storage::RaftLogStorage;
@@ -270,12 +270,30 @@ impl RestoredState {
     /// # Errors
     /// [`RestoreError`]: this attempt has failed and cannot continue.
     pub fn apply(&mut self, command: Command) -> Result<Outcome, RestoreError> {
+        self.apply_stamped(command, Timestamp::from(SystemTime::now()))
+    }
+
+    /// Like [`RestoredState::apply`], but the events get the time of the latest event. An import can
+    /// then still keep the timestamps of later events.
+    ///
+    /// # Errors
+    /// As for [`RestoredState::apply`].
+    pub fn append_undated(&mut self, append: Append) -> Result<Outcome, RestoreError> {
+        // The store raises the stamp, because times never decrease along the log.
+        self.apply_stamped(Command::Append(append), Timestamp::default())
+    }
+
+    fn apply_stamped(
+        &mut self,
+        command: Command,
+        stamped: Timestamp,
+    ) -> Result<Outcome, RestoreError> {
         self.applied = LogId::from(LogIdForm {
             index: self.applied.index() + 1,
             ..BEFORE
         });
         let batch = Batch {
-            stamped: Timestamp::from(SystemTime::now()),
+            stamped,
             commands: vec![command],
         };
         let mark = mark_at(self.applied, &self.membership);

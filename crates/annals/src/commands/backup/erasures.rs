@@ -35,6 +35,9 @@ pub(crate) struct AppliedErasures {
     /// True if the erasures may not list derived copies that the old cluster had scavenged. Such
     /// copies remain until the jobs have run again.
     may_miss_scavenged_copies: bool,
+    /// Number of erased events that came after the restored ones. Their ids were recorded, so that an
+    /// import does not bring them back.
+    unrestored_events: u64,
     /// Names of the legal holds that were lifted.
     lifted_holds: Vec<String>,
     /// Names of the legal holds that were placed.
@@ -111,6 +114,7 @@ impl From<Applied> for AppliedErasures {
             erasures: erasures.collect(),
             unfinished: applied.unfinished,
             may_miss_scavenged_copies: applied.may_miss_scavenged_copies,
+            unrestored_events: applied.unrestored_events,
             lifted_holds: applied.lifted_holds,
             placed_holds: applied.placed_holds,
             raised_cluster_version: applied.raised_version,
@@ -139,7 +143,13 @@ pub(super) fn print(applied: &Applied, later: &LaterErasures) -> io::Result<()> 
         output::line(&line)?;
     }
     if applied.erasures.is_empty() && matches!(later, LaterErasures::OfNewerBackup { .. }) {
-        output::line("erasure  none of the later ones affects the restored events")?;
+        output::line("erasure  no later one redacts a restored event")?;
+    }
+    if applied.unrestored_events > 0 {
+        output::line(&format!(
+            "erasure  {} later events were erased, and cannot be imported",
+            applied.unrestored_events
+        ))?;
     }
     for name in &applied.placed_holds {
         output::line(&format!("hold     {name:?} placed, as in the old cluster"))?;
