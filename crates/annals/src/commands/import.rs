@@ -37,6 +37,11 @@ const BUFFER_EVENTS: usize = 4_096;
 /// Interval between writes of the state file.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The advice after an invalid event, and after one that was erased in the target.
+const INVALID_HINT: &str =
+    "use --skip-rejected FILE to skip such events, or --rename to rename a stream";
+const ERASED_HINT: &str = "use --skip-rejected FILE to skip such events";
+
 /// Maximum number of skipped events whose reasons are printed.
 const REASONS_MAX: usize = 20;
 
@@ -579,47 +584,53 @@ impl EventValidator {
         {
             return Ok(None);
         }
-        let renamed = event.and_then(|event| Ok((self.renames.admit(&event)?, event.stream)));
-        let error = match renamed {
-            Ok((event, source_stream)) => {
-                return self.admit_unless_erased(event, &source_stream, place);
+        let source = match event {
+            Ok(source) => source,
+            Err(error) => return self.reject(format!("{place}: {error}"), INVALID_HINT, line),
+        };
+        let event = match self.renames.admit(&source) {
+            Ok(event) => event,
+            Err(_) if self.erased.is_erased(&source.stream, source.id) => {
+                return self.reject_erased(&source, place);
             }
-            Err(_) if self.skips_silently => return Ok(None),
-            Err(error) => error,
+            Err(error) => return self.reject(format!("{place}: {error}"), INVALID_HINT, line),
         };
-        let Some(skipped) = &self.skipped else {
-            let hint =
-                "use --skip-rejected FILE to skip such events, or --rename to rename a stream";
-            return Err(Error::Invalid(format!("{place}: {error}; {hint}")));
-        };
-        lock(skipped).add(format!("{place}: {error}"), &line()?)?;
-        Ok(None)
+        match self.erased.check(&source.stream, &event) {
+            Verdict::Send => Ok(Some(event)),
+            Verdict::Omit => Ok(None),
+            Verdict::Reject => self.reject_erased(&source, place),
+        }
     }
 
-    /// Returns a valid event, or `None` if it is skipped because of an erasure in the target.
-    fn admit_unless_erased(
+    /// Rejects an event of the source that was erased in the target.
+    fn reject_erased(
         &self,
-        event: PortableEvent,
-        source_stream: &str,
+        source: &PortableEvent,
         place: &str,
     ) -> Result<Option<PortableEvent>, Error> {
-        match self.erased.check(source_stream, &event) {
-            Verdict::Send => return Ok(Some(event)),
-            Verdict::Omit => return Ok(None),
-            Verdict::Reject if self.skips_silently => return Ok(None),
-            Verdict::Reject => {}
-        }
-        let id = event.id;
-        let reason =
-            format!("{place}: event {id} of stream {source_stream:?} was erased in this cluster");
-        let Some(skipped) = &self.skipped else {
-            let hint = "use --skip-rejected FILE to skip such events";
-            return Err(Error::Invalid(format!("{reason}; {hint}")));
-        };
+        let PortableEvent { stream, id, .. } = source;
+        let reason = format!("{place}: event {id} of stream {stream:?} was erased in this cluster");
 
         // The file must not become another copy. Without a type, its line cannot be imported by mistake.
-        let line = serde_json::json!({ "stream": source_stream, "id": id, "erased": true });
-        lock(skipped).add(reason, line.to_string().as_bytes())?;
+        let line = serde_json::json!({ "stream": stream, "id": id, "erased": true });
+        self.reject(reason, ERASED_HINT, || Ok(line.to_string().into_bytes()))
+    }
+
+    /// Skips an event if that is allowed, and otherwise fails. `line` returns what is written for it to the
+    /// file of skipped events.
+    fn reject(
+        &self,
+        reason: String,
+        hint: &str,
+        line: impl FnOnce() -> Result<Vec<u8>, Error>,
+    ) -> Result<Option<PortableEvent>, Error> {
+        if self.skips_silently {
+            return Ok(None);
+        }
+        let Some(skipped) = &self.skipped else {
+            return Err(Error::Invalid(format!("{reason}; {hint}")));
+        };
+        lock(skipped).add(reason, &line()?)?;
         Ok(None)
     }
 }

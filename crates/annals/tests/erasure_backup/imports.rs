@@ -186,3 +186,20 @@ fn an_import_warns_of_an_event_with_the_id_of_one_that_was_erased_under_another_
         "{warnings}"
     );
 }
+
+#[test]
+fn an_erased_event_that_is_also_invalid_is_not_copied_to_the_file_of_skipped_events() {
+    let (site, source) = erased_during_a_migration();
+    let rejected = site.path("rejected.ndjson");
+
+    // The events of `user-1` are invalid, because another stream takes its name.
+    let import = ["import", "--file", &source, "--rename", "other-1=user-1"];
+    site.node
+        .run(&[&import[..], &["--skip-rejected", &rejected]].concat())
+        .exits(4);
+    let skipped = fs::read_to_string(&rejected).expect("the file is written");
+    assert!(
+        skipped.contains("first@example.com") && !skipped.contains(MARKER),
+        "{skipped}"
+    );
+}

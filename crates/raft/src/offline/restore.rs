@@ -273,8 +273,8 @@ impl RestoredState {
         self.apply_stamped(command, Timestamp::from(SystemTime::now()))
     }
 
-    /// Like [`RestoredState::apply`], but the events get the time of the latest event. An import can
-    /// then still keep the timestamps of later events.
+    /// Like [`RestoredState::apply`], but the events get the time of the latest event. So they do not
+    /// prevent an import from keeping the timestamps of later events.
     ///
     /// # Errors
     /// As for [`RestoredState::apply`].

@@ -134,7 +134,8 @@ impl ErasedFilter {
         })
     }
 
-    fn is_erased(&self, stream: &str, id: Uuid) -> bool {
+    /// True if this event was erased under this stream name.
+    pub(super) fn is_erased(&self, stream: &str, id: Uuid) -> bool {
         contains(&self.erased.redacted, stream, id) || contains(&self.erased.unrestored, stream, id)
     }
 
