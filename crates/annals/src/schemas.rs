@@ -136,6 +136,7 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<cluster::Changed>("cluster promote", Shape::Once, "member-changed"),
     of::<cluster::Changed>("cluster remove", Shape::Once, "member-changed"),
     of::<cluster::replace::Replaced>("cluster replace", Shape::Once, "member-replaced"),
+    of::<cluster::forget::ForgottenNodes>("cluster forget", Shape::Once, "nodes-forgotten"),
     of::<cluster::scale::Scaled>("cluster scale", Shape::Once, "cluster-scaled"),
     of::<cluster::Changed>("cluster transfer-leader", Shape::Once, "member-changed"),
     of::<cluster::Raised>("cluster raise", Shape::Once, "cluster-version-raised"),

@@ -49,6 +49,7 @@ const DESTROY: &[(&str, &[&str], &str)] = &[
     ("policy clear", &[], "--yes"),
     ("cluster remove", &["2"], "--yes"),
     ("cluster replace", &["2", "--with", "127.0.0.1:1"], "--yes"),
+    ("cluster forget", &["2"], "--yes"),
     ("cluster scale", &["1"], "--yes"),
     // Needs a stopped node: tested separately below.
     ("node recover", &[], "--yes-lose-data"),

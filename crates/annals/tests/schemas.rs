@@ -692,6 +692,7 @@ fn of_members(commands: &mut Commands, directory: &Path) {
             .map(|_| ())
     });
     commands.at(&server, "cluster remove", &["learner", "--yes"]);
+    commands.at(&server, "cluster forget", &["--all", "--yes"]);
     let mut lost = Node::serve(directory, "lost", &[]);
     commands.at(&server, "cluster add", &[&lost.address()]);
     lost.running.child.kill().expect("our child");

@@ -301,7 +301,7 @@ pub async fn erased_events(client: &Client) -> Result<ErasedEvents, Error> {
 }
 
 /// Calls `visit` for each event of a stream, which need not exist.
-async fn for_each_event(
+pub(crate) async fn for_each_event(
     client: &Client,
     stream: &str,
     mut visit: impl FnMut(&Recorded),

@@ -11,7 +11,8 @@
 //! a backup to its log: no event is missing, changed or reordered.
 //!
 //! Reading order: [`manifest`], [`segment`], [`place`]; then the operations [`create`], [`verify`]
-//! and [`restore`], which applies later [`erasures`]. [`forget`] records a deletion.
+//! and [`restore`], which applies later [`erasures`]. [`forget`] and [`forget_nodes`] record that
+//! a copy outside the cluster was deleted.
 //! Export and import of single events are in [`history`], [`line`], [`admission`],
 //! [`gaps`] and [`import`].
 #![forbid(unsafe_code)]
@@ -23,6 +24,7 @@ pub mod create;
 pub mod erasures;
 mod error;
 pub mod forget;
+pub mod forget_nodes;
 pub mod gaps;
 pub mod history;
 pub mod import;

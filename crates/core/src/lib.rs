@@ -24,6 +24,7 @@ pub mod erasure;
 pub mod event;
 pub mod expected;
 pub mod filter;
+pub mod former_nodes;
 pub mod group;
 pub mod head;
 pub mod housekeeping;

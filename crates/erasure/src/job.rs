@@ -402,10 +402,8 @@ impl Job<'_> {
         .await
     }
 
-    async fn write(&mut self, mut progress: Progress) -> Result<(), Failure> {
+    async fn write(&mut self, progress: Progress) -> Result<(), Failure> {
         let log = &self.erasures.log;
-        scrub::add_members(&mut progress, &log.status());
-
         let after = self.recorded.revision;
         let written = journal::write_progress(log, AUTHOR, self.id(), after, &progress).await?;
         // Another leader has continued, or an administrator has requested a retry.

@@ -8,7 +8,7 @@
 //! | `derived` | the leader | recognizes the events that were derived from erased ones |
 //! | `scrub` | every node | removes the replaced bytes from the node's files, and reports that |
 //! | `resent` | every node | requests another scrub when a client sends erased content again |
-//! | `report`, `preview` | any node | answers what is left, and what an erasure would do |
+//! | `report`, `former_nodes`, `preview` | any node | answers what is left, and what an erasure would do |
 //!
 //! # Invariants
 //! - All progress is in the log (`journal`). A job can start again at any point, on any node.
@@ -18,11 +18,11 @@
 #![forbid(unsafe_code)]
 
 mod derived;
+mod former_nodes;
 mod job;
 mod journal;
 mod leader;
 mod preview;
-mod recoveries;
 mod report;
 mod resent;
 mod running_backups;

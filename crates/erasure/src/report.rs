@@ -20,8 +20,8 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::Erasures;
+use crate::former_nodes::Departures;
 use crate::journal::{self, Recorded};
-use crate::recoveries;
 use crate::scrub::{self, Scrubs};
 
 /// The maximum number of backups that a report lists by name, of existing and of deleted ones each.
@@ -66,7 +66,12 @@ impl Erasures {
         let scrubs = scrub::current(self).await?;
         let status = self.log.status();
         let store = self.log.store().clone();
-        blocking(move || report_of(&store, existing(&store, id)?, &scrubs, &status)).await
+        blocking(move || {
+            let recorded = existing(&store, id)?;
+            let departures = Departures::read(&store, &status)?;
+            report_of(&store, recorded, &scrubs, &status, &departures)
+        })
+        .await
     }
 
     /// Returns up to `limit` reports, starting before a place that an earlier page has returned.
@@ -78,6 +83,7 @@ impl Erasures {
         let status = self.log.status();
         let store = self.log.store().clone();
         blocking(move || {
+            let departures = Departures::read(&store, &status)?;
             let list = erasure::erasures_stream();
             let length = journal::length(&store, &list)?;
             let mut revision = before.map_or(length, |before| before.min(length));
@@ -93,7 +99,7 @@ impl Erasures {
                 // A retry adds another link. That of the request directly follows the request.
                 let link = store.position_at(&list, Revision::saturating(revision))?;
                 if link == Some(recorded.position.next()) {
-                    reports.push(report_of(&store, recorded, &scrubs, &status)?);
+                    reports.push(report_of(&store, recorded, &scrubs, &status, &departures)?);
                 }
             }
             let next = (revision > 0).then_some(revision);
@@ -117,8 +123,6 @@ impl Erasures {
         let progress = Progress {
             rebuild: rebuild || recorded.progress.rebuild,
             clean_after: recorded.progress.clean_after,
-            members: recorded.progress.members,
-            cluster: recorded.progress.cluster,
             originally_requested: recorded.progress.originally_requested,
             ..Progress::default()
         };
@@ -169,6 +173,7 @@ fn report_of(
     recorded: Recorded,
     scrubs: &Scrubs,
     status: &Status,
+    departures: &Departures,
 ) -> Result<Report, Failure> {
     let progress = &recorded.progress;
     let mut copies = progress.copies.clone();
@@ -179,10 +184,7 @@ fn report_of(
     let first_revision = Revision::saturating(recorded.request.first_redaction);
     let first_redaction = store.position_at(&redactions, first_revision)?;
     let first_redaction = first_redaction.unwrap_or(recorded.position);
-    copies.extend(scrubs.rows(progress, first_redaction, status));
-    for recovery in recoveries::after(store, recorded.position)? {
-        copies.extend(scrubs.rows_of_former_cluster(progress, first_redaction, &recovery));
-    }
+    copies.extend(scrubs.rows(progress, first_redaction, status, departures));
     let first_erased = first_erased(store, &recorded.request)?;
     copies.extend(backup_rows(store, first_erased, progress)?);
 

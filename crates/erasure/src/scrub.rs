@@ -7,11 +7,12 @@
 //! A node that is down sees the request when it returns. So does a node that joins later, or that is
 //! restored from a backup: it has no report under its own ids.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_core::erasure::{self, CopyKind, CopyState, CopyStatus, Progress};
+use annals_core::former_nodes::NodeKey;
 use annals_core::{Expected, Position, Revision};
 use annals_log::{Author, Component, Failure, Log, blocking};
 use annals_raft::{Phase, Status};
@@ -20,14 +21,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::recoveries::Recovery;
+use crate::former_nodes::Departures;
 use crate::{Erasures, journal, running_backups};
 
 const REQUESTED: &str = "$scrubRequested";
 const SCRUBBED: &str = "$scrubbed";
 
 /// The detail of the row of a node that has scrubbed its files.
-const DONE: &str = "Its RocksDB files were rewritten, and its Raft log was purged.";
+pub(crate) const DONE: &str = "Its RocksDB files were rewritten, and its Raft log was purged.";
 
 const AUTHOR: Author<'static> = Author::Component(Component::Erasure);
 
@@ -81,8 +82,8 @@ pub(crate) struct Scrubs {
     requested_again: HashMap<Redactions, Position>,
     /// The content that was sent again, and for which this node may not have seen a request yet.
     resent: Option<Resent>,
-    /// The latest request that each node has reported, by the ids of its cluster and itself.
-    reported: HashMap<(Uuid, u64), Position>,
+    /// The latest request that each node has reported.
+    reported: HashMap<NodeKey, Position>,
 }
 
 impl Scrubs {
@@ -100,10 +101,8 @@ impl Scrubs {
                         self.requested_again.insert(redactions, self.requested);
                     }
                 } else if let Ok(report) = serde_json::from_slice::<Scrubbed>(record.data_slice()) {
-                    let known = self
-                        .reported
-                        .entry((report.cluster, report.node))
-                        .or_default();
+                    let Scrubbed { cluster, node, .. } = report;
+                    let known = self.reported.entry(NodeKey { cluster, node }).or_default();
                     *known = Position::new(report.through).max(*known);
                 }
             }
@@ -113,7 +112,8 @@ impl Scrubs {
     }
 
     fn reported_by(&self, status: &Status, node: u64) -> Position {
-        let key = (status.cluster.unwrap_or_default(), node);
+        let cluster = status.cluster.unwrap_or_default();
+        let key = NodeKey { cluster, node };
         self.reported.get(&key).copied().unwrap_or_default()
     }
 
@@ -160,114 +160,39 @@ impl Scrubs {
         progress: &Progress,
         first_redaction: Position,
         status: &Status,
+        departures: &Departures,
     ) -> Vec<CopyStatus> {
         let requested = progress.scrub.filter(|_| progress.is_finished);
         let required = requested.map(|at| self.required(first_redaction, at));
         let has_reported = |node, position: Option<u64>| {
             position.is_some_and(|at| self.reported_by(status, node).get() >= at)
         };
-        let row = |node: u64, state, detail: String| {
-            let name = match status.members.iter().find(|member| member.id == node) {
-                Some(member) => format!("node {node} ({})", member.address),
-                None => format!("node {node}"),
-            };
-            CopyStatus::new(CopyKind::NodeFiles, name, state, detail)
-        };
 
         let mut rows = Vec::new();
         for member in &status.members {
-            rows.push(if has_reported(member.id, required) {
-                row(member.id, CopyState::Done, DONE.to_owned())
+            let (state, detail) = if has_reported(member.id, required) {
+                (CopyState::Done, DONE)
             } else if has_reported(member.id, requested) {
                 let detail = "A client may have sent the content again. Waiting for the node to purge its \
                               Raft log once more. If it is down, start it or remove it.";
-                row(member.id, CopyState::Pending, detail.to_owned())
+                (CopyState::Pending, detail)
             } else if requested.is_none() {
-                row(
-                    member.id,
-                    CopyState::Pending,
-                    "Waiting for the job.".to_owned(),
-                )
+                (CopyState::Pending, "Waiting for the job.")
             } else {
-                let detail =
-                    "Waiting for it to rewrite its files, which needs free disk space, and for backups \
+                let detail = "Waiting for it to rewrite its files, which needs free disk space, and for backups \
                               that read from it to finish. If it is down, start it or remove it.";
-                row(member.id, CopyState::Pending, detail.to_owned())
-            });
-        }
-
-        if progress.cluster != cluster_of(status) {
-            return rows;
-        }
-        for &node in &progress.members {
-            if status.members.iter().any(|member| member.id == node) {
-                continue;
-            }
-            rows.push(if has_reported(node, required) {
-                row(node, CopyState::Done, DONE.to_owned())
-            } else if has_reported(node, requested) {
-                let detail = "It was removed from the cluster, and a client may have sent the content \
-                              again before that. Delete its data directory.";
-                row(node, CopyState::Manual, detail.to_owned())
-            } else {
-                let detail = "It was removed from the cluster before it had rewritten its files. \
-                              Delete its data directory.";
-                row(node, CopyState::Manual, detail.to_owned())
-            });
-        }
-        rows
-    }
-
-    /// Returns the rows about the nodes that a recovery after the request of an erasure has left behind.
-    pub(crate) fn rows_of_former_cluster(
-        &self,
-        progress: &Progress,
-        first_redaction: Position,
-        recovery: &Recovery,
-    ) -> Vec<CopyStatus> {
-        let cluster = recovery.former_cluster;
-        let mut nodes = BTreeSet::from_iter(recovery.members_given_up.iter().copied());
-        if progress.cluster == cluster.to_string() {
-            nodes.extend(&progress.members);
-        }
-        nodes.remove(&recovery.node);
-
-        let requested = progress.scrub.filter(|_| progress.is_finished);
-        let required = requested.map(|at| self.required(first_redaction, at));
-        let mut rows = Vec::new();
-        for node in nodes {
-            let reported = self.reported.get(&(cluster, node));
-            let reported = reported.copied().unwrap_or_default();
-            let (state, detail) = if required.is_some_and(|at| reported.get() >= at) {
-                (CopyState::Done, DONE)
-            } else {
-                let detail = "The cluster was recovered without it, and it is not known to have \
-                              rewritten its files. Delete its data directory.";
-                (CopyState::Manual, detail)
+                (CopyState::Pending, detail)
             };
-            let name = format!("node {node} of the former cluster {cluster}");
+            let name = format!("node {} ({})", member.id, member.address);
             rows.push(CopyStatus::new(CopyKind::NodeFiles, name, state, detail));
         }
+
+        rows.extend(departures.rows(|key| {
+            let reported = self.reported.get(&key);
+            required.is_some_and(|at| reported.is_some_and(|reported| reported.get() >= at))
+        }));
         rows
     }
-}
-
-/// Adds the current members to those that an erasure has to reach.
-pub(crate) fn add_members(progress: &mut Progress, status: &Status) {
-    let cluster = cluster_of(status);
-    if progress.cluster != cluster {
-        progress.cluster = cluster;
-        progress.members.clear();
-    }
-    progress
-        .members
-        .extend(status.members.iter().map(|member| member.id));
-    progress.members.sort_unstable();
-    progress.members.dedup();
-}
-
-fn cluster_of(status: &Status) -> String {
-    status.cluster.unwrap_or_default().to_string()
 }
 
 /// Returns the current state of `$scrubs` on this node.
@@ -364,49 +289,4 @@ async fn scrub_if_requested(erasures: &Erasures, scrubbed: &mut Position) -> Res
     // On a follower, the next call must see this report.
     let deadline = Instant::now() + journal::COMMAND_TIMEOUT;
     Ok(log.wait_for(position, deadline).await?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_that_a_recovery_gave_up_is_manual_unless_it_had_scrubbed() {
-        let cluster = Uuid::from_u128(7);
-        let event = format!(r#"{{"formerCluster":"{cluster}","node":1,"membersGivenUp":[2,3]}}"#);
-        let recovery: Recovery = serde_json::from_str(&event).expect("a recovery");
-        let mut scrubs = Scrubs::default();
-        scrubs.reported.insert((cluster, 2), Position::new(20));
-        scrubs.reported.insert((cluster, 3), Position::new(5));
-
-        // Node 4 was removed before the recovery.
-        let progress = Progress {
-            is_finished: true,
-            scrub: Some(20),
-            members: vec![1, 2, 3, 4],
-            cluster: cluster.to_string(),
-            ..Progress::default()
-        };
-        let states = |scrubs: &Scrubs, progress: &Progress| {
-            let rows = scrubs.rows_of_former_cluster(progress, Position::new(10), &recovery);
-            assert!(rows[0].name.starts_with("node 2 "), "{rows:?}");
-            rows.iter().map(|row| row.state).collect::<Vec<_>>()
-        };
-        let expected = [CopyState::Done, CopyState::Manual, CopyState::Manual];
-        assert_eq!(states(&scrubs, &progress), expected);
-
-        // The job had not started.
-        assert_eq!(
-            states(&scrubs, &Progress::default()),
-            [CopyState::Manual; 2]
-        );
-
-        // The content was sent again after the scrub of node 2.
-        let resent = Redactions {
-            redacted_from: 10,
-            redacted_through: 10,
-        };
-        scrubs.requested_again.insert(resent, Position::new(30));
-        assert_eq!(states(&scrubs, &progress), [CopyState::Manual; 3]);
-    }
 }

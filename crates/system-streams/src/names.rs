@@ -44,7 +44,7 @@ pub const AUDIT: &str = "$audit";
 
 /// The reports of completed backups.
 pub const BACKUPS: &str = "$backups";
-/// The reports of forced recoveries of the cluster.
+/// The forced recoveries of the cluster, and the nodes that have left it.
 pub const RECOVERIES: &str = "$system";
 /// The events that raise the cluster version.
 pub const RULES: &str = "$rules";

@@ -13,7 +13,7 @@ use crate::history::{Current, Expected, Reason, Retention};
 pub(crate) const LAST_OF_ALL: u64 = i64::MAX as u64;
 
 /// True if the server itself writes to a stream of this name, for consumer groups, projections,
-/// backups or the level of its rules.
+/// backups, removed nodes or the cluster version.
 pub(crate) fn is_bookkeeping(stream: &str) -> bool {
     let plain = stream
         .strip_prefix("$$")
@@ -21,7 +21,7 @@ pub(crate) fn is_bookkeeping(stream: &str) -> bool {
         .unwrap_or(stream);
     matches!(
         plain,
-        "$persistentSubscriptionConfig" | "$backups" | "$rules"
+        "$persistentSubscriptionConfig" | "$backups" | "$rules" | "$system"
     ) || plain.starts_with("$persistentsubscription-")
         || plain.starts_with("$projections-")
 }

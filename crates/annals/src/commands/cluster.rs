@@ -1,5 +1,6 @@
 //! `annals cluster`: operates a cluster.
 
+pub(crate) mod forget;
 pub(crate) mod hash;
 mod leaderless;
 mod names;
@@ -108,6 +109,9 @@ Examples:
         #[command(flatten)]
         consent: Consent,
     },
+    /// Record that the data directories of former nodes were deleted, for the reports of erasures.
+    #[command(after_help = forget::HELP)]
+    Forget(forget::ForgetFlags),
     /// Scale the cluster down, or wait for it to scale up. Read replicas are not counted.
     #[command(after_help = "\
 Scaling down removes the nodes whose names sort last, one at a time, and only while the
@@ -214,8 +218,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 confirm_removal(&cluster, &node, &consent, force, confirm.as_deref()).await?;
             print_change(cluster.remove(node, force).await?, "removed", format)?;
             eprintln!(
-                "note: delete the node's data directory. It has a copy of the events, which erasures no \
-                 longer reach"
+                "note: the node has a copy of the events, which erasures no longer reach. Delete its data \
+                 directory, and then run `annals cluster forget {node}`"
             );
         }
         Command::Replace {
@@ -234,6 +238,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             )
             .await?;
         }
+        Command::Forget(flags) => forget::run(&Client::new(settings), flags, format).await?,
         Command::Scale {
             nodes,
             consent,

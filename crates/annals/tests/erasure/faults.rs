@@ -67,18 +67,57 @@ async fn a_member_that_is_removed_before_it_has_erased_is_reported_manual() {
     let removal = client.cluster().remove(removed_id, true).await;
     removal.expect("the member is removed");
 
-    // The cluster may no longer know the node's address, but it knows its id.
     let report = erasures.wait(&request.id).await;
     let mut manual = erasures::in_state(&report, State::Manual);
     manual.retain(|copy| copy.kind == erasures::NODE_FILES);
     assert_eq!(manual.len(), 1, "{report:#?}");
-    assert_eq!(manual[0].name, format!("node {removed_id}"));
+    assert_eq!(state_of_node(&report, removed), State::Manual);
     cluster.search(removed, &marker).exits(EXIT_FOUND);
     for port in cluster.running() {
         assert_eq!(state_of_node(&report, port), State::Done);
         cluster.kill_for_search(port);
         cluster.assert_files_clean(port, &marker);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_node_that_was_removed_before_the_erasure_is_manual_until_it_is_forgotten() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    let client = cluster.admin().await;
+    let marker = new_marker();
+    let position = append(&client, ADA, event("Noted", &json!({ "email": marker }))).await;
+    cluster.wait_until_current().await;
+    let leader = cluster.leader().await;
+    let removed = cluster.follower().await;
+    let status = cluster.client(removed).cluster().status().await;
+    let removed_id = status.expect("a status").node;
+    let id = removed_id.to_string();
+
+    // A member cannot be forgotten.
+    let forget = ["cluster", "forget", "--yes", &id];
+    cluster.command(leader, &forget).exits(4);
+    cluster.kill_for_search(removed);
+    let removal = client.cluster().remove(removed_id, true).await;
+    removal.expect("the member is removed");
+
+    let request = erasures::of_event(position);
+    let erasures = Erasures(client.clone());
+    erasures.start(&request).await.expect("started");
+    let report = erasures.wait(&request.id).await;
+    cluster.search(removed, &marker).exits(EXIT_FOUND);
+    assert_eq!(state_of_node(&report, removed), State::Manual);
+
+    // One unknown id rejects the whole command.
+    let status = ["erasure", "status", &request.id];
+    let with_unknown = [&forget[..], &["99"]].concat();
+    cluster.command(leader, &with_unknown).exits(3);
+    let printed = cluster.command(leader, &status).exits(6).out;
+    assert!(printed.contains("annals cluster forget"), "{printed}");
+
+    cluster.command(leader, &forget).exits(0);
+    cluster.wait_until_current().await;
+    let printed = cluster.command(leader, &status).exits(0).out;
+    assert!(printed.contains("deleted by admin"), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

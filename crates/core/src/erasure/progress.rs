@@ -21,10 +21,6 @@ pub struct Progress {
     pub clean_after: Option<u64>,
     /// The highest position that the erasure has redacted. Set when the job has finished.
     pub last_erased: Option<u64>,
-    /// The ids of the nodes that were members at any time while the job ran.
-    pub members: Vec<u64>,
-    /// The id of the cluster to which `members` belong. A restored cluster has another one.
-    pub cluster: String,
     /// The time of the original request, in [`crate::Timestamp`] ticks, if a restore has repeated the request
     /// in this log.
     #[serde(default, skip_serializing_if = "Option::is_none")]

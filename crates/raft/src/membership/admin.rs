@@ -9,7 +9,8 @@
 //!   stored in the membership, so that any later leader completes it.
 //! - *Promote*: a learner that has caught up becomes a voter, or replaces the member it was added
 //!   for. The old member leaves and the new one enters in a single change.
-//! - *Remove*: the node loses its vote and its membership, and is notified. Its id is never reused.
+//! - *Remove*: the node loses its vote and its membership, and is notified. Its id is never reused, and
+//!   the log records that it has left with a copy of the data ([`annals_core::former_nodes`]).
 //! - *Transfer*: leadership moves to another voter.
 //! - *Lease*: one node at a time is allowed to restart ([`crate::leadership::lease`]).
 //! - *Raise*: a new cluster version takes effect, because all members support it
@@ -22,6 +23,7 @@
 
 mod message;
 mod peers;
+mod removal_record;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -615,6 +617,7 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
             return Ok(());
         };
         self.reserve_id(old, membership, deadline).await?;
+        self.record_removal(old, &info, deadline).await?;
         let mut voters: BTreeSet<u64> = membership.voter_ids().collect();
         if voters.remove(&old) {
             // The number of voters never changes, and at no point does the old node count without
@@ -685,6 +688,7 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
                 return Err(AdminError::NoLeader);
             }
             self.reserve_id(node, &membership, deadline).await?;
+            self.record_removal(node, &info, deadline).await?;
             self.change(
                 ChangeMembers::RemoveVoters(BTreeSet::from([node])),
                 deadline,
@@ -692,6 +696,7 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
             .await?;
         } else {
             self.reserve_id(node, &membership, deadline).await?;
+            self.record_removal(node, &info, deadline).await?;
             self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node])), deadline)
                 .await?;
         }

@@ -49,7 +49,7 @@ use crate::types::{Entry, LogId, Membership, NodeInfo, Proposal, Vote};
 pub const STREAM: &str = annals_core::system_streams::names::RECOVERIES;
 
 /// The type of the event that records it.
-pub const EVENT_TYPE: &str = "$clusterRecovered";
+pub const EVENT_TYPE: &str = annals_core::former_nodes::RECOVERY_TYPE;
 
 /// The file with the clusters that this directory belonged to before.
 const FILE: &str = "recovered";

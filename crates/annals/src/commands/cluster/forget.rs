@@ -1,0 +1,106 @@
+//! `annals cluster forget`: records that the data directories of former nodes were deleted.
+
+use annals_backup::forget_nodes::{ForgetError, Selection, forget_nodes};
+use annals_client::Client;
+use schemars::JsonSchema;
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::consent::Consent;
+use crate::failure::{Code, Failure};
+use crate::output::{self, Format};
+
+/// The text after the flags in the help.
+pub(super) const HELP: &str = "\
+A node that was removed or replaced keeps a copy of the events, which no erasure can reach. The
+reports of erasures list it as manual, with its id, until you run this command. It deletes no
+files, and cannot check that they are gone. It requires an administrator, and cannot be undone.
+
+Examples:
+  annals cluster forget 4
+  annals cluster forget 2 3 --cluster 5f0c2b1e-8d4a-4c57-9a3e-7b6d1f2e9c80
+  annals cluster forget --all --yes";
+
+/// Flags of `annals cluster forget`.
+#[derive(clap::Args)]
+pub(crate) struct ForgetFlags {
+    /// Ids of the former nodes.
+    #[arg(value_name = "ID", required_unless_present = "all")]
+    ids: Vec<u64>,
+    /// The cluster of which they were members, if it has been restored or recovered since.
+    #[arg(long, value_name = "UUID")]
+    cluster: Option<Uuid>,
+    /// Forget all former nodes, including those of former clusters.
+    #[arg(long, conflicts_with_all = ["ids", "cluster"])]
+    all: bool,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// Former nodes whose data directories were recorded as deleted.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ForgottenNodes {
+    /// The nodes. Empty if --all has found none.
+    nodes: Vec<ForgottenNode>,
+}
+
+/// A former node.
+#[derive(Serialize, JsonSchema)]
+struct ForgottenNode {
+    /// Id of the cluster of which it was a member.
+    cluster: Uuid,
+    /// Its id in that cluster.
+    node: u64,
+}
+
+pub(super) async fn run(
+    client: &Client,
+    flags: ForgetFlags,
+    format: Format,
+) -> Result<(), Failure> {
+    confirm(&flags)?;
+
+    let selection = if flags.all {
+        Selection::All
+    } else {
+        Selection::Ids {
+            cluster: flags.cluster,
+            ids: flags.ids.into_iter().collect(),
+        }
+    };
+    let forgotten = match forget_nodes(client, &selection).await {
+        Ok(forgotten) => forgotten,
+        Err(error @ ForgetError::Member(_)) => return Err(Failure::new(Code::Conflict, error)),
+        Err(ForgetError::Other(error)) => return Err(error.into()),
+    };
+
+    let nodes = Vec::from_iter(forgotten.into_iter().map(|key| ForgottenNode {
+        cluster: key.cluster,
+        node: key.node,
+    }));
+    if format == Format::Json {
+        return Ok(output::json(&ForgottenNodes { nodes })?);
+    }
+    if nodes.is_empty() {
+        output::line("there is no former node to forget")?;
+    }
+    for ForgottenNode { cluster, node } in nodes {
+        output::line(&format!(
+            "node {node} of cluster {cluster}: its data directory was recorded as deleted"
+        ))?;
+    }
+    Ok(())
+}
+
+fn confirm(flags: &ForgetFlags) -> Result<(), Failure> {
+    let ids = Vec::from_iter(flags.ids.iter().map(u64::to_string)).join(" ");
+    let (subject, answer) = if flags.all {
+        ("all former nodes".to_owned(), "all".to_owned())
+    } else {
+        (format!("node {ids}"), ids)
+    };
+    let what = format!(
+        "this makes the reports of all erasures permanently show the data of {subject} as deleted"
+    );
+    flags.consent.ask(&what, &answer)
+}

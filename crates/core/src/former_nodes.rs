@@ -1,0 +1,175 @@
+//! The nodes that have left a cluster with a copy of its data, as the events of `$system` record them.
+//!
+//! No erasure can reach the disk of such a node, so reports list it until an administrator states that its data
+//! directory was deleted. No rule reads these events.
+//!
+//! # Invariants
+//! - A removal is recorded before the membership changes, so no crash can lose the record. The node may
+//!   therefore still be a member, and readers must compare with the membership.
+//! - Node ids start again in a restored cluster, so a node is identified together with its cluster.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// Identifies a node across restores and recoveries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct NodeKey {
+    /// The id of the cluster of which it was a member.
+    pub cluster: Uuid,
+    /// Its id in that cluster.
+    pub node: u64,
+}
+
+/// The data of the event that the leader appends before it removes or replaces a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Removal {
+    /// The member.
+    #[serde(flatten)]
+    pub key: NodeKey,
+    /// Its name. Empty if it has none.
+    pub name: String,
+    /// Its `host:port`.
+    pub address: String,
+}
+
+impl Removal {
+    /// The type of the event.
+    pub const TYPE: &str = "$nodeRemoval";
+
+    /// Returns the data of the event.
+    pub fn to_json(&self) -> Bytes {
+        let json = serde_json::to_vec(self).expect("a plain struct is always JSON");
+        json.into()
+    }
+}
+
+/// The type of the event with which an administrator states that a node's data directory no longer exists.
+/// Its data is a [`NodeKey`].
+pub const DATA_DELETED_TYPE: &str = "$nodeDataDeleted";
+
+/// The type of the event that `annals node recover` appends.
+pub const RECOVERY_TYPE: &str = "$clusterRecovered";
+
+/// The part of that event's data which names the nodes that were left behind.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Recovery {
+    former_cluster: Uuid,
+    members_given_up: Vec<u64>,
+}
+
+/// What is known about a node that has left.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FormerNode {
+    /// The record of its removal. `None` if a recovery left it behind.
+    pub removal: Option<Removal>,
+    /// The statement that its data directory was deleted, if there is one.
+    pub deletion: Option<Deletion>,
+}
+
+/// An administrator's statement that a data directory was deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Deletion {
+    /// The administrator; `None` without authentication.
+    pub recorded_by: Option<String>,
+}
+
+/// The result of reading `$system` from its start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FormerNodes {
+    /// The nodes. Those whose removal has not completed are included.
+    pub nodes: BTreeMap<NodeKey, FormerNode>,
+}
+
+impl FormerNodes {
+    /// Adds the next event of `$system`. Events of other types are ignored.
+    ///
+    /// # Errors
+    /// The event has one of the types of this module, but not its data.
+    pub fn add(
+        &mut self,
+        event_type: &str,
+        data: &[u8],
+        author: Option<&str>,
+    ) -> Result<(), serde_json::Error> {
+        match event_type {
+            Removal::TYPE => {
+                // This replaces a deletion, which was premature if the node was still a member.
+                let removal: Removal = serde_json::from_slice(data)?;
+                let key = removal.key;
+                let former = FormerNode {
+                    removal: Some(removal),
+                    deletion: None,
+                };
+                self.nodes.insert(key, former);
+            }
+            RECOVERY_TYPE => {
+                let recovery: Recovery = serde_json::from_slice(data)?;
+                let cluster = recovery.former_cluster;
+                for node in recovery.members_given_up {
+                    let former = self.nodes.entry(NodeKey { cluster, node }).or_default();
+                    former.deletion = None;
+                }
+            }
+            DATA_DELETED_TYPE => {
+                let key: NodeKey = serde_json::from_slice(data)?;
+                if let Some(former) = self.nodes.get_mut(&key) {
+                    let recorded_by = author.map(str::to_owned);
+                    former.deletion = Some(Deletion { recorded_by });
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const CLUSTER: Uuid = Uuid::from_u128(7);
+
+    fn removal(node: u64) -> (&'static str, Value) {
+        let data = json!({"cluster": CLUSTER, "node": node, "name": "n", "address": "a:1"});
+        (Removal::TYPE, data)
+    }
+
+    fn deletion(cluster: Uuid, node: u64) -> (&'static str, Value) {
+        (DATA_DELETED_TYPE, json!({"cluster": cluster, "node": node}))
+    }
+
+    /// Returns the ids of the nodes that may still have their data after these events.
+    fn with_data(events: &[(&str, Value)]) -> Vec<u64> {
+        let mut former = FormerNodes::default();
+        for (event_type, data) in events {
+            let added = former.add(event_type, data.to_string().as_bytes(), None);
+            added.expect("the event is valid");
+        }
+        former.nodes.retain(|_, node| node.deletion.is_none());
+        former.nodes.keys().map(|key| key.node).collect()
+    }
+
+    #[test]
+    fn a_deletion_counts_only_after_the_removal_of_the_same_node() {
+        assert_eq!(with_data(&[removal(2), deletion(CLUSTER, 2)]), [0; 0]);
+        assert_eq!(with_data(&[deletion(CLUSTER, 2), removal(2)]), [2]);
+        assert_eq!(with_data(&[removal(2), deletion(Uuid::max(), 2)]), [2]);
+        assert_eq!(
+            with_data(&[removal(2), deletion(CLUSTER, 2), removal(2)]),
+            [2]
+        );
+    }
+
+    #[test]
+    fn a_recovery_leaves_nodes_behind() {
+        let data = json!({"formerCluster": CLUSTER, "node": 1, "membersGivenUp": [2, 3]});
+        let events = [(RECOVERY_TYPE, data), deletion(CLUSTER, 2)];
+        assert_eq!(with_data(&events), [3]);
+    }
+}
