@@ -2,6 +2,8 @@
 
 #[path = "erasure_backup/imports.rs"]
 mod imports;
+#[path = "erasure_backup/permissions.rs"]
+mod permissions;
 #[path = "erasure_backup/reports.rs"]
 mod reports;
 mod support;

@@ -43,3 +43,7 @@ pub use error::Error;
 pub use manifest::{Kind, Manifest};
 pub use moved::Moved;
 pub use place::Place;
+
+/// The permissions of a new file that has events, before the umask applies. The group can read it, so that a
+/// separate account can copy backups to another site.
+pub const FILE_MODE: u32 = 0o640;

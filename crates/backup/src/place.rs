@@ -6,6 +6,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use bytes::Bytes;
 #[cfg(feature = "s3")]
 mod bucket;
 
+use crate::FILE_MODE;
 use crate::error::Error;
 use crate::manifest::{self, Kind, Manifest};
 
@@ -379,7 +381,13 @@ fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
         }
     }
     let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary)?;
+    let mut options = File::options();
+    options
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(FILE_MODE);
+    let mut file = options.open(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;

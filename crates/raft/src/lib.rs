@@ -23,6 +23,7 @@
 mod blocking;
 mod codec;
 mod config;
+mod data_directory;
 mod error;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]

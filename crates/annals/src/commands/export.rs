@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 
 use annals_backup::history::{self, EventSelection, Reader};
@@ -296,6 +297,7 @@ async fn warn_if_partial(client: &Client, after: u64) {
 
 fn open(path: &PathBuf, append: bool) -> Result<File, Failure> {
     let mut options = OpenOptions::new();
+    options.mode(annals_backup::FILE_MODE);
     if append {
         options.append(true).create(true);
     } else {

@@ -6,6 +6,7 @@ mod erased;
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -647,7 +648,12 @@ struct Skipped {
 impl Skipped {
     fn open(path: &Path, resumed: bool) -> Result<Skipped, Failure> {
         let describe = || format!("cannot write {}", path.display());
-        let file = File::options().append(true).create(true).open(path);
+        let mut options = File::options();
+        options
+            .append(true)
+            .create(true)
+            .mode(annals_backup::FILE_MODE);
+        let file = options.open(path);
         let file = file.map_err(|error| anyhow::Error::new(error).context(describe()))?;
         if !resumed && file.metadata()?.len() > 0 {
             return Err(Failure::usage(format!(

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use annals_server::verify::search::{self, Findings, Marker};
@@ -146,7 +147,12 @@ fn failure_of(error: VerifyError) -> Failure {
 
 /// Creates a file. An existing one is not overwritten.
 fn create(path: &Path) -> Result<File, Failure> {
-    File::create_new(path).map_err(|error| {
+    let mut options = File::options();
+    options
+        .write(true)
+        .create_new(true)
+        .mode(annals_backup::FILE_MODE);
+    options.open(path).map_err(|error| {
         let (code, hint) = match error.kind() {
             io::ErrorKind::AlreadyExists => (
                 Code::Conflict,

@@ -147,7 +147,7 @@ impl Restoration {
             path: data.to_owned(),
             source,
         };
-        fs::create_dir_all(data).map_err(io)?;
+        crate::data_directory::create(data).map_err(io)?;
         if !is_unfinished(data)
             && let Some(found) = first_entry_in(data).map_err(io)?
         {

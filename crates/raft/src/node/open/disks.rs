@@ -1,6 +1,6 @@
 //! Opens the data directory of a node, and locks it for as long as the node lives.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::time::{Duration, Instant};
 
 use annals_store::Store;
@@ -90,7 +90,7 @@ pub(super) async fn lock(config: &Config) -> Result<File, OpenError> {
             source,
         }
     };
-    fs::create_dir_all(&config.data).map_err(io("create"))?;
+    crate::data_directory::create(&config.data).map_err(io("create"))?;
     let file = File::create(config.data.join("LOCK")).map_err(io("lock"))?;
     let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
