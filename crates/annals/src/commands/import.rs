@@ -38,10 +38,12 @@ const BUFFER_EVENTS: usize = 4_096;
 /// Interval between writes of the state file.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The advice after an invalid event, and after one that was erased in the target.
+/// The advice after an invalid event, and after one that was or may have been erased in the target.
 const INVALID_HINT: &str =
     "use --skip-rejected FILE to skip such events, or --rename to rename a stream";
 const ERASED_HINT: &str = "use --skip-rejected FILE to skip such events";
+const ERASED_ID_HINT: &str = "use --skip-rejected FILE to skip such events, or --allow-erased-ids if this is \
+                              a different event";
 
 /// Maximum number of skipped events whose reasons are printed.
 const REASONS_MAX: usize = 20;
@@ -118,6 +120,11 @@ pub(crate) struct Arguments {
     /// projections over these streams will not report incomplete history.
     #[arg(long)]
     allow_incomplete: bool,
+
+    /// Also import events that have the id of an event that was erased in another stream. If they
+    /// are the same events under another stream name, this brings erased content back.
+    #[arg(long)]
+    allow_erased_ids: bool,
 
     /// Import a stream under a different name. The last `=` separates the names. May be repeated.
     /// Pass it again with --resume.
@@ -214,7 +221,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     };
 
     let conventions = ConventionsFilter::for_target(&target).await?;
-    let erased = ErasedFilter::for_target(&target, placing).await?;
+    let erased = ErasedFilter::for_target(&target, placing, arguments.allow_erased_ids).await?;
 
     // Validate the whole source before anything is written, unless it is a pipe.
     let gaps = if can_be_read_twice {
@@ -315,7 +322,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     if lacks_events {
         warn_about_lost_tags();
     }
-    erased.report(&target).await;
+    erased.report();
     warn_about_holds(&lock(&holds));
     conventions.report(result.as_ref().err());
     if has_providers.load(Ordering::Relaxed) {
@@ -325,9 +332,18 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         );
     }
 
+    // A failed import may have written erased events too.
+    let later_erasures = erased.check_later_erasures(&target).await;
+    if result.is_err()
+        && let Err(failure) = &later_erasures
+    {
+        eprintln!("warning: {}", failure.text());
+    }
+
     let report = result?;
     let skipped = skipped.map_or(0, |skipped| skipped.events);
     print_report(&report, resumed, skipped, arguments.connection.format())?;
+    later_erasures?;
     if !report.is_equal() {
         let error = anyhow::anyhow!("the imported events differ from those of the source");
         return Err(Failure::new(Code::Conflict, error));
@@ -591,30 +607,24 @@ impl EventValidator {
         };
         let event = match self.renames.admit(&source) {
             Ok(event) => event,
-            Err(_) if self.erased.is_erased(&source.stream, source.id) => {
-                return self.reject_erased(&source, place);
+            Err(error) if self.erased.has_erased_id(source.id) => {
+                let reason = format!("{place}: {error}");
+                return self.reject(reason, INVALID_HINT, || Ok(line_without_content(&source)));
             }
             Err(error) => return self.reject(format!("{place}: {error}"), INVALID_HINT, line),
         };
-        match self.erased.check(&source.stream, &event) {
-            Verdict::Send => Ok(Some(event)),
-            Verdict::Omit => Ok(None),
-            Verdict::Reject => self.reject_erased(&source, place),
-        }
-    }
-
-    /// Rejects an event of the source that was erased in the target.
-    fn reject_erased(
-        &self,
-        source: &PortableEvent,
-        place: &str,
-    ) -> Result<Option<PortableEvent>, Error> {
-        let PortableEvent { stream, id, .. } = source;
-        let reason = format!("{place}: event {id} of stream {stream:?} was erased in this cluster");
-
-        // The file must not become another copy. Without a type, its line cannot be imported by mistake.
-        let line = serde_json::json!({ "stream": stream, "id": id, "erased": true });
-        self.reject(reason, ERASED_HINT, || Ok(line.to_string().into_bytes()))
+        let (problem, hint) = match self.erased.check(&source.stream, &event) {
+            Verdict::Send => return Ok(Some(event)),
+            Verdict::Omit => return Ok(None),
+            Verdict::Reject => ("was erased in this cluster", ERASED_HINT),
+            Verdict::RejectId => (
+                "has the id of an event that was erased in another stream of this cluster",
+                ERASED_ID_HINT,
+            ),
+        };
+        let PortableEvent { stream, id, .. } = &source;
+        let reason = format!("{place}: event {id} of stream {stream:?} {problem}");
+        self.reject(reason, hint, || Ok(line_without_content(&source)))
     }
 
     /// Skips an event if that is allowed, and otherwise fails. `line` returns what is written for it to the
@@ -634,6 +644,13 @@ impl EventValidator {
         lock(skipped).add(reason, &line()?)?;
         Ok(None)
     }
+}
+
+/// Returns what the file of skipped events gets for an erased event, so that it does not become another copy.
+/// Without a type, the line cannot be imported by mistake.
+fn line_without_content(event: &PortableEvent) -> Vec<u8> {
+    let line = serde_json::json!({ "stream": event.stream, "id": event.id, "erased": true });
+    line.to_string().into_bytes()
 }
 
 /// The file with events that cannot be imported.

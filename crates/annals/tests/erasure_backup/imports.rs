@@ -1,17 +1,20 @@
 //! Imports from a source that still has what was erased in the target.
 
 use std::fs;
+use std::io::Write as _;
+use std::process::Stdio;
 
 use serde_json::json;
+use uuid::Uuid;
 
-use crate::support::run;
+use crate::support::{CommandOutput, annals, eventually, run};
 use crate::{MARKER, Site, read, serves_marker, wait_for_erasure};
 
 /// Returns a site that has imported two events of `user-1` and erased the second, and the path of the
 /// source. That now also has a snapshot of both events, and an event of `user-2` with its snapshot.
 fn erased_during_a_migration() -> (Site, String) {
     let event = |stream: &str, email: &str| {
-        let id = uuid::Uuid::now_v7().to_string();
+        let id = Uuid::now_v7().to_string();
         json!({"stream": stream, "id": id, "type": "Noted", "data": {"email": email}})
     };
     let snapshot = |stream: &str, email: &str, through: u64| {
@@ -168,10 +171,10 @@ fn a_rejected_import_leaves_no_erased_content_in_the_raft_log() {
 }
 
 #[test]
-fn an_import_warns_of_an_event_with_the_id_of_one_that_was_erased_under_another_name() {
+fn an_import_rejects_an_event_with_the_id_of_one_that_was_erased_under_another_name() {
     let site = Site::new();
-    let id = uuid::Uuid::now_v7().to_string();
-    let line = json!({"stream": "old-1", "id": id, "type": "Noted", "data": {}});
+    let id = Uuid::now_v7().to_string();
+    let line = json!({"stream": "old-1", "id": id, "type": "Noted", "data": {"email": MARKER}});
     let source = site.path("source.ndjson");
     fs::write(&source, format!("{line}\n")).expect("the source is written");
     let import = ["import", "--file", &source];
@@ -180,11 +183,62 @@ fn an_import_warns_of_an_event_with_the_id_of_one_that_was_erased_under_another_
         .exits(0);
     site.erase(&["stream", "erase", "new-1"]);
 
-    let warnings = site.node.run(&import).exits(0).err;
+    let error = site.node.run(&import).exits(2).err;
     assert!(
-        warnings.contains(&id) && warnings.contains("\"old-1\""),
-        "{warnings}"
+        error.contains(&id) && error.contains("--allow-erased-ids"),
+        "{error}"
     );
+    assert!(!serves_marker(&site.node));
+
+    // The flag is for another event that happens to have the same id.
+    site.node
+        .run(&[&import[..], &["--allow-erased-ids"]].concat())
+        .exits(0);
+    assert_eq!(read(&site.node, "old-1").len(), 1);
+}
+
+/// Imports an event into `user-1` from a pipe, erases that stream, and then imports one with the given id
+/// into `user-2`.
+fn import_during_an_erasure(site: &Site, erased_id: Uuid, later_id: Uuid) -> CommandOutput {
+    let mut import = annals()
+        .args(["import", "--file", "-", "--no-verify"])
+        .args(["--server", &site.node.url()])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the program starts");
+    let mut pipe = import.stdin.take().expect("a pipe");
+    let mut send = |stream: &str, id: Uuid| {
+        let line = json!({"stream": stream, "id": id, "type": "Noted", "data": {}});
+        writeln!(pipe, "{line}").expect("the import reads its input");
+    };
+
+    send("user-1", erased_id);
+    eventually("the first event is imported", || {
+        let reading = site.node.run(&["stream", "read", "user-1"]);
+        (reading.code == 0).then_some(())
+    });
+    site.erase(&["stream", "erase", "user-1"]);
+    send("user-2", later_id);
+    drop(pipe);
+    CommandOutput::from_output(&import.wait_with_output().expect("the import ends"))
+}
+
+#[test]
+fn an_import_fails_if_it_has_brought_back_an_event_that_was_erased_while_it_ran() {
+    let site = Site::new();
+    let id = Uuid::now_v7();
+    let error = import_during_an_erasure(&site, id, id).exits(4).err;
+    let position = &read(&site.node, "user-2")[0]["position"];
+    let advice = format!("annals event redact {position} ");
+    assert!(error.contains(&advice), "{error}");
+}
+
+#[test]
+fn the_erasure_of_other_events_does_not_fail_an_import() {
+    let site = Site::new();
+    import_during_an_erasure(&site, Uuid::now_v7(), Uuid::now_v7()).exits(0);
 }
 
 #[test]

@@ -6,21 +6,28 @@
 //! - An erased event is invalid if the cluster assigns the revisions or its stream is renamed, because it could
 //!   be written again. Otherwise it is sent, and the cluster finds its stub at that revision and writes nothing.
 //! - An erased event is always invalid if the target was restored without it, because it has no stub there.
-//! - Ids are unique only within a stream. So an erased id in another stream causes a warning, and so does an
-//!   erasure that starts during the import.
+//! - An erased id in another stream is invalid too, because the stream may have been renamed. But ids are unique
+//!   only within a stream, so the user can allow it.
+//! - An erasure that starts during the import cannot be foreseen. The import fails afterwards if it has written
+//!   such an event again.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use annals_backup::Error;
-use annals_backup::history::{self, ErasedEvents, IdsByStream};
+use annals_backup::history::{self, ErasedEvents, EventSelection, IdsByStream, Reader};
 use annals_backup::import::Placing;
 use annals_backup::line::PortableEvent;
 use annals_client::Client;
+use anyhow::Context as _;
 use uuid::Uuid;
 
-use crate::failure::Failure;
+use crate::commands::last_position;
+use crate::failure::{Code, Failure};
+
+/// The maximum number of events that an error lists. One redaction accepts that many.
+const LISTED_MAX: usize = 64;
 
 /// Compares the events of the source with the erased events of the target. Clones share their counts.
 #[derive(Clone)]
@@ -31,7 +38,11 @@ pub(super) struct ErasedFilter {
     ids: Arc<HashSet<Uuid>>,
     /// The position of the target's latest redaction before the import.
     last_redaction: Option<u64>,
+    /// The end of the target's log before the import. `None` stands for its start.
+    tail: Option<u64>,
     placing: Placing,
+    /// True if an event may have the id of one that was erased in another stream.
+    allows_erased_ids: bool,
     counts: Arc<Counts>,
 }
 
@@ -43,6 +54,8 @@ pub(super) enum Verdict {
     Omit,
     /// It was erased, and the cluster would write it again.
     Reject,
+    /// An event with its id was erased in another stream.
+    RejectId,
 }
 
 #[derive(Default)]
@@ -50,10 +63,6 @@ struct Counts {
     omitted_snapshots: AtomicU64,
     /// The erased events that were admitted, because their stubs have their revisions.
     repeated_events: AtomicU64,
-    /// The events that have the id of an erased event in another stream.
-    events_with_erased_id: AtomicU64,
-    /// The stream and the id of the first of them.
-    first_with_erased_id: OnceLock<(String, Uuid)>,
 }
 
 impl ErasedFilter {
@@ -61,6 +70,7 @@ impl ErasedFilter {
     pub(super) async fn for_target(
         target: &Client,
         placing: Placing,
+        allows_erased_ids: bool,
     ) -> Result<ErasedFilter, Failure> {
         let target = target.linearizable();
         let read = async {
@@ -78,7 +88,9 @@ impl ErasedFilter {
             ids: Arc::new(by_stream.flatten().copied().collect()),
             erased: Arc::new(erased),
             last_redaction,
+            tail: last_position(&target).await,
             placing,
+            allows_erased_ids,
             counts: Arc::default(),
         })
     }
@@ -116,12 +128,8 @@ impl ErasedFilter {
         {
             return Verdict::Reject;
         }
-        if self.ids.contains(&event.id) {
-            let counts = &self.counts;
-            counts.events_with_erased_id.fetch_add(1, Ordering::Relaxed);
-            counts
-                .first_with_erased_id
-                .get_or_init(|| (event.stream.clone(), event.id));
+        if !self.allows_erased_ids && self.has_erased_id(event.id) {
+            return Verdict::RejectId;
         }
         Verdict::Send
     }
@@ -134,13 +142,18 @@ impl ErasedFilter {
         })
     }
 
+    /// True if an event with this id was erased, in any stream.
+    pub(super) fn has_erased_id(&self, id: Uuid) -> bool {
+        self.ids.contains(&id)
+    }
+
     /// True if this event was erased under this stream name.
-    pub(super) fn is_erased(&self, stream: &str, id: Uuid) -> bool {
+    fn is_erased(&self, stream: &str, id: Uuid) -> bool {
         contains(&self.erased.redacted, stream, id) || contains(&self.erased.unrestored, stream, id)
     }
 
     /// Prints what the source had of the erased content.
-    pub(super) async fn report(&self, target: &Client) {
+    pub(super) fn report(&self) {
         let snapshots = self.counts.omitted_snapshots.load(Ordering::Relaxed);
         if snapshots > 0 {
             eprintln!(
@@ -155,23 +168,59 @@ impl ErasedFilter {
                  source and target differ. Erase them in the source too"
             );
         }
-        if let Some((stream, id)) = self.counts.first_with_erased_id.get() {
-            let events = self.counts.events_with_erased_id.load(Ordering::Relaxed);
-            eprintln!(
-                "warning: {events} of the source's events have the id of an event that was erased in another \
-                 stream, and were not held back. The first is {id} in {stream:?}. If they are the same events \
-                 under another name, erase them again"
-            );
+    }
+
+    /// Checks that the import has not written an event again that was erased while it ran.
+    ///
+    /// # Errors
+    /// It has (exit code 4), or the target cannot be read.
+    pub(super) async fn check_later_erasures(&self, target: &Client) -> Result<(), Failure> {
+        let target = target.linearizable();
+        let last_redaction = history::last_redaction(&target).await;
+        if last_redaction.context("cannot check for erasures during the import")?
+            == self.last_redaction
+        {
+            return Ok(());
         }
 
-        // If this read fails, the import has failed too and reports the cause.
-        let last_redaction = history::last_redaction(&target.linearizable()).await;
-        if last_redaction.is_ok_and(|position| position != self.last_redaction) {
-            eprintln!(
-                "warning: events were erased in this cluster during the import. If the source has them, check \
-                 that they were not imported again: `annals erasure ls` lists the erasures"
-            );
+        // Find the events that were erased since the start.
+        let mut later = history::erased_events(&target).await?.redacted;
+        for (stream, ids) in &mut later {
+            ids.retain(|id| !contains(&self.erased.redacted, stream, *id));
         }
+        let later_ids: HashSet<Uuid> = later.values().flatten().copied().collect();
+
+        // Reads do not return stubs, so an event that is found has its content.
+        let everything = EventSelection {
+            system: true,
+            ..EventSelection::default()
+        };
+        let mut reader = Reader::new(target, everything, self.tail);
+        let mut count = 0;
+        let mut listed = Vec::new();
+        while let Some(event) = reader.next().await? {
+            let has_returned = if self.allows_erased_ids {
+                contains(&later, &event.stream, event.id)
+            } else {
+                later_ids.contains(&event.id)
+            };
+            if has_returned {
+                count += 1;
+                if listed.len() < LISTED_MAX {
+                    listed.push(event.position.to_string());
+                }
+            }
+        }
+        if count == 0 {
+            return Ok(());
+        }
+
+        let error = anyhow::anyhow!(
+            "{count} imported events have the id of an event that was erased during the import. Erase them again \
+             (at most {LISTED_MAX} positions are shown): annals event redact {} --reason REASON",
+            listed.join(" ")
+        );
+        Err(Failure::new(Code::Conflict, error))
     }
 }
 
