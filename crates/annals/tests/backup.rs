@@ -146,7 +146,8 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
     let checked = run(&["verify", "--data", text(&data), "-o", "json"])
         .exits(0)
         .json();
-    assert_eq!(checked["chainHash"], incremental["hash"]);
+    // The restore has recorded the old cluster, and the backup of which the log had no report.
+    assert_eq!(checked["tail"], position + 2);
     let again = restore(&place, &data, port, &[]);
     assert!(
         again.code == 1 && again.err.contains("is not empty"),
@@ -230,10 +231,19 @@ fn events_up_to_a_position_or_a_time_come_back_and_no_more() {
             (restored["position"].as_u64(), &restored["hash"]),
             (Some(end), &hash(&server, end).into())
         );
-        let checked = run(&["verify", "--data", text(&data), "-o", "json"])
-            .exits(0)
-            .json();
-        assert_eq!(checked["tail"].as_u64(), Some(end));
+        run(&["verify", "--data", text(&data)]).exits(0);
+
+        // Only the records of the restore follow: the old cluster, and the backups without a report.
+        let node = node_on(&data, port).start();
+        assert_eq!(hash(&node.url(), end), hash(&server, end));
+        let mut later = node.run(&["all", "read", "-o", "json"]).exits(0).lines();
+        later.retain(|event| event["position"].as_u64() > Some(end));
+        let types = Vec::from_iter(later.iter().map(|event| event["type"].clone()));
+        let mut expected = vec!["$clusterRestored", "$backup-completed"];
+        if end != ends[2] {
+            expected.push("$backup-completed");
+        }
+        assert_eq!(types, expected);
     }
     // Between the two appends: all of the first one, nothing of the second.
     let (last_of_first, when) = events[19].clone();

@@ -12,6 +12,7 @@
 //!   old cluster exactly, including its unfinished jobs.
 //! - Erasures are taken only from a log with the same chain hash, so positions name the same events.
 //! - The new log names every erased event of the old one, also those after its end (`unrestored`).
+//! - The new log names the old cluster, and those of its backups that the restore can see (`inherited`).
 //! - The records of the backup are not changed. What the restore records follows them.
 //!
 //! # Limitations
@@ -20,6 +21,7 @@
 //! backup has such a copy, the job removes it when it runs in the restored cluster
 //! ([`Applied::may_miss_scavenged_copies`]).
 
+mod inherited;
 mod ledger;
 mod plan;
 mod record;

@@ -19,6 +19,8 @@ use crate::history;
 pub enum Selection {
     /// Those that were not forgotten yet, including the nodes of former clusters.
     All,
+    /// All that have left the cluster with this id, or that a restore or a recovery has left behind in it.
+    OfCluster(Uuid),
     /// Those with these ids.
     Ids {
         /// The cluster of which they were members; the current one if `None`.
@@ -61,6 +63,19 @@ pub async fn forget_nodes(
                 }
             }
         }
+        Selection::OfCluster(cluster) => {
+            keys.extend(
+                former
+                    .nodes
+                    .keys()
+                    .filter(|key| key.cluster == *cluster && !is_member(key)),
+            );
+            if keys.is_empty() {
+                let message =
+                    format!("there is no record of former nodes of the cluster {cluster}");
+                return Err(Error::NotFound(message).into());
+            }
+        }
         Selection::Ids { cluster, ids } => {
             let cluster = cluster.unwrap_or(current_cluster);
             for &node in ids {
@@ -100,7 +115,12 @@ async fn read_former_nodes(client: &Client) -> Result<(FormerNodes, Option<u64>)
     let mut revision = None;
     history::for_each_event(&client.linearizable(), names::RECOVERIES, |event| {
         // An invalid record names no node. The reports of erasures show that there is one.
-        let _ = former.add(&event.event_type, &event.data, event.created_by.as_deref());
+        let _ = former.add(
+            event.position,
+            &event.event_type,
+            &event.data,
+            event.created_by.as_deref(),
+        );
         revision = Some(event.revision);
     })
     .await?;

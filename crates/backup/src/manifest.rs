@@ -271,6 +271,7 @@ impl Manifest {
             location: Some(place.location()),
             started_at: self.started_at,
             has_states: Some(!self.states.is_empty()),
+            inherited: None,
         }
     }
 

@@ -1,6 +1,7 @@
 //! The events of `$backups`, which record complete backups and their deletion. No rule reads them.
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use crate::Timestamp;
 
@@ -34,6 +35,22 @@ pub struct Completed {
     /// True if it has states of projections.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub has_states: Option<bool>,
+    /// Set if a restore has recorded it. It is then a backup of another cluster, and `started_at` is at most
+    /// the restored position.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inherited: Option<Inherited>,
+}
+
+/// What a restore knows about a backup of the old cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Inherited {
+    /// True if it may have events that the restored log does not. [`Completed::after`] and
+    /// [`Completed::through`] then are positions of another log, and say nothing about events of this one.
+    pub has_other_events: bool,
+    /// The erasures that the old cluster had finished after the restored position, and before the backup
+    /// started. Positions cannot show that, because the new log reuses them. The list may be incomplete.
+    pub after_erasures: Vec<Uuid>,
 }
 
 impl Completed {

@@ -23,6 +23,25 @@ pub struct NodeKey {
     pub node: u64,
 }
 
+impl NodeKey {
+    /// In place of a node id: all nodes of a cluster from which this one was restored. A backup does not
+    /// record the members of its cluster. Real ids start at 1.
+    pub const WHOLE_CLUSTER: u64 = 0;
+}
+
+/// The data of the event that a restore appends for each cluster whose backups it has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Restore {
+    /// The id of that cluster.
+    pub former_cluster: Uuid,
+}
+
+impl Restore {
+    /// The type of the event.
+    pub const TYPE: &str = "$clusterRestored";
+}
+
 /// The data of the event that the leader appends before it removes or replaces a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removal {
@@ -64,7 +83,7 @@ struct Recovery {
 /// What is known about a node that has left.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FormerNode {
-    /// The record of its removal. `None` if a recovery left it behind.
+    /// The record of its removal. `None` if a recovery or a restore left it behind.
     pub removal: Option<Removal>,
     /// The statement that its data directory was deleted, if there is one.
     pub deletion: Option<Deletion>,
@@ -82,6 +101,8 @@ pub struct Deletion {
 pub struct FormerNodes {
     /// The nodes. Those whose removal has not completed are included.
     pub nodes: BTreeMap<NodeKey, FormerNode>,
+    /// The position of the earliest record of a restore.
+    pub first_restore: Option<u64>,
 }
 
 impl FormerNodes {
@@ -91,6 +112,7 @@ impl FormerNodes {
     /// The event has one of the types of this module, but not its data.
     pub fn add(
         &mut self,
+        position: u64,
         event_type: &str,
         data: &[u8],
         author: Option<&str>,
@@ -110,9 +132,17 @@ impl FormerNodes {
                 let recovery: Recovery = serde_json::from_slice(data)?;
                 let cluster = recovery.former_cluster;
                 for node in recovery.members_given_up {
-                    let former = self.nodes.entry(NodeKey { cluster, node }).or_default();
-                    former.deletion = None;
+                    self.leave_behind(NodeKey { cluster, node });
                 }
+            }
+            Restore::TYPE => {
+                let restore: Restore = serde_json::from_slice(data)?;
+                let key = NodeKey {
+                    cluster: restore.former_cluster,
+                    node: NodeKey::WHOLE_CLUSTER,
+                };
+                self.leave_behind(key);
+                self.first_restore.get_or_insert(position);
             }
             DATA_DELETED_TYPE => {
                 let key: NodeKey = serde_json::from_slice(data)?;
@@ -124,6 +154,10 @@ impl FormerNodes {
             _ => {}
         }
         Ok(())
+    }
+
+    fn leave_behind(&mut self, key: NodeKey) {
+        self.nodes.entry(key).or_default().deletion = None;
     }
 }
 
@@ -148,7 +182,7 @@ mod tests {
     fn with_data(events: &[(&str, Value)]) -> Vec<u64> {
         let mut former = FormerNodes::default();
         for (event_type, data) in events {
-            let added = former.add(event_type, data.to_string().as_bytes(), None);
+            let added = former.add(1, event_type, data.to_string().as_bytes(), None);
             added.expect("the event is valid");
         }
         former.nodes.retain(|_, node| node.deletion.is_none());

@@ -1,7 +1,7 @@
 //! The rows of a report about nodes that have left the cluster. No scrub can reach their disks any more.
 //!
-//! The log does not show which events such a node had received, so it is listed in every report until it is
-//! forgotten, unless it had reported the scrub of that erasure.
+//! The log does not show which events such a node has: even a later event may have been imported from it. So it
+//! is listed in every report until it is forgotten, unless it had reported the scrub of that erasure.
 
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus};
 use annals_core::former_nodes::{FormerNode, FormerNodes, NodeKey};
@@ -40,6 +40,7 @@ impl Departures {
                 continue;
             };
             let added = former.add(
+                record.position().get(),
                 record.event_type(),
                 record.data_slice(),
                 record.created_by(),
@@ -60,6 +61,11 @@ impl Departures {
         })
     }
 
+    /// Returns the position at which this log first records a restore.
+    pub(crate) fn first_restore(&self) -> Option<u64> {
+        self.former.first_restore
+    }
+
     /// Returns the rows for one erasure. `has_scrubbed` is true for a node that has reported its scrub.
     pub(crate) fn rows(&self, has_scrubbed: impl Fn(NodeKey) -> bool) -> Vec<CopyStatus> {
         let mut manual = Vec::new();
@@ -70,19 +76,12 @@ impl Departures {
                 done.push(row(name, CopyState::Done, scrub::DONE.to_owned()));
             } else if let Some(deletion) = &former.deletion {
                 let detail = match &deletion.recorded_by {
-                    Some(author) => {
-                        format!("Its data directory was recorded as deleted by {author}.")
-                    }
-                    None => "Its data directory was recorded as deleted.".to_owned(),
+                    Some(author) => format!("The data was recorded as deleted by {author}."),
+                    None => "The data was recorded as deleted.".to_owned(),
                 };
                 done.push(row(name, CopyState::Done, detail));
             } else {
-                let detail = format!(
-                    "It is no longer a member, and its files may have the content. Delete its data \
-                     directory, and then run `{}`.",
-                    self.forget_command(*key)
-                );
-                manual.push(row(name, CopyState::Manual, detail));
+                manual.push(row(name, CopyState::Manual, self.instruction(*key)));
             }
         }
 
@@ -103,22 +102,35 @@ impl Departures {
     }
 
     fn name_of(&self, key: NodeKey, former: &FormerNode) -> String {
-        let mut name = format!("node {}", key.node);
-        if let Some(removal) = &former.removal {
-            name.push_str(&format!(" ({})", removal.address));
-        }
-        if key.cluster != self.cluster {
-            name.push_str(&format!(" of the former cluster {}", key.cluster));
+        let NodeKey { cluster, node } = key;
+        let mut name = match &former.removal {
+            _ if node == NodeKey::WHOLE_CLUSTER => "the nodes".to_owned(),
+            Some(removal) => format!("node {node} ({})", removal.address),
+            None => format!("node {node}"),
+        };
+        if cluster != self.cluster {
+            name.push_str(&format!(" of the former cluster {cluster}"));
         }
         name
     }
 
-    fn forget_command(&self, key: NodeKey) -> String {
-        let mut command = format!("annals cluster forget {}", key.node);
-        if key.cluster != self.cluster {
-            command.push_str(&format!(" --cluster {}", key.cluster));
+    /// Returns what an operator has to do about a node that may have the content.
+    fn instruction(&self, key: NodeKey) -> String {
+        let NodeKey { cluster, node } = key;
+        if node == NodeKey::WHOLE_CLUSTER {
+            return format!(
+                "This cluster was restored from it. Its disks may have the content, and so may its backups \
+                 that are not listed here. Delete them, and then run `annals cluster forget --cluster {cluster}`."
+            );
         }
-        command
+        let mut command = format!("annals cluster forget {node}");
+        if cluster != self.cluster {
+            command.push_str(&format!(" --cluster {cluster}"));
+        }
+        format!(
+            "It is no longer a member, and its files may have the content. Delete its data directory, \
+             and then run `{command}`."
+        )
     }
 }
 

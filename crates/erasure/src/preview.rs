@@ -5,8 +5,10 @@ use annals_core::erasure::{
 };
 use annals_core::{Position, Revision};
 use annals_log::{Failure, blocking, check_erasure_request};
+use annals_raft::Status;
 use annals_store::{Direction, Record, Store};
 
+use crate::former_nodes::Departures;
 use crate::{Erasures, derived, report};
 
 /// The maximum number of a stream's events from which the affected projections are determined.
@@ -19,8 +21,8 @@ pub struct Preview {
     pub event_count: u64,
     /// The first [`EVENTS_MAX`] of them, each with the correlation id that its stub would keep.
     pub events: Vec<(RedactedEvent, Option<String>)>,
-    /// The projections that may have read the events and the backups that may contain them, with the state
-    /// in which the report would end.
+    /// The projections that may have read the events and the former nodes and backups that may contain them,
+    /// with the state in which the report would end.
     pub copies: Vec<CopyStatus>,
 }
 
@@ -32,7 +34,8 @@ impl Erasures {
     pub async fn preview(&self, request: Request) -> Result<Preview, Failure> {
         let store = self.log.store().clone();
         let rebuild = request.rebuild;
-        let (mut preview, examined) = blocking(move || examine(&store, &request)).await?;
+        let status = self.log.status();
+        let (mut preview, examined) = blocking(move || examine(&store, &status, &request)).await?;
         let projections =
             annals_projections::erasure::preview(&self.projections, &examined, rebuild).await?;
         preview.copies.splice(..0, projections);
@@ -41,7 +44,11 @@ impl Erasures {
 }
 
 /// Returns a preview without its projections, and the events from which to determine those.
-fn examine(store: &Store, request: &Request) -> Result<(Preview, Vec<RedactedEvent>), Failure> {
+fn examine(
+    store: &Store,
+    status: &Status,
+    request: &Request,
+) -> Result<(Preview, Vec<RedactedEvent>), Failure> {
     if store.registers().cluster_version() < erasure::MIN_CLUSTER_VERSION {
         return Err(Rejection::ClusterVersionTooLow.into());
     }
@@ -70,15 +77,19 @@ fn examine(store: &Store, request: &Request) -> Result<(Preview, Vec<RedactedEve
         examined.push(event);
     }
 
-    // Only the backups that an operator would have to delete are affected.
+    // Only the disks and backups that an operator would have to delete are affected.
     let first_erased = examined.first().map_or(0, |event| event.position);
-    let mut backups = report::backup_rows(store, first_erased, &Progress::default())?;
-    backups.retain(|row| row.state == CopyState::Manual);
+    let departures = Departures::read(store, status)?;
+    let not_started = Progress::default();
+    let backups = report::backup_rows(store, &departures, request.id, first_erased, &not_started)?;
+    let mut copies = departures.rows(|_| false);
+    copies.extend(backups);
+    copies.retain(|row| row.state == CopyState::Manual);
 
     let preview = Preview {
         event_count,
         events,
-        copies: backups,
+        copies,
     };
     Ok((preview, examined))
 }

@@ -184,9 +184,10 @@ fn report_of(
     let first_revision = Revision::saturating(recorded.request.first_redaction);
     let first_redaction = store.position_at(&redactions, first_revision)?;
     let first_redaction = first_redaction.unwrap_or(recorded.position);
-    copies.extend(scrubs.rows(progress, first_redaction, status, departures));
     let first_erased = first_erased(store, &recorded.request)?;
-    copies.extend(backup_rows(store, first_erased, progress)?);
+    copies.extend(scrubs.rows(progress, first_redaction, status, departures));
+    let id = recorded.request.id;
+    copies.extend(backup_rows(store, departures, id, first_erased, progress)?);
 
     // Redactions after the end of the job belong to other erasures, which connectors need not finish first.
     let redactions_until = match progress.scrub.filter(|_| progress.is_finished) {
@@ -231,13 +232,17 @@ pub(crate) fn pending_rows(request: &Started, activity: &str) -> Vec<CopyStatus>
 /// were deleted follow the others.
 pub(crate) fn backup_rows(
     store: &Store,
+    departures: &Departures,
+    erasure: Uuid,
     first_erased: u64,
     progress: &Progress,
 ) -> Result<Vec<CopyStatus>, Failure> {
     let stream = StreamName::new(names::BACKUPS)?;
 
-    // A backup is reported after its last event, so the earlier reports need not be read.
-    let first_report = store.stream_len_at(&stream, Position::new(first_erased))?;
+    // A backup is reported after its last event, so the earlier reports need not be read. The exceptions are
+    // those that a restore has recorded.
+    let from = first_erased.min(departures.first_restore().unwrap_or(u64::MAX));
+    let first_report = store.stream_len_at(&stream, Position::new(from))?;
     let mut rows = Vec::new();
     let mut deleted_rows = Vec::new();
     let mut deleted_by: HashMap<String, Option<String>> = HashMap::new();
@@ -256,12 +261,17 @@ pub(crate) fn backup_rows(
             continue;
         }
 
-        let parsed = record.and_then(|record| serde_json::from_slice(record.data_slice()).ok());
-        let Some(report) = parsed else {
+        let Some(record) = record else {
             unreadable += 1;
             continue;
         };
-        if !may_have_content(&report, first_erased, progress) {
+        let Ok(report) = serde_json::from_slice(record.data_slice()) else {
+            unreadable += 1;
+            continue;
+        };
+        if !may_have_content(&report, first_erased, progress)
+            || was_clean_in_old_cluster(store, erasure, &report, record.position())?
+        {
             continue;
         }
         if let Some(author) = deleted_by.get(&report.backup) {
@@ -296,9 +306,13 @@ pub(crate) fn backup_rows(
         let detail = format!("The reports of {unreadable} backups were deleted or cannot be read.");
         rows.push(summary(CopyState::Manual, detail));
     }
+    if store.head(&stream)?.tombstoned {
+        let detail = "The stream `$backups` is tombstoned, so later backups were not recorded.";
+        rows.push(summary(CopyState::Manual, detail.to_owned()));
+    }
     if rows.is_empty() {
         let detail = "No recorded backup contains the content. The cluster has no record of exports, \
-                      volume snapshots, interrupted backups and the backup from which it was restored.";
+                      volume snapshots, copies of backups and interrupted backups.";
         rows.push(summary(CopyState::Done, detail.to_owned()));
     }
     rows.extend(deleted_rows);
@@ -331,7 +345,10 @@ fn first_erased(store: &Store, request: &Started) -> Result<u64, Failure> {
 
 /// True unless the backup certainly has neither an erased event nor a state that was folded from one.
 fn may_have_content(report: &Completed, first_erased: u64, progress: &Progress) -> bool {
-    if report.through < first_erased {
+    // The new log of a restore reuses positions. And an import may have brought later events of the old log here.
+    let inherited = report.inherited.as_ref();
+    let has_own_positions = !inherited.is_some_and(|inherited| inherited.has_other_events);
+    if has_own_positions && report.through < first_erased {
         return false;
     }
     let Some(clean_after) = progress.clean_after.filter(|_| progress.is_finished) else {
@@ -341,6 +358,23 @@ fn may_have_content(report: &Completed, first_erased: u64, progress: &Progress) 
     if started_at >= clean_after {
         return false;
     }
-    let has_only_later_events = report.after.is_some() && report.after >= progress.last_erased;
+    let has_only_later_events = has_own_positions && report.after.is_some() && report.after >= progress.last_erased;
     !has_only_later_events || report.has_states != Some(false)
+}
+
+/// True for a backup that the cluster from which this one was restored took after it had finished the erasure.
+/// That no longer counts if the job has found another copy since the restore, which is at `recorded_at`.
+fn was_clean_in_old_cluster(
+    store: &Store,
+    erasure: Uuid,
+    report: &Completed,
+    recorded_at: Position,
+) -> Result<bool, Failure> {
+    let inherited = report.inherited.as_ref();
+    if !inherited.is_some_and(|inherited| inherited.after_erasures.contains(&erasure)) {
+        return Ok(false);
+    }
+    let from = store.stream_len_at(&erasure::redactions_stream(), recorded_at)?;
+    let (redacted_since, _) = journal::redacted_events(store, erasure, from, 1)?;
+    Ok(redacted_since.is_empty())
 }

@@ -106,6 +106,10 @@ fn search(
     for _ in 0..PAGES_MAX {
         let page = read(from)?;
         for backup in page.backups {
+            // A restored cluster needs backups of its own.
+            if backup.inherited.is_some() {
+                continue;
+            }
             if !newest.iter().any(|newer| newer.kind == backup.kind) {
                 newest.push(backup);
             }

@@ -1,5 +1,7 @@
 //! The backups that the report of an erasure lists.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use crate::support::{Running, eventually, run_with_input};
@@ -97,8 +99,8 @@ fn a_retry_lists_a_later_backup_only_if_it_redacts_more() {
     assert!(!listed.contains(&clean), "{listed:?}");
 }
 
-#[test]
-fn later_backups_are_listed_while_a_projection_keeps_the_content() {
+/// Returns a site with a projection that has the marker in its only state.
+fn site_with_a_state_that_needs_a_rebuild() -> Site {
     let site = Site::new();
     let script = "fromCategory('user').when({ Registered(s, e) { s.email = e.body.email; } })";
     let server = site.node.url();
@@ -116,6 +118,12 @@ fn later_backups_are_listed_while_a_projection_keeps_the_content() {
     eventually("the projection has the marker", || {
         (state(&site.node, "latest", "")?["email"] == MARKER).then_some(())
     });
+    site
+}
+
+#[test]
+fn later_backups_are_listed_while_a_projection_keeps_the_content() {
+    let site = site_with_a_state_that_needs_a_rebuild();
     let id = site.erase(&["event", "redact", "user-1@0"]);
     let (with_state, _) = site.back_up(&[]);
     let report = wait_for_erasure(&site.node, &id);
@@ -125,6 +133,108 @@ fn later_backups_are_listed_while_a_projection_keeps_the_content() {
     site.back_up(&[]);
     let report = wait_for_erasure(&site.node, &id);
     assert_eq!(listed_backups(&report), [with_state]);
+}
+
+#[test]
+fn a_restored_cluster_lists_the_backups_of_the_old_one() {
+    let site = Site::new();
+    site.register("user-1", MARKER);
+    let (full, end) = site.back_up(&[]);
+    site.register("user-2", "bob@example.com");
+    let (incremental, _) = site.back_up(&["--incremental"]);
+
+    let backups_with = |node: &Running, stream: &str| {
+        let erase = [
+            "stream", "erase", stream, "--reason", "r", "--yes", "--wait", "-o", "json",
+        ];
+        BTreeSet::from_iter(listed_backups(&node.run(&erase).exits(6).json()))
+    };
+    let register = |node: &Running, stream: &str| {
+        let append = ["stream", "append", stream, "--server", &node.url()];
+        run_with_input(&append, r#"{"type": "Registered"}"#).exits(0);
+    };
+
+    // Each backup is listed for its own events, and neither for a new one.
+    let node = site.restore("latest", &[]).start();
+    register(&node, "user-3");
+    assert_eq!(backups_with(&node, "user-1"), [full].into());
+    assert_eq!(backups_with(&node, "user-2"), [incremental.clone()].into());
+    assert_eq!(backups_with(&node, "user-3"), [].into());
+
+    // If a part of the old log was not restored, a new event may have been imported from there.
+    let node = site
+        .restore("position", &["--to-position", &end.to_string()])
+        .start();
+    register(&node, "user-2");
+    assert_eq!(backups_with(&node, "user-2"), [incremental].into());
+}
+
+#[test]
+fn a_restored_cluster_lists_the_nodes_of_the_old_one_until_they_are_forgotten() {
+    let site = Site::new();
+    site.register("user-1", MARKER);
+    let (backup, _) = site.back_up(&[]);
+    let status = site.node.run(&["cluster", "status", "-o", "json"]).json();
+    let old_cluster = status["cluster"].as_str().expect("an id");
+    let advice = format!("annals cluster forget --cluster {old_cluster}");
+
+    let node = site.restore("node", &[]).start();
+    node.run(&["backup", "forget", &backup, "--yes"]).exits(0);
+    let erase = |stream: &str, flag: &str| {
+        node.run(&[
+            "stream", "erase", stream, "--reason", "r", "--yes", flag, "-o", "json",
+        ])
+    };
+    let preview = erase("user-1", "--dry-run").exits(0).out;
+    assert!(preview.contains(&advice), "{preview}");
+    let report = erase("user-1", "--wait").exits(6).json();
+    assert!(report.to_string().contains(&advice), "{report}");
+
+    node.run(&["cluster", "forget", "--cluster", old_cluster, "--yes"])
+        .exits(0);
+    let id = report["id"].as_str().expect("an id");
+    node.run(&["erasure", "status", id]).exits(0);
+}
+
+#[test]
+fn a_restored_cluster_lists_a_later_incremental_backup_that_has_only_unrestored_events_of_the_erasure() {
+    let site = Site::new();
+    site.register("user-1", "first@example.com");
+    let (full, _) = site.back_up(&[]);
+    site.register("user-1", MARKER);
+    let (incremental, _) = site.back_up(&["--incremental"]);
+    let id = site.erase(&["stream", "erase", "user-1"]);
+    let (clean, _) = site.back_up(&[]);
+
+    let restore = site.restore("node", &["--backup", &full, "--erasures-from", &clean]);
+    let listed = listed_backups(&wait_for_erasure(&restore.start(), &id));
+    assert_eq!(BTreeSet::from_iter(listed), [full, incremental].into());
+}
+
+#[test]
+fn a_restored_cluster_lists_the_backups_of_an_earlier_restore() {
+    let site = Site::new();
+    site.register("user-1", MARKER);
+    let (original, _) = site.back_up(&[]);
+    let first = site.restore("first", &[]).start();
+    let create = ["backup", "create", "--to", &site.path("backups"), "-o", "json"];
+    let of_first = first.run(&create).exits(0).json()["backup"].clone();
+
+    let second = site.restore("second", &["--backup", &original]).start();
+    let preview = ["stream", "erase", "user-1", "--reason", "r", "--dry-run"];
+    let preview = second.run(&preview).exits(0).out;
+    let of_first = of_first.as_str().expect("an id");
+    assert!(preview.contains(of_first), "{preview}");
+}
+
+#[test]
+fn a_restored_cluster_lists_its_source_if_a_projection_state_there_has_the_content() {
+    let site = site_with_a_state_that_needs_a_rebuild();
+    let id = site.erase(&["event", "redact", "user-1@0"]);
+    let (source, _) = site.back_up(&[]);
+
+    let node = site.restore("node", &[]).start();
+    assert_eq!(listed_backups(&retry(&node, &id, &["--rebuild"])), [source]);
 }
 
 #[test]

@@ -50,6 +50,8 @@ pub(super) struct Erasure {
     pub(super) redactions: Redactions,
     /// The position since which the job is finished; `None` while it is not.
     pub(super) finished_at: Option<u64>,
+    /// [`Progress::clean_after`] of its last report, if the job is finished.
+    pub(super) clean_after: Option<u64>,
     /// The projections whose states the job has ever reported on.
     pub(super) projections: BTreeSet<String>,
     /// True if its last report leaves the states of unnamed projections open.
@@ -178,6 +180,7 @@ impl Ledger {
             request_time: record.created(),
             requested_by: record.created_by().map(str::to_owned),
             finished_at: None,
+            clean_after: None,
             projections: BTreeSet::new(),
             may_affect_all_projections: false,
         });
@@ -199,8 +202,10 @@ impl Ledger {
         }
         if progress.is_finished {
             erasure.finished_at.get_or_insert(record.position().get());
+            erasure.clean_after = progress.clean_after;
         } else {
             erasure.finished_at = None;
+            erasure.clean_after = None;
         }
         erasure.may_affect_all_projections = false;
         for copy in progress.copies {

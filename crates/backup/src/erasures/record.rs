@@ -1,18 +1,19 @@
-//! Records later erasures and legal holds in a restored log.
+//! Records later erasures and legal holds, and the backups of the old cluster, in a restored log.
 //!
 //! It applies the commands that an administrator and the job would propose, so the same rules decide
 //! them. The events that they redact are stubs already.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use annals_core::backup::Completed;
 use annals_core::erasure::{
     self, Answer, Change, EVENTS_MAX, Hold, MIN_CLUSTER_VERSION, Progress, Request, Subject,
 };
+use annals_core::former_nodes::Restore;
 use annals_core::system_streams::names;
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Outcome, Position,
-    Principal, Properties, StreamName,
+    Principal, Properties, Revision, StreamName,
 };
 use annals_raft::restore::{RestoreError, RestoredState};
 use bytes::Bytes;
@@ -41,15 +42,12 @@ impl Plan {
 
         recorder.list_unrestored(&self.ledger.unrestored)?;
 
-        // A backup that started before this position may have content of an erasure whose job runs.
-        let mut clean_from = 0;
         for (erasure, erased) in self.ledger.erasures.iter().zip(&self.erased) {
             if erased.is_empty() {
                 continue;
             }
             if erasure.finished_at.is_none() {
                 recorder.applied.unfinished.push(erasure.started.id);
-                clean_from = u64::MAX;
             }
 
             // Leave out the events whose redaction the restored log has.
@@ -66,15 +64,11 @@ impl Plan {
             recorder.clear_obstacles(erasure, &unrecorded)?;
             recorder.erase(erasure, &unrecorded, self.end)?;
             recorder.applied.may_miss_scavenged_copies = self.was_scavenged_since;
-            clean_from = clean_from.max(erasure.finished_at.unwrap_or(u64::MAX));
         }
 
-        // The reports of the erasures must list the backups that still have the content.
-        for backup in &self.unreported_backups {
-            if backup.started_at.unwrap_or(0) < clean_from {
-                recorder.report_backup(backup, self.end)?;
-            }
-        }
+        // The reports of erasures must list the copies that the old cluster has left.
+        recorder.report_clusters(&self.clusters)?;
+        recorder.report_backups(&self.backups)?;
 
         // The holds come last, because one that was placed after an erasure did not prevent it.
         if self.ledger.holds_changed_at > self.end || !recorder.applied.lifted_holds.is_empty() {
@@ -229,16 +223,51 @@ impl Recorder<'_> {
         self.append(stream, Progress::TYPE, progress.to_json())
     }
 
-    /// Records a backup of the old cluster, in a log that was restored up to `end`.
-    fn report_backup(&mut self, backup: &Completed, end: u64) -> Result<(), Error> {
-        // Later positions mean nothing in this log, where the backup precedes every new event.
-        let backup = Completed {
-            started_at: Some(backup.started_at.unwrap_or(0).min(end)),
-            ..backup.clone()
-        };
+    /// Records that the log was restored from backups of these clusters.
+    fn report_clusters(&mut self, clusters: &BTreeSet<Uuid>) -> Result<(), Error> {
+        let stream = StreamName::new(names::RECOVERIES).expect("our own names are valid");
+        let head = self.state.store().head(&stream).map_err(unreadable)?;
+        if head.tombstoned {
+            // That must not prevent a restore. The reports of erasures show it.
+            return Ok(());
+        }
+        for &former_cluster in clusters {
+            let restore = Restore { former_cluster };
+            let data = serde_json::to_vec(&restore).expect("a plain struct is always JSON");
+            let append = json_append(stream.clone(), Restore::TYPE, data.into());
+            expect_appended(self.state.append_undated(append)?)?;
+        }
+        Ok(())
+    }
+
+    /// Records those backups of the old cluster of which the restored log has no report.
+    fn report_backups(&mut self, backups: &[Completed]) -> Result<(), Error> {
+        let store = self.state.store().clone();
         let stream = StreamName::new(names::BACKUPS).expect("our own names are valid");
-        let data = serde_json::to_vec(&backup).expect("a plain struct is always JSON");
-        self.append(stream, Completed::TYPE, data.into())
+        let head = store.head(&stream).map_err(unreadable)?;
+        if head.tombstoned {
+            // That must not prevent a restore. The reports of erasures show it.
+            return Ok(());
+        }
+
+        let mut reported = HashSet::new();
+        for revision in 0..Revision::after(head.last).get() {
+            let record = store.record_at(&stream, Revision::saturating(revision));
+            if let Some(record) = record.map_err(unreadable)?
+                && let Ok(report) = serde_json::from_slice::<Completed>(record.data_slice())
+            {
+                reported.insert(report.backup);
+            }
+        }
+
+        for backup in backups {
+            if reported.insert(backup.backup.clone()) {
+                let data = serde_json::to_vec(backup).expect("a plain struct is always JSON");
+                let append = json_append(stream.clone(), Completed::TYPE, data.into());
+                expect_appended(self.state.append_undated(append)?)?;
+            }
+        }
+        Ok(())
     }
 
     fn append(

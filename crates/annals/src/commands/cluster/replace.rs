@@ -89,6 +89,11 @@ pub(super) async fn run(
             replaced: old.id,
         }),
     }?;
+    eprintln!(
+        "note: if the old data directory still exists, delete it. Then run `annals cluster forget {}`, \
+         for the reports of erasures",
+        old.id
+    );
     Ok(())
 }
 

@@ -117,6 +117,9 @@ pub(super) async fn run(
                     "stop the removed nodes now and delete their data directories \
                      (Kubernetes: lower the number of replicas, then delete their PVCs)",
                 )?;
+                output::line(
+                    "afterwards, run `annals cluster forget` with their ids, for the reports of erasures",
+                )?;
             }
         }
     }

@@ -118,6 +118,7 @@ impl Backup for Service {
             location: Some(location).filter(|location| !location.is_empty()),
             started_at,
             has_states,
+            inherited: None,
         };
         let position = self
             .record(&caller, &completed)
