@@ -300,6 +300,23 @@ pub async fn erased_events(client: &Client) -> Result<ErasedEvents, Error> {
     Ok(erased)
 }
 
+/// Returns the ids of the events that a server has redacted after a position.
+///
+/// # Errors
+/// The server cannot be reached, or the caller may not read `$redactions`.
+pub async fn ids_redacted_after(client: &Client, position: u64) -> Result<HashSet<Uuid>, Error> {
+    let mut ids = HashSet::new();
+    for_each_event(client, names::REDACTIONS, |recorded| {
+        if recorded.position > position
+            && let Some(redaction) = redaction_in(recorded)
+        {
+            ids.extend(redaction.events.iter().map(|event| event.id));
+        }
+    })
+    .await?;
+    Ok(ids)
+}
+
 /// Calls `visit` for each event of a stream, which need not exist.
 pub(crate) async fn for_each_event(
     client: &Client,

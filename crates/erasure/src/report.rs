@@ -358,7 +358,8 @@ fn may_have_content(report: &Completed, first_erased: u64, progress: &Progress) 
     if started_at >= clean_after {
         return false;
     }
-    let has_only_later_events = has_own_positions && report.after.is_some() && report.after >= progress.last_erased;
+    let has_only_later_events =
+        has_own_positions && report.after.is_some() && report.after >= progress.last_erased;
     !has_only_later_events || report.has_states != Some(false)
 }
 

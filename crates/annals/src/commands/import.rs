@@ -2,6 +2,7 @@
 
 mod conventions;
 mod erased;
+mod later_erasures;
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -162,6 +163,9 @@ struct SavedState {
     /// True if a part of the import ran with `--append`.
     #[serde(default)]
     appends: bool,
+    /// The end of the target's log when the import first started.
+    #[serde(default)]
+    target_start: Option<u64>,
 }
 
 /// Result of an import.
@@ -220,6 +224,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Placing::FromTheBeginning
     };
 
+    // In this order, an erasure is either known to the filter or after the start.
+    let target_start = match state.target_start {
+        Some(position) => position,
+        None => last_position(&target.linearizable()).await.unwrap_or(0),
+    };
     let conventions = ConventionsFilter::for_target(&target).await?;
     let erased = ErasedFilter::for_target(&target, placing, arguments.allow_erased_ids).await?;
 
@@ -267,6 +276,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let state = SavedState {
         source,
         appends,
+        target_start: Some(target_start),
         ..state
     };
     let mut state_writer = StateWriter {
@@ -333,11 +343,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     }
 
     // A failed import may have written erased events too.
-    let later_erasures = erased.check_later_erasures(&target).await;
+    let later_erasures = later_erasures::check(&target, target_start).await;
     if result.is_err()
         && let Err(failure) = &later_erasures
     {
-        eprintln!("warning: {}", failure.text());
+        eprintln!(
+            "warning: the check for erasures during the import has failed: {}",
+            failure.text()
+        );
     }
 
     let report = result?;
@@ -607,10 +620,6 @@ impl EventValidator {
         };
         let event = match self.renames.admit(&source) {
             Ok(event) => event,
-            Err(error) if self.erased.has_erased_id(source.id) => {
-                let reason = format!("{place}: {error}");
-                return self.reject(reason, INVALID_HINT, || Ok(line_without_content(&source)));
-            }
             Err(error) => return self.reject(format!("{place}: {error}"), INVALID_HINT, line),
         };
         let (problem, hint) = match self.erased.check(&source.stream, &event) {
@@ -624,7 +633,7 @@ impl EventValidator {
         };
         let PortableEvent { stream, id, .. } = &source;
         let reason = format!("{place}: event {id} of stream {stream:?} {problem}");
-        self.reject(reason, hint, || Ok(line_without_content(&source)))
+        self.reject(reason, hint, line)
     }
 
     /// Skips an event if that is allowed, and otherwise fails. `line` returns what is written for it to the
@@ -641,16 +650,10 @@ impl EventValidator {
         let Some(skipped) = &self.skipped else {
             return Err(Error::Invalid(format!("{reason}; {hint}")));
         };
-        lock(skipped).add(reason, &line()?)?;
+        let line = self.erased.without_erased_content(line()?);
+        lock(skipped).add(reason, &line)?;
         Ok(None)
     }
-}
-
-/// Returns what the file of skipped events gets for an erased event, so that it does not become another copy.
-/// Without a type, the line cannot be imported by mistake.
-fn line_without_content(event: &PortableEvent) -> Vec<u8> {
-    let line = serde_json::json!({ "stream": event.stream, "id": event.id, "erased": true });
-    line.to_string().into_bytes()
 }
 
 /// The file with events that cannot be imported.

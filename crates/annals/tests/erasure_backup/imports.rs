@@ -7,7 +7,7 @@ use std::process::Stdio;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::support::{CommandOutput, annals, eventually, run};
+use crate::support::{CommandOutput, annals, eventually, run, run_with_input};
 use crate::{MARKER, Site, read, serves_marker, wait_for_erasure};
 
 /// Returns a site that has imported two events of `user-1` and erased the second, and the path of the
@@ -202,6 +202,7 @@ fn an_import_rejects_an_event_with_the_id_of_one_that_was_erased_under_another_n
 fn import_during_an_erasure(site: &Site, erased_id: Uuid, later_id: Uuid) -> CommandOutput {
     let mut import = annals()
         .args(["import", "--file", "-", "--no-verify"])
+        .args(["--state", &site.path("state.json")])
         .args(["--server", &site.node.url()])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -233,6 +234,15 @@ fn an_import_fails_if_it_has_brought_back_an_event_that_was_erased_while_it_ran(
     let position = &read(&site.node, "user-2")[0]["position"];
     let advice = format!("annals event redact {position} ");
     assert!(error.contains(&advice), "{error}");
+
+    // A resumed import also checks what the earlier run has written, which may have been killed.
+    let state = site.path("state.json");
+    let url = site.node.url();
+    let resume = [
+        "import", "--file", "-", "--state", &state, "--resume", "--server", &url,
+    ];
+    let error = run_with_input(&resume, "").exits(4).err;
+    assert!(error.contains(&advice), "{error}");
 }
 
 #[test]
@@ -254,6 +264,27 @@ fn an_erased_event_that_is_also_invalid_is_not_copied_to_the_file_of_skipped_eve
     let skipped = fs::read_to_string(&rejected).expect("the file is written");
     assert!(
         skipped.contains("first@example.com") && !skipped.contains(MARKER),
+        "{skipped}"
+    );
+}
+
+#[test]
+fn an_invalid_line_with_the_id_of_an_erased_event_is_not_copied_to_the_file_of_skipped_events() {
+    let (site, source) = erased_during_a_migration();
+    let mut lines = String::new();
+    for line in fs::read_to_string(&source).expect("it exists").lines() {
+        let mut event: serde_json::Value = serde_json::from_str(line).expect("JSON");
+        event["created"] = "1960-01-01T00:00:00Z".into();
+        lines.push_str(&format!("{event}\n"));
+    }
+    fs::write(&source, lines).expect("the source is written");
+
+    let rejected = site.path("rejected.ndjson");
+    let import = ["import", "--file", &source, "--skip-rejected", &rejected];
+    site.node.run(&import).exits(4);
+    let skipped = fs::read_to_string(&rejected).expect("the file is written");
+    assert!(
+        skipped.contains("bob@example.com") && !skipped.contains(MARKER),
         "{skipped}"
     );
 }

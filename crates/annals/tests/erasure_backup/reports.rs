@@ -197,7 +197,8 @@ fn a_restored_cluster_lists_the_nodes_of_the_old_one_until_they_are_forgotten() 
 }
 
 #[test]
-fn a_restored_cluster_lists_a_later_incremental_backup_that_has_only_unrestored_events_of_the_erasure() {
+fn a_restored_cluster_lists_a_later_incremental_backup_that_has_only_unrestored_events_of_the_erasure()
+ {
     let site = Site::new();
     site.register("user-1", "first@example.com");
     let (full, _) = site.back_up(&[]);
@@ -217,7 +218,14 @@ fn a_restored_cluster_lists_the_backups_of_an_earlier_restore() {
     site.register("user-1", MARKER);
     let (original, _) = site.back_up(&[]);
     let first = site.restore("first", &[]).start();
-    let create = ["backup", "create", "--to", &site.path("backups"), "-o", "json"];
+    let create = [
+        "backup",
+        "create",
+        "--to",
+        &site.path("backups"),
+        "-o",
+        "json",
+    ];
     let of_first = first.run(&create).exits(0).json()["backup"].clone();
 
     let second = site.restore("second", &["--backup", &original]).start();

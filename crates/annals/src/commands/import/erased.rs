@@ -8,26 +8,23 @@
 //! - An erased event is always invalid if the target was restored without it, because it has no stub there.
 //! - An erased id in another stream is invalid too, because the stream may have been renamed. But ids are unique
 //!   only within a stream, so the user can allow it.
-//! - An erasure that starts during the import cannot be foreseen. The import fails afterwards if it has written
-//!   such an event again.
+//! - The file of skipped events does not become another copy.
+//!
+//! An erasure that starts during the import cannot be foreseen. `later_erasures` checks for that afterwards.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use annals_backup::Error;
-use annals_backup::history::{self, ErasedEvents, EventSelection, IdsByStream, Reader};
+use annals_backup::history::{self, ErasedEvents, IdsByStream};
 use annals_backup::import::Placing;
 use annals_backup::line::PortableEvent;
 use annals_client::Client;
-use anyhow::Context as _;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::commands::last_position;
-use crate::failure::{Code, Failure};
-
-/// The maximum number of events that an error lists. One redaction accepts that many.
-const LISTED_MAX: usize = 64;
+use crate::failure::Failure;
 
 /// Compares the events of the source with the erased events of the target. Clones share their counts.
 #[derive(Clone)]
@@ -36,10 +33,6 @@ pub(super) struct ErasedFilter {
     erased: Arc<ErasedEvents>,
     /// Their ids, in any stream.
     ids: Arc<HashSet<Uuid>>,
-    /// The position of the target's latest redaction before the import.
-    last_redaction: Option<u64>,
-    /// The end of the target's log before the import. `None` stands for its start.
-    tail: Option<u64>,
     placing: Placing,
     /// True if an event may have the id of one that was erased in another stream.
     allows_erased_ids: bool,
@@ -72,23 +65,15 @@ impl ErasedFilter {
         placing: Placing,
         allows_erased_ids: bool,
     ) -> Result<ErasedFilter, Failure> {
-        let target = target.linearizable();
-        let read = async {
-            // In this order, a redaction between the two reads is reported as a later one.
-            let last_redaction = history::last_redaction(&target).await?;
-            Ok((last_redaction, history::erased_events(&target).await?))
-        };
-        let (last_redaction, erased) = match read.await {
+        let erased = match history::erased_events(&target.linearizable()).await {
             // Only administrators may import. The cluster's rejection of the import itself says so.
-            Err(Error::Cluster(annals_client::Error::AccessDenied(_))) => Default::default(),
+            Err(Error::Cluster(annals_client::Error::AccessDenied(_))) => ErasedEvents::default(),
             other => other?,
         };
         let by_stream = erased.redacted.values().chain(erased.unrestored.values());
         Ok(ErasedFilter {
             ids: Arc::new(by_stream.flatten().copied().collect()),
             erased: Arc::new(erased),
-            last_redaction,
-            tail: last_position(&target).await,
             placing,
             allows_erased_ids,
             counts: Arc::default(),
@@ -128,7 +113,7 @@ impl ErasedFilter {
         {
             return Verdict::Reject;
         }
-        if !self.allows_erased_ids && self.has_erased_id(event.id) {
+        if !self.allows_erased_ids && self.ids.contains(&event.id) {
             return Verdict::RejectId;
         }
         Verdict::Send
@@ -142,9 +127,31 @@ impl ErasedFilter {
         })
     }
 
-    /// True if an event with this id was erased, in any stream.
-    pub(super) fn has_erased_id(&self, id: Uuid) -> bool {
-        self.ids.contains(&id)
+    /// Returns what the file of skipped events gets for a line. That is only its stream and id if it is an
+    /// erased event or a snapshot of one. Without a type, such a line cannot be imported by mistake.
+    pub(super) fn without_erased_content(&self, line: Vec<u8>) -> Vec<u8> {
+        /// The line may be invalid in any other respect.
+        #[derive(serde::Deserialize)]
+        struct Identity {
+            #[serde(default)]
+            stream: Value,
+            #[serde(default)]
+            id: Value,
+        }
+        let Ok(Identity { stream, id }) = serde_json::from_slice(&line) else {
+            return line;
+        };
+
+        let parsed_id = id.as_str().and_then(|id| Uuid::parse_str(id).ok());
+        let is_erased = parsed_id.is_some_and(|id| self.ids.contains(&id));
+        let is_stale_snapshot = stream
+            .as_str()
+            .is_some_and(|stream| self.covers_erased_event(stream));
+        if !is_erased && !is_stale_snapshot {
+            return line;
+        }
+        let stub = json!({ "stream": stream, "id": id, "erased": true });
+        stub.to_string().into_bytes()
     }
 
     /// True if this event was erased under this stream name.
@@ -168,59 +175,6 @@ impl ErasedFilter {
                  source and target differ. Erase them in the source too"
             );
         }
-    }
-
-    /// Checks that the import has not written an event again that was erased while it ran.
-    ///
-    /// # Errors
-    /// It has (exit code 4), or the target cannot be read.
-    pub(super) async fn check_later_erasures(&self, target: &Client) -> Result<(), Failure> {
-        let target = target.linearizable();
-        let last_redaction = history::last_redaction(&target).await;
-        if last_redaction.context("cannot check for erasures during the import")?
-            == self.last_redaction
-        {
-            return Ok(());
-        }
-
-        // Find the events that were erased since the start.
-        let mut later = history::erased_events(&target).await?.redacted;
-        for (stream, ids) in &mut later {
-            ids.retain(|id| !contains(&self.erased.redacted, stream, *id));
-        }
-        let later_ids: HashSet<Uuid> = later.values().flatten().copied().collect();
-
-        // Reads do not return stubs, so an event that is found has its content.
-        let everything = EventSelection {
-            system: true,
-            ..EventSelection::default()
-        };
-        let mut reader = Reader::new(target, everything, self.tail);
-        let mut count = 0;
-        let mut listed = Vec::new();
-        while let Some(event) = reader.next().await? {
-            let has_returned = if self.allows_erased_ids {
-                contains(&later, &event.stream, event.id)
-            } else {
-                later_ids.contains(&event.id)
-            };
-            if has_returned {
-                count += 1;
-                if listed.len() < LISTED_MAX {
-                    listed.push(event.position.to_string());
-                }
-            }
-        }
-        if count == 0 {
-            return Ok(());
-        }
-
-        let error = anyhow::anyhow!(
-            "{count} imported events have the id of an event that was erased during the import. Erase them again \
-             (at most {LISTED_MAX} positions are shown): annals event redact {} --reason REASON",
-            listed.join(" ")
-        );
-        Err(Failure::new(Code::Conflict, error))
     }
 }
 
