@@ -210,9 +210,13 @@ impl Reader {
 }
 
 /// True for the streams that no import may write, and for their metadata: those that only the server
-/// writes, such as erasures, legal holds, sessions and identity providers.
+/// writes, such as erasures, legal holds, sessions and identity providers. Also true for the records of a
+/// cluster's backups and former nodes, of which the target has its own.
 pub fn is_never_imported(stream: &str) -> bool {
     let described = stream.strip_prefix("$$").unwrap_or(stream);
+    if [names::BACKUPS, names::RECOVERIES].contains(&described) {
+        return true;
+    }
     SystemStream::of(described).is_some_and(|system| {
         system.writers == Writers::Server || system.kind == StreamKind::Redactions
     })

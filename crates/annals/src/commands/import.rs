@@ -74,8 +74,9 @@ events have been written. The error names its line. Use --rename to rename a str
 
 System streams, whose names start with $, are omitted unless --system is given. Stream metadata
 is imported with its stream, and $tb is adjusted if the stream's revisions change. Erasures,
-legal holds, sessions, identity providers and revoked identities are never imported. Neither are
-events that were erased in the target, and the snapshots of their streams.
+legal holds, sessions, identity providers, revoked identities, and the records of backups and
+former nodes are never imported. Neither are events that were erased in the target, and the
+snapshots of their streams.
 
 The naming conventions of the source are imported, unless those of the target were set.
 

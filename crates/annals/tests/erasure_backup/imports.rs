@@ -288,3 +288,20 @@ fn an_invalid_line_with_the_id_of_an_erased_event_is_not_copied_to_the_file_of_s
         "{skipped}"
     );
 }
+
+#[test]
+fn the_records_of_a_restore_do_not_conflict_with_an_import_of_the_old_cluster() {
+    let site = Site::new();
+    site.register("user-1", "ada@example.com");
+    site.back_up(&[]);
+    site.register("user-2", "bob@example.com");
+    let source = site.path("source.ndjson");
+    site.node
+        .run(&["export", "--system", "--to", &source])
+        .exits(0);
+
+    let node = site.restore("node", &[]).start();
+    node.run(&["import", "--system", "--file", &source])
+        .exits(0);
+    assert_eq!(read(&node, "user-2").len(), 1);
+}
