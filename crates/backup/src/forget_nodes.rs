@@ -17,7 +17,8 @@ use crate::history;
 /// The former nodes to forget.
 #[derive(Clone, Debug)]
 pub enum Selection {
-    /// Those that were not forgotten yet, including the nodes of former clusters.
+    /// The single nodes that were not forgotten yet. A cluster that a restore has left behind must be named,
+    /// so that a routine cleanup does not cover it.
     All,
     /// All that have left the cluster with this id, or that a restore or a recovery has left behind in it.
     OfCluster(Uuid),
@@ -58,7 +59,8 @@ pub async fn forget_nodes(
     match selection {
         Selection::All => {
             for (key, node) in &former.nodes {
-                if node.deletion.is_none() && !is_member(key) {
+                let is_single = key.node != NodeKey::WHOLE_CLUSTER;
+                if is_single && node.deletion.is_none() && !is_member(key) {
                     keys.push(*key);
                 }
             }

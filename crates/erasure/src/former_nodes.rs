@@ -119,8 +119,8 @@ impl Departures {
         let NodeKey { cluster, node } = key;
         if node == NodeKey::WHOLE_CLUSTER {
             return format!(
-                "This cluster was restored from it. Its disks may have the content, and so may its backups \
-                 that are not listed here. Delete them, and then run `annals cluster forget --cluster {cluster}`."
+                "The restore of this cluster found its backups. Its disks may have the content, and so may \
+                 backups that are not listed here. Delete them, and then run `annals cluster forget --cluster {cluster}`."
             );
         }
         let mut command = format!("annals cluster forget {node}");

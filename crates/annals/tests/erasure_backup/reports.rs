@@ -190,9 +190,13 @@ fn a_restored_cluster_lists_the_nodes_of_the_old_one_until_they_are_forgotten() 
     let report = erase("user-1", "--wait").exits(6).json();
     assert!(report.to_string().contains(&advice), "{report}");
 
+    // A routine cleanup does not cover the old cluster.
+    let id = report["id"].as_str().expect("an id");
+    node.run(&["cluster", "forget", "--all", "--yes"]).exits(0);
+    node.run(&["erasure", "status", id]).exits(6);
+
     node.run(&["cluster", "forget", "--cluster", old_cluster, "--yes"])
         .exits(0);
-    let id = report["id"].as_str().expect("an id");
     node.run(&["erasure", "status", id]).exits(0);
 }
 
@@ -213,7 +217,7 @@ fn a_restored_cluster_lists_a_later_incremental_backup_that_has_only_unrestored_
 }
 
 #[test]
-fn a_restored_cluster_lists_the_backups_of_an_earlier_restore() {
+fn a_restored_cluster_lists_the_backups_and_the_nodes_of_an_earlier_restore() {
     let site = Site::new();
     site.register("user-1", MARKER);
     let (original, _) = site.back_up(&[]);
@@ -233,6 +237,9 @@ fn a_restored_cluster_lists_the_backups_of_an_earlier_restore() {
     let preview = second.run(&preview).exits(0).out;
     let of_first = of_first.as_str().expect("an id");
     assert!(preview.contains(of_first), "{preview}");
+    let status = first.run(&["cluster", "status", "-o", "json"]).json();
+    let first_cluster = status["cluster"].as_str().expect("an id");
+    assert!(preview.contains(first_cluster), "{preview}");
 }
 
 #[test]

@@ -3,6 +3,8 @@
 //! They have the restored events, so the report of every later erasure must list them. The restored log has no
 //! report of the backup that it came from, because a backup is reported after its last event.
 
+use std::collections::BTreeSet;
+
 use annals_core::backup::{Completed, Inherited};
 use uuid::Uuid;
 
@@ -15,20 +17,29 @@ use crate::place::Place;
 /// Bounds the size of a report. An erasure that is left out lists the backup needlessly.
 const ERASURES_MAX: usize = 10_000;
 
-/// Returns a report for each backup in the location of the restore, and for the backups of `later`. The ledger
+/// The backups that a restore has found.
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    /// A report for each of them. The restored log may have some of these already.
+    pub(super) reports: Vec<Completed>,
+    /// The clusters that took them.
+    pub(super) clusters: BTreeSet<Uuid>,
+}
+
+/// Returns the backups in the location of the restore, and those of `later`. The ledger
 /// comes from the cluster of `later`, if that names a backup.
 ///
 /// Backups of other clusters are included, because restores and recoveries give the same events a new cluster id.
 ///
 /// # Errors
 /// The location cannot be read.
-pub(super) async fn reports(
+pub(super) async fn find(
     place: &Place,
     restored: &Manifest,
     later: &LaterErasures,
     ledger: &Ledger,
     end: u64,
-) -> Result<Vec<Completed>, Error> {
+) -> Result<Found, Error> {
     let in_location = place.complete().await?;
     let mut backups = Vec::from_iter(in_location.iter().map(|manifest| (place, manifest)));
 
@@ -38,7 +49,7 @@ pub(super) async fn reports(
         source_of_ledger = lineage.last().expect("a lineage has a backup");
     }
 
-    let mut reports = Vec::with_capacity(backups.len());
+    let mut found = Found::default();
     for (place, manifest) in backups {
         let is_of_old_cluster = manifest.cluster == restored.cluster;
         let is_of_ledger = manifest.cluster == source_of_ledger.cluster;
@@ -57,13 +68,18 @@ pub(super) async fn reports(
         }
 
         // In the new log, the backup precedes every new event.
-        reports.push(Completed {
+        found.reports.push(Completed {
             started_at: Some(started_at.min(end)),
             inherited: Some(inherited),
             ..manifest.to_report(place)
         });
+
+        // A damaged manifest of another backup must not prevent the restore. Its backup is listed anyway.
+        found
+            .clusters
+            .extend(Uuid::parse_str(&manifest.cluster).ok());
     }
-    Ok(reports)
+    Ok(found)
 }
 
 /// Returns the erasures whose content the old cluster lost after one position, and at or before another.

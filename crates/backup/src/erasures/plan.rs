@@ -1,14 +1,12 @@
 //! Decides which records and which saved states of a restore have erased content.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use annals_core::Position;
-use annals_core::backup::Completed;
 use annals_core::erasure::has_server_state;
 use annals_core::projection::{Id, Projection, Registry};
 use annals_core::system_streams::{StreamKind, kind_of};
 use annals_store::{Author, Record};
-use uuid::Uuid;
 
 use super::ledger::{Erasure, Ledger};
 use super::{LaterErasures, inherited};
@@ -37,10 +35,8 @@ pub(crate) struct Plan {
     pub(super) was_scavenged_since: bool,
     /// For each erasure of the ledger, the ascending positions of its events in the restored log.
     pub(super) erased: Vec<Vec<u64>>,
-    /// The reports of the old cluster's backups. The restored log may have some of them already.
-    pub(super) backups: Vec<Completed>,
-    /// The old cluster, and the one from which the ledger comes if that is another.
-    pub(super) clusters: BTreeSet<Uuid>,
+    /// The backups and clusters that may have copies of the restored events.
+    pub(super) backups: inherited::Found,
     /// The projections at the end of the backup from which the ledger comes.
     newest_projections: Registry,
     /// The erasures that list each position, as indexes into the ledger.
@@ -89,13 +85,10 @@ impl Plan {
                 Err(error) => return Err(error),
             }
         }
-        let backups = inherited::reports(place, restored, later, &ledger, end).await?;
-
-        let clusters = BTreeSet::from([cluster_of(restored)?, cluster_of(newest)?]);
+        let backups = inherited::find(place, restored, later, &ledger, end).await?;
 
         let mut plan = Plan {
             backups,
-            clusters,
             erased: vec![Vec::new(); ledger.erasures.len()],
             ledger,
             end,
@@ -253,13 +246,6 @@ impl Plan {
         }
         Ok(())
     }
-}
-
-fn cluster_of(manifest: &Manifest) -> Result<Uuid, Error> {
-    Uuid::parse_str(&manifest.cluster).map_err(|error| Error::Damaged {
-        file: format!("the manifest of backup {}", manifest.id),
-        why: format!("its cluster id is invalid: {error}"),
-    })
 }
 
 /// True if an erasure removes a record whether or not it lists it: the record is an event of the

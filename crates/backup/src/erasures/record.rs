@@ -17,6 +17,8 @@ use annals_core::{
 };
 use annals_raft::restore::{RestoreError, RestoredState};
 use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use super::ledger::Erasure;
@@ -67,8 +69,8 @@ impl Plan {
         }
 
         // The reports of erasures must list the copies that the old cluster has left.
-        recorder.report_clusters(&self.clusters)?;
-        recorder.report_backups(&self.backups)?;
+        recorder.report_clusters(&self.backups.clusters)?;
+        recorder.report_backups(&self.backups.reports)?;
 
         // The holds come last, because one that was placed after an erasure did not prevent it.
         if self.ledger.holds_changed_at > self.end || !recorder.applied.lifted_holds.is_empty() {
@@ -223,51 +225,68 @@ impl Recorder<'_> {
         self.append(stream, Progress::TYPE, progress.to_json())
     }
 
-    /// Records that the log was restored from backups of these clusters.
+    /// Records those clusters that the restored log does not name yet.
     fn report_clusters(&mut self, clusters: &BTreeSet<Uuid>) -> Result<(), Error> {
-        let stream = StreamName::new(names::RECOVERIES).expect("our own names are valid");
+        let earlier: Vec<Restore> = self.read_all(names::RECOVERIES, Restore::TYPE)?;
+        for &former_cluster in clusters {
+            let restore = Restore { former_cluster };
+            if !earlier.contains(&restore) {
+                self.report(names::RECOVERIES, Restore::TYPE, &restore)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records those backups of which the restored log has no report.
+    fn report_backups(&mut self, backups: &[Completed]) -> Result<(), Error> {
+        let earlier: Vec<Completed> = self.read_all(names::BACKUPS, Completed::TYPE)?;
+        let mut reported: HashSet<&str> = earlier.iter().map(|report| &report.backup[..]).collect();
+        for backup in backups {
+            if reported.insert(&backup.backup) {
+                self.report(names::BACKUPS, Completed::TYPE, backup)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the data of a stream's valid events of one type.
+    fn read_all<T: DeserializeOwned>(
+        &self,
+        stream: &'static str,
+        event_type: &str,
+    ) -> Result<Vec<T>, Error> {
+        let store = self.state.store();
+        let stream = StreamName::new(stream).expect("our own names are valid");
+        let head = store.head(&stream).map_err(unreadable)?;
+        let mut values = Vec::new();
+        for revision in 0..Revision::after(head.last).get() {
+            let record = store.record_at(&stream, Revision::saturating(revision));
+            if let Some(record) = record.map_err(unreadable)?
+                && record.event_type() == event_type
+                && let Ok(value) = serde_json::from_slice(record.data_slice())
+            {
+                values.push(value);
+            }
+        }
+        Ok(values)
+    }
+
+    /// Appends a record that does not affect the timestamps of a later import.
+    fn report(
+        &mut self,
+        stream: &'static str,
+        event_type: &'static str,
+        value: &impl Serialize,
+    ) -> Result<(), Error> {
+        let stream = StreamName::new(stream).expect("our own names are valid");
         let head = self.state.store().head(&stream).map_err(unreadable)?;
         if head.tombstoned {
             // That must not prevent a restore. The reports of erasures show it.
             return Ok(());
         }
-        for &former_cluster in clusters {
-            let restore = Restore { former_cluster };
-            let data = serde_json::to_vec(&restore).expect("a plain struct is always JSON");
-            let append = json_append(stream.clone(), Restore::TYPE, data.into());
-            expect_appended(self.state.append_undated(append)?)?;
-        }
-        Ok(())
-    }
-
-    /// Records those backups of the old cluster of which the restored log has no report.
-    fn report_backups(&mut self, backups: &[Completed]) -> Result<(), Error> {
-        let store = self.state.store().clone();
-        let stream = StreamName::new(names::BACKUPS).expect("our own names are valid");
-        let head = store.head(&stream).map_err(unreadable)?;
-        if head.tombstoned {
-            // That must not prevent a restore. The reports of erasures show it.
-            return Ok(());
-        }
-
-        let mut reported = HashSet::new();
-        for revision in 0..Revision::after(head.last).get() {
-            let record = store.record_at(&stream, Revision::saturating(revision));
-            if let Some(record) = record.map_err(unreadable)?
-                && let Ok(report) = serde_json::from_slice::<Completed>(record.data_slice())
-            {
-                reported.insert(report.backup);
-            }
-        }
-
-        for backup in backups {
-            if reported.insert(backup.backup.clone()) {
-                let data = serde_json::to_vec(backup).expect("a plain struct is always JSON");
-                let append = json_append(stream.clone(), Completed::TYPE, data.into());
-                expect_appended(self.state.append_undated(append)?)?;
-            }
-        }
-        Ok(())
+        let data = serde_json::to_vec(value).expect("a plain struct is always JSON");
+        let append = json_append(stream, event_type, data.into());
+        expect_appended(self.state.append_undated(append)?)
     }
 
     fn append(

@@ -32,7 +32,7 @@ pub(crate) struct ForgetFlags {
     /// ids, all its former nodes are forgotten.
     #[arg(long, value_name = "UUID")]
     cluster: Option<Uuid>,
-    /// Forget all former nodes, including those of former clusters.
+    /// Forget all former nodes, except for a cluster from which this one was restored.
     #[arg(long, conflicts_with_all = ["ids", "cluster"])]
     all: bool,
     #[command(flatten)]
