@@ -97,6 +97,7 @@ impl<T> Page<T> {
     }
 
     /// Returns true if this record still fits, and counts it. The first one always fits.
+    #[inline]
     pub(crate) fn takes(&mut self, record: &Record) -> bool {
         let bytes = record.encoded().len();
         if !self.items.is_empty() && (self.left.records == 0 || bytes > self.left.bytes) {
