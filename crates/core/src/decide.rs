@@ -11,7 +11,7 @@
 //! - a retried command gets the same outcome as the first time.
 //!
 //! The rules are in docs/reference/protocol.md#expected-state and the sections after it. They are
-//! tested against a small, independent model (`tests/model.rs`).
+//! tested against a small, independent model (`tests/core/model.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,0 +1,7 @@
+//! The integration tests of `annals-core`: the rules against independent models.
+
+mod erasure;
+mod import;
+mod model;
+mod projection;
+mod scavenge;

@@ -1,0 +1,5 @@
+//! The integration tests of `annals-server`: nodes that run in the process of the test.
+
+mod operations;
+mod run;
+mod streams;

@@ -1,0 +1,434 @@
+//! An ordinary account cannot give permissions to itself, whatever the defaults in
+//! `$settings` allow: every kind of write, on every stream that the server itself wrote.
+
+use annals_proto::annals::v1::ListStreamsRequest;
+use annals_proto::annals::v1::cluster_client::ClusterClient;
+use annals_proto::event_store::client::operations::operations_client::OperationsClient;
+use annals_proto::event_store::client::persistent_subscriptions as groups;
+use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;
+use annals_proto::event_store::client::streams::streams_client::StreamsClient;
+use annals_proto::event_store::client::streams::{
+    self as s, append_req, batch_append_req, batch_append_resp,
+};
+use annals_proto::event_store::client::users::users_client::UsersClient;
+use annals_proto::event_store::client::users::{self, DetailsReq};
+use annals_proto::event_store::client::{Empty, operations::StartScavengeReq};
+use annals_proto::kurrentdb::protocol::v2::streams as v2;
+use annals_proto::kurrentdb::protocol::v2::streams::streams_service_client::StreamsServiceClient;
+use base64::Engine as _;
+use bytes::Bytes;
+use futures::stream;
+use tonic::metadata::{Ascii, MetadataValue};
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Request, Status};
+use uuid::Uuid;
+
+use super::node::*;
+use super::requests::*;
+
+const ADMIN: (&str, &str) = ("admin", "of the first administrator");
+const ANN: (&str, &str) = ("ann", "of somebody");
+
+/// Puts a name and a password into each call.
+#[derive(Clone)]
+struct Credentials(MetadataValue<Ascii>);
+
+impl Interceptor for Credentials {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        request
+            .metadata_mut()
+            .insert("authorization", self.0.clone());
+        Ok(request)
+    }
+}
+
+/// A client with an account.
+#[derive(Clone)]
+struct User(InterceptedService<Channel, Credentials>);
+
+impl User {
+    fn new(channel: &Channel, (login, password): (&str, &str)) -> Self {
+        let basic = base64::engine::general_purpose::STANDARD.encode(format!("{login}:{password}"));
+        let credentials = Credentials(format!("Basic {basic}").parse().expect("ASCII"));
+        User(InterceptedService::new(channel.clone(), credentials))
+    }
+
+    async fn append(&self, stream: &str, event: append_req::ProposedMessage) -> Result<(), Status> {
+        let frames = [append_options(stream, Any), frame(event)];
+        StreamsClient::new(self.0.clone())
+            .append(stream::iter(frames))
+            .await
+            .map(|_| ())
+    }
+
+    async fn batch_append(
+        &self,
+        stream: &str,
+        event: append_req::ProposedMessage,
+    ) -> Result<(), Status> {
+        let batch = s::BatchAppendReq {
+            correlation_id: text_id(&Uuid::new_v4().to_string()),
+            options: Some(batch_append_req::Options {
+                stream_identifier: identifier(stream),
+                expected_stream_position: Some(
+                    batch_append_req::options::ExpectedStreamPosition::Any(()),
+                ),
+                deadline_option: None,
+            }),
+            proposed_messages: vec![batch_append_req::ProposedMessage {
+                id: event.id,
+                metadata: event.metadata,
+                custom_metadata: event.custom_metadata,
+                data: event.data,
+            }],
+            is_final: true,
+        };
+        let mut answers = StreamsClient::new(self.0.clone())
+            .batch_append(stream::iter([batch]))
+            .await?
+            .into_inner();
+        match answers.message().await?.and_then(|answer| answer.result) {
+            Some(batch_append_resp::Result::Error(error)) => {
+                Err(Status::new(Code::from(error.code), error.message))
+            }
+            Some(batch_append_resp::Result::Success(_)) | None => Ok(()),
+        }
+    }
+
+    /// Appends to a stream of the user's own and to this one.
+    async fn append_records(&self, stream: &str, data: Bytes) -> Result<(), Status> {
+        let records = vec![
+            record("anns-own", Bytes::from_static(b"{}")),
+            record(stream, data),
+        ];
+        let request = v2::AppendRecordsRequest {
+            records,
+            checks: Vec::new(),
+        };
+        StreamsServiceClient::new(self.0.clone())
+            .append_records(request)
+            .await
+            .map(|_| ())
+    }
+
+    async fn append_session(&self, stream: &str, data: Bytes) -> Result<(), Status> {
+        let request = |stream: &str, data| v2::AppendRequest {
+            stream: Some(stream.to_owned()),
+            records: vec![record("", data)],
+            expected_revision: None,
+        };
+        let requests = [
+            request("anns-own", Bytes::from_static(b"{}")),
+            request(stream, data),
+        ];
+        StreamsServiceClient::new(self.0.clone())
+            .append_session(stream::iter(requests))
+            .await
+            .map(|_| ())
+    }
+
+    async fn delete(&self, stream: &str) -> Result<(), Status> {
+        let options = s::delete_req::Options {
+            stream_identifier: identifier(stream),
+            expected_stream_revision: Some(s::delete_req::options::ExpectedStreamRevision::Any(
+                Empty {},
+            )),
+        };
+        StreamsClient::new(self.0.clone())
+            .delete(s::DeleteReq {
+                options: Some(options),
+            })
+            .await
+            .map(|_| ())
+    }
+
+    async fn tombstone(&self, stream: &str) -> Result<(), Status> {
+        let options = s::tombstone_req::Options {
+            stream_identifier: identifier(stream),
+            expected_stream_revision: Some(s::tombstone_req::options::ExpectedStreamRevision::Any(
+                Empty {},
+            )),
+        };
+        StreamsClient::new(self.0.clone())
+            .tombstone(s::TombstoneReq {
+                options: Some(options),
+            })
+            .await
+            .map(|_| ())
+    }
+
+    /// Returns everything that a read shows, as text.
+    async fn read(&self, options: s::read_req::Options) -> Result<String, Status> {
+        let request = s::ReadReq {
+            options: Some(options),
+        };
+        let mut answers = StreamsClient::new(self.0.clone())
+            .read(request)
+            .await?
+            .into_inner();
+        let mut shown = String::new();
+        while let Some(answer) = answers.message().await? {
+            if let Some(s::read_resp::Content::Event(event)) = answer.content {
+                for part in [event.event, event.link].into_iter().flatten() {
+                    shown.push_str(&String::from_utf8_lossy(&part.data));
+                }
+            }
+        }
+        Ok(shown)
+    }
+
+    /// Returns the groups of an account.
+    async fn groups_of(&self, login: &str) -> Result<Vec<String>, Status> {
+        let options = Some(users::details_req::Options {
+            login_name: login.to_owned(),
+        });
+        let mut answers = UsersClient::new(self.0.clone())
+            .details(DetailsReq { options })
+            .await?
+            .into_inner();
+        let details = answers
+            .message()
+            .await?
+            .and_then(|answer| answer.user_details)
+            .expect("an account");
+        Ok(details.groups)
+    }
+
+    /// Returns all existing system streams.
+    async fn system_streams(&self) -> Vec<String> {
+        let request = ListStreamsRequest {
+            prefix: "$".into(),
+            system: true,
+            ..ListStreamsRequest::default()
+        };
+        let mut pages = ClusterClient::new(self.0.clone())
+            .list_streams(request)
+            .await
+            .expect("listed")
+            .into_inner();
+        let mut names = Vec::new();
+        while let Some(page) = pages.message().await.expect("a page") {
+            names.extend(page.streams.into_iter().map(|stream| stream.name));
+        }
+        names
+    }
+}
+
+fn record(stream: &str, data: Bytes) -> v2::AppendRecord {
+    v2::AppendRecord {
+        record_id: Some(Uuid::new_v4().to_string()),
+        properties: std::collections::HashMap::new(),
+        schema: Some(v2::SchemaInfo {
+            format: Some(v2::SchemaFormat::Json as i32),
+            name: Some("T".into()),
+            id: None,
+        }),
+        data: Some(data),
+        stream: Some(stream.to_owned()),
+    }
+}
+
+fn json(json: &str) -> append_req::ProposedMessage {
+    append_req::ProposedMessage {
+        data: Bytes::copy_from_slice(json.as_bytes()),
+        ..event("T")
+    }
+}
+
+/// Starts a node with authentication. Its administrator has created the account `ann`, a group and
+/// a scavenge.
+async fn node_with_users() -> (Node, User, User) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let password = directory.path().join("password");
+    std::fs::write(&password, ADMIN.1).expect("written");
+    let node = start_with("authority", |config| {
+        config.insecure = false;
+        config.admin_password_file = Some(password);
+    });
+    let endpoint: Endpoint = format!("http://{}", node.address)
+        .parse()
+        .expect("an address");
+    let channel = endpoint.connect_lazy();
+    let admin = User::new(&channel, ADMIN);
+    let ready = async {
+        while admin.append("order-1", json("{}")).await.is_err() {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, ready)
+        .await
+        .expect("the administrator is there");
+
+    let options = users::create_req::Options {
+        login_name: ANN.0.into(),
+        password: ANN.1.into(),
+        full_name: String::new(),
+        groups: vec!["sales".into()],
+    };
+    let create = users::CreateReq {
+        options: Some(options),
+    };
+    UsersClient::new(admin.0.clone())
+        .create(create)
+        .await
+        .expect("an account");
+    let settings = groups::create_req::Settings {
+        max_retry_count: 1,
+        min_checkpoint_count: 1,
+        max_checkpoint_count: 10,
+        live_buffer_size: 500,
+        read_batch_size: 20,
+        history_buffer_size: 500,
+        consumer_strategy: "RoundRobin".into(),
+        message_timeout: Some(
+            groups::create_req::settings::MessageTimeout::MessageTimeoutMs(30_000),
+        ),
+        checkpoint_after: Some(
+            groups::create_req::settings::CheckpointAfter::CheckpointAfterMs(1_000),
+        ),
+        ..groups::create_req::Settings::default()
+    };
+    let source = groups::create_req::StreamOptions {
+        stream_identifier: identifier("order-1"),
+        revision_option: Some(groups::create_req::stream_options::RevisionOption::Start(
+            Empty {},
+        )),
+    };
+    let options = groups::create_req::Options {
+        group_name: "mailer".into(),
+        settings: Some(settings),
+        stream_option: Some(groups::create_req::options::StreamOption::Stream(source)),
+        ..groups::create_req::Options::default()
+    };
+    let create = groups::CreateReq {
+        options: Some(options),
+    };
+    PersistentSubscriptionsClient::new(admin.0.clone())
+        .create(create)
+        .await
+        .expect("a group");
+    OperationsClient::new(admin.0.clone())
+        .start_scavenge(StartScavengeReq::default())
+        .await
+        .expect("a scavenge");
+    let ann = User::new(&channel, ANN);
+    (node, admin, ann)
+}
+
+#[tokio::test]
+async fn whatever_the_defaults_allow_an_ordinary_account_ends_with_the_permissions_that_it_had() {
+    const EVERYTHING: &str = r#"{"$r":"$all","$w":"$all","$d":"$all","$mr":"$all","$mw":"$all"}"#;
+    let (node, admin, ann) = node_with_users().await;
+    let hashed = admin
+        .read(forwards("$user-ann"))
+        .await
+        .expect("an administrator reads accounts");
+    assert!(hashed.contains("$argon2id$"), "{hashed}");
+
+    for defaults in [
+        "{}".to_owned(),
+        format!(r#"{{"$systemStreamAcl":{EVERYTHING}}}"#),
+        format!(r#"{{"$userStreamAcl":{EVERYTHING},"$systemStreamAcl":{EVERYTHING}}}"#),
+    ] {
+        admin
+            .append("$settings", json(&defaults))
+            .await
+            .expect("an administrator settles the defaults");
+        let mut names = admin.system_streams().await;
+        names.extend(
+            [
+                "$all",
+                "$settings",
+                "$user-bob",
+                "$persistentsubscription-order-1::mailer-parked",
+            ]
+            .map(Into::into),
+        );
+        names.retain(|name| !name.starts_with("$$"));
+        for expected in [
+            "$user-ann",
+            "$user-admin",
+            "$users",
+            "$scavenges",
+            "$persistentSubscriptionConfig",
+        ] {
+            assert!(
+                names.iter().any(|name| name == expected),
+                "{expected} is not among {names:?}"
+            );
+        }
+        let account = hashed.replace(r#""sales""#, r#""$admins""#);
+        let acl = format!(r#"{{"$acl":{EVERYTHING}}}"#);
+        for name in &names {
+            let metastream = format!("$${name}");
+            for (stream, content) in [(name, &account), (&metastream, &acl)] {
+                let data = Bytes::from(content.clone());
+                for (how, answer) in [
+                    ("append", ann.append(stream, json(content)).await),
+                    (
+                        "batch append",
+                        ann.batch_append(stream, json(content)).await,
+                    ),
+                    ("records", ann.append_records(stream, data.clone()).await),
+                    ("session", ann.append_session(stream, data).await),
+                ] {
+                    let status = answer.expect_err(&format!("{how} to {stream} under {defaults}"));
+                    assert_eq!(
+                        status.code(),
+                        Code::PermissionDenied,
+                        "{how} to {stream}: {status}"
+                    );
+                }
+            }
+            for (how, answer) in [
+                ("delete", ann.delete(name).await),
+                ("tombstone", ann.tombstone(name).await),
+            ] {
+                let status = answer.expect_err(&format!("{how} of {name} under {defaults}"));
+                assert_eq!(
+                    status.code(),
+                    Code::PermissionDenied,
+                    "{how} of {name}: {status}"
+                );
+            }
+        }
+        assert_eq!(
+            ann.groups_of("ann").await.expect("her own account"),
+            ["sales"]
+        );
+        assert!(
+            ann.groups_of("admin").await.is_err(),
+            "she is no administrator"
+        );
+        assert_eq!(
+            admin.groups_of("admin").await.expect("he still is one"),
+            ["$admins"]
+        );
+        for secret in ["$user-ann", "$user-admin", "$settings", "$audit"] {
+            assert!(
+                ann.read(forwards(secret)).await.is_err(),
+                "she reads {secret} under {defaults}"
+            );
+        }
+        let everything = ann.read(options(of_all(AllOption::Start(Empty {})))).await;
+        assert_eq!(
+            everything.is_ok(),
+            defaults != "{}",
+            "the defaults open the log"
+        );
+        assert!(
+            !everything.unwrap_or_default().contains("$argon2id$"),
+            "nobody else's secrets are in it"
+        );
+    }
+    assert!(
+        admin
+            .read(options(of_all(AllOption::Start(Empty {}))))
+            .await
+            .expect("all")
+            .contains("$argon2id$")
+    );
+    node.stop.cancel();
+}

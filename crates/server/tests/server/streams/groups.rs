@@ -1,0 +1,195 @@
+//! Consumer groups, as official clients and libraries use them.
+
+use std::time::Duration;
+
+use annals_proto::event_store::client::Empty;
+use annals_proto::event_store::client::persistent_subscriptions as p;
+use futures::{StreamExt as _, stream};
+use p::persistent_subscriptions_client::PersistentSubscriptionsClient;
+use tonic::transport::Channel;
+
+use super::node::*;
+use super::requests::*;
+
+fn groups(channel: &Channel) -> PersistentSubscriptionsClient<Channel> {
+    PersistentSubscriptionsClient::new(channel.clone())
+}
+
+/// Creates a group on a stream, from its beginning.
+async fn create(channel: &Channel, stream: &str, settings: p::create_req::Settings) {
+    use p::create_req::{
+        Options, StreamOptions, options::StreamOption, stream_options::RevisionOption,
+    };
+    let of_stream = StreamOptions {
+        stream_identifier: identifier(stream),
+        revision_option: Some(RevisionOption::Start(Empty {})),
+    };
+    let options = Options {
+        stream_option: Some(StreamOption::Stream(of_stream)),
+        group_name: "g".to_owned(),
+        settings: Some(settings),
+        ..Default::default()
+    };
+    groups(channel)
+        .create(p::CreateReq {
+            options: Some(options),
+        })
+        .await
+        .expect("created");
+}
+
+fn settings() -> p::create_req::Settings {
+    use p::create_req::settings::{CheckpointAfter, MessageTimeout};
+    p::create_req::Settings {
+        max_retry_count: 10,
+        min_checkpoint_count: 10,
+        max_checkpoint_count: 1_000,
+        live_buffer_size: 500,
+        read_batch_size: 20,
+        history_buffer_size: 500,
+        message_timeout: Some(MessageTimeout::MessageTimeoutMs(30_000)),
+        checkpoint_after: Some(CheckpointAfter::CheckpointAfterMs(2_000)),
+        ..Default::default()
+    }
+}
+
+async fn info(channel: &Channel, stream: &str) -> p::SubscriptionInfo {
+    use p::get_info_req::{Options, options::StreamOption};
+    let options = Options {
+        stream_option: identifier(stream).map(StreamOption::StreamIdentifier),
+        group_name: "g".to_owned(),
+    };
+    let told = groups(channel)
+        .get_info(p::GetInfoReq {
+            options: Some(options),
+        })
+        .await
+        .expect("told");
+    told.into_inner().subscription_info.expect("of this group")
+}
+
+/// Official clients close their side of the call before they cancel it, and read until then.
+#[tokio::test]
+async fn a_consumer_that_half_closes_is_still_served() {
+    let channel = shared().await;
+    let name = fresh("half-closed");
+    create(&channel, &name, settings()).await;
+    let options = p::read_req::Options {
+        stream_option: identifier(&name).map(p::read_req::options::StreamOption::StreamIdentifier),
+        group_name: "g".to_owned(),
+        buffer_size: 10,
+        ..Default::default()
+    };
+    let only = p::ReadReq {
+        content: Some(p::read_req::Content::Options(options)),
+    };
+    let mut answers = groups(&channel)
+        .read(stream::iter([only]))
+        .await
+        .expect("joined")
+        .into_inner();
+    let confirmed = answers
+        .message()
+        .await
+        .expect("no error")
+        .expect("not the end")
+        .content;
+    assert!(
+        matches!(
+            confirmed,
+            Some(p::read_resp::Content::SubscriptionConfirmation(_))
+        ),
+        "{confirmed:?}"
+    );
+    // Long enough for the node to notice that nothing more comes.
+    assert!(
+        tokio::time::timeout(Duration::from_millis(300), answers.next())
+            .await
+            .is_err(),
+        "it waits"
+    );
+    must_append(&channel, &name, &[event("Happened")]).await;
+    let delivered = tokio::time::timeout(PATIENCE, answers.message())
+        .await
+        .expect("delivered")
+        .expect("no error");
+    assert!(matches!(
+        delivered.expect("not the end").content,
+        Some(p::read_resp::Content::Event(_))
+    ));
+
+    drop(answers);
+    let left = async {
+        while !info(&channel, &name).await.connections.is_empty() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, left)
+        .await
+        .expect("it is gone with its call");
+}
+
+/// Clients that want a checkpoint after each event set only the upper bound.
+#[tokio::test]
+async fn a_checkpoint_after_each_event_leaves_the_lower_bound_as_it_is() {
+    let channel = shared().await;
+    let name = fresh("each");
+    create(
+        &channel,
+        &name,
+        p::create_req::Settings {
+            max_checkpoint_count: 1,
+            ..settings()
+        },
+    )
+    .await;
+    let told = info(&channel, &name).await;
+    assert_eq!(
+        (told.min_check_point_count, told.max_check_point_count),
+        (10, 1)
+    );
+}
+
+#[tokio::test]
+async fn a_live_group_reports_its_waiting_events() {
+    let channel = shared().await;
+    let name = fresh("waits");
+    create(&channel, &name, settings()).await;
+    must_append(&channel, &name, &events(3)).await;
+    let waits = async {
+        while info(&channel, &name).await.live_buffer_count != 3 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, waits)
+        .await
+        .expect("three events wait");
+}
+
+/// Applications enable these when they start.
+#[tokio::test]
+async fn the_standard_projections_are_enabled_and_others_are_not_there() {
+    use annals_proto::event_store::client::projections::projections_client::ProjectionsClient;
+    use annals_proto::event_store::client::projections::{EnableReq, enable_req};
+    let channel = shared().await;
+    let enable = |name: &str| {
+        let options = Some(enable_req::Options {
+            name: name.to_owned(),
+        });
+        let mut client = ProjectionsClient::new(channel.clone());
+        async move { client.enable(EnableReq { options }).await }
+    };
+    for name in [
+        "$by_category",
+        "$by_event_type",
+        "$by_correlation_id",
+        "$streams",
+    ] {
+        enable(name).await.expect("it is on");
+    }
+    let none = enable("totals").await.expect_err("there is none");
+    assert!(
+        none.code() == tonic::Code::NotFound && none.message().contains("totals"),
+        "{none}"
+    );
+}

@@ -1,0 +1,180 @@
+//! Readers that stall for a while and then resume.
+
+use annals_proto::event_store::client::Empty;
+use annals_proto::event_store::client::streams as s;
+use bytes::Bytes;
+use s::append_req;
+use s::read_req::Options;
+use s::read_resp::Content;
+use tonic::Streaming;
+use tonic::transport::{Channel, Endpoint};
+
+use super::node::*;
+use super::requests::*;
+
+/// Returns the number of parked readers.
+fn parked(address: &str) -> usize {
+    metric(address, "annals_readers_parked_total") as usize
+}
+
+async fn until_parked(address: &str, readers: usize) {
+    let all = async {
+        while parked(address) < readers {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, all)
+        .await
+        .expect("all are parked");
+}
+
+fn sized(bytes: usize) -> append_req::ProposedMessage {
+    append_req::ProposedMessage {
+        data: Bytes::from(vec![b'x'; bytes]),
+        ..event("Sized")
+    }
+}
+
+/// A node that frees pages early, and a client that receives little at a time.
+async fn slow_client(name: &str) -> (Node, Channel) {
+    let node = start_with(name, |config| config.stall_timeout_ms = 100);
+    connect(&node.address).await;
+    let endpoint: Endpoint = format!("http://{}", node.address)
+        .parse()
+        .expect("an address");
+    let endpoint = endpoint
+        .initial_stream_window_size(65_535)
+        .initial_connection_window_size(64 * 1024 * 1024);
+    let channel = endpoint.connect().await.expect("it listens");
+    (node, channel)
+}
+
+/// Takes all that is there: to the end, or until a subscription has caught up.
+async fn rest(reader: &mut Streaming<s::ReadResp>) -> Vec<Content> {
+    let mut all = Vec::new();
+    let taken = async {
+        while let Some(answer) = reader.message().await.expect("it is not ended") {
+            all.push(answer.content.expect("set"));
+            if let Some(Content::CaughtUp(_)) = all.last() {
+                break;
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE, taken)
+        .await
+        .expect("it goes on");
+    all
+}
+
+/// Returns the parts of responses that are the same for all readers.
+fn comparable(answers: &[Content]) -> Vec<String> {
+    let told = answers.iter().map(|answer| match answer {
+        Content::Event(event) => {
+            let target = event
+                .event
+                .as_ref()
+                .map(|event| (&event.stream_identifier, event.stream_revision));
+            let bytes = event.event.as_ref().map_or(0, |event| event.data.len());
+            let link = original(event);
+            format!(
+                "event {}@{:?} {} {target:?} {bytes}",
+                link.stream_revision, link.stream_identifier, link.commit_position
+            )
+        }
+        Content::CaughtUp(caught_up) => format!(
+            "caught up {:?} {:?}",
+            caught_up.stream_revision, caught_up.position
+        ),
+        Content::Confirmation(_) => "confirmed".to_owned(),
+        // The places of checkpoints depend on the pages.
+        Content::Checkpoint(_) => String::new(),
+        other => format!("{other:?}"),
+    });
+    told.filter(|text| !text.is_empty()).collect()
+}
+
+#[tokio::test]
+async fn a_stalled_reader_resumes_transparently() {
+    let (node, channel) = slow_client("slow").await;
+    for _ in 0..40 {
+        must_append(&channel, "slow-1", &[sized(20_000), sized(30)]).await;
+        must_append(&channel, "links", &[link(3, "slow-1"), link(0, "slow-1")]).await;
+    }
+    for _ in 0..3 {
+        must_append(&channel, "large-1", &[sized(1_000_000), sized(10)]).await;
+    }
+    let all = || options(of_all(AllOption::Start(Empty {})));
+    let last = Options {
+        read_direction: 1,
+        ..options(of_all(AllOption::End(Empty {})))
+    };
+    let sources = [
+        compatible(forwards("slow-1")),
+        compatible(backwards("slow-1")),
+        limited(from_revision("slow-1", 5), 60),
+        resolving(forwards("links")),
+        compatible(resolving(forwards("$ce-slow"))),
+        resolving(backwards("$ce-slow")),
+        forwards("large-1"),
+        all(),
+        last,
+        filtered(all(), by_prefix("slow")),
+        filtered(all(), by_prefix("$idx-ce-slow")),
+        filtered(
+            Options {
+                read_direction: 1,
+                ..options(of_all(AllOption::End(Empty {})))
+            },
+            by_prefix("$idx-ce-slow"),
+        ),
+    ];
+    let subscriptions = sources
+        .iter()
+        .filter(|options| options.read_direction == 0)
+        .cloned()
+        .map(subscribing);
+    let wanted: Vec<Options> = sources.iter().cloned().chain(subscriptions).collect();
+    let mut expected = Vec::new();
+    for options in &wanted {
+        expected.push(comparable(
+            &rest(&mut open(&channel, options.clone()).await.expect("opened")).await,
+        ));
+    }
+    let mut readers = Vec::new();
+    for options in &wanted {
+        readers.push(open(&channel, options.clone()).await.expect("opened"));
+    }
+    until_parked(&node.address, readers.len()).await;
+    for ((options, reader), expected) in wanted.iter().zip(&mut readers).zip(&expected) {
+        assert_eq!(&comparable(&rest(reader).await), expected, "{options:?}");
+    }
+    // Subscriptions go on.
+    must_append(&channel, "slow-1", &[sized(7)]).await;
+    for reader in readers.iter_mut().skip(sources.len()).take(1) {
+        let next = reader
+            .message()
+            .await
+            .expect("it goes on")
+            .expect("no end")
+            .content
+            .expect("set");
+        assert_eq!(revisions(&[next]), [80]);
+    }
+    node.stop.cancel();
+}
+
+#[tokio::test]
+async fn a_partly_sent_event_is_completed_after_truncation() {
+    let (node, channel) = slow_client("slow-and-hidden").await;
+    must_append(&channel, "large-1", &[sized(1_000_000), sized(1_000_000)]).await;
+    let mut readers = Vec::new();
+    for options in [forwards("large-1"), subscribing(forwards("large-1"))] {
+        readers.push(open(&channel, options).await.expect("opened"));
+    }
+    until_parked(&node.address, readers.len()).await;
+    must_append(&channel, "$$large-1", &[metadata_event(r#"{"$tb":2}"#)]).await;
+    for reader in &mut readers {
+        assert_eq!(revisions(&rest(reader).await), [0, 1]);
+    }
+    node.stop.cancel();
+}
