@@ -17,8 +17,6 @@ them, and runs until its standard input is closed or it receives SIGTERM. See --
 import argparse
 import base64
 import contextlib
-import fcntl
-import hashlib
 import json
 import os
 import secrets
@@ -282,20 +280,8 @@ CONSOLE_CLIENT = "annals-console"
 
 def install_oidc_provider():
     """Installs the packages of the lock file into the cache, and returns their directory."""
-    source = HERE / "oidc"
-    digest = hashlib.sha256((source / "package-lock.json").read_bytes()).hexdigest()[:12]
-    home = CACHE / f"oidc-provider-{digest}"
-    home.mkdir(parents=True, exist_ok=True)
-    with (home / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (home / "ready").exists():
-            for name in ["package.json", "package-lock.json", ".npmrc"]:
-                shutil.copy(source / name, home)
-            subprocess.run(
-                ["npm", "ci", "--ignore-scripts", "--loglevel=error"], cwd=home, stdout=sys.stderr, check=True
-            )
-            (home / "ready").touch()
-    return home / "node_modules"
+    home = subprocess.check_output([HERE / "install", "node", "oidc-provider", HERE / "oidc"], text=True)
+    return Path(home.strip(), "node_modules")
 
 
 class OpenIdServer(Server):
