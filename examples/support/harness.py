@@ -5,10 +5,8 @@ import csv
 import http.client
 import json
 import os
-import random
 import re
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -19,6 +17,9 @@ import uuid
 from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tests/support"))
+import launcher
 
 HERE = Path(sys.argv[0]).resolve().parent
 QUICK = "--quick" in sys.argv
@@ -97,11 +98,8 @@ def sql(statement):
 
 
 def free_port():
-    """Returns a port below those of outgoing connections, and above those of the nodes."""
-    while True:
-        with socket.socket() as probe:
-            if probe.connect_ex(("127.0.0.1", port := random.randrange(30_000, 32_000))) != 0:
-                return port
+    """Returns a port that no other test uses until this process exits."""
+    return launcher.free_ports(1)[0]
 
 
 class Program:

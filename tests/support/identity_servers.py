@@ -190,7 +190,7 @@ class Directory(Server):
         if not os.path.exists(SLAPD):
             raise LaunchError("slapd is missing: run scripts/setup --with-identity")
         super().__init__(directory, name)
-        self.starttls_port = next(port for port in free_ports(2) if port != self.port)
+        self.starttls_port = free_ports(1)[0]
         self.ldaps_url = f"ldaps://{HOST}:{self.port}"
         self.starttls_url = f"ldap://{HOST}:{self.starttls_port}"
         # Random passwords, so that a test can search for them.

@@ -21,6 +21,7 @@ because a node would read those as settings.
 import argparse
 import collections
 import contextlib
+import errno
 import http.client
 import json
 import os
@@ -52,21 +53,46 @@ class LaunchError(Exception):
     """A node did not start, stop or elect a leader as expected."""
 
 
+# The sockets that hold this process's reservations of ports.
+_reservations = []
+
+
 def free_ports(count):
-    """Returns distinct unused ports.
+    """Returns distinct unused ports, and reserves them until this process exits.
 
     They are below the ephemeral range, so that no outgoing connection takes the port of a
-    node while that node is down.
+    node while that node is down. The reservation keeps other tests away for the same time. It is
+    a Unix socket with an abstract name, which the Rust tests use too.
     """
     ports = []
     while len(ports) < count:
-        port = random.randrange(10_000, 30_000)
-        if port in ports:
+        port = random.SystemRandom().randrange(10_000, 30_000)
+        reservation = socket.socket(socket.AF_UNIX)
+        try:
+            reservation.bind(f"\0annals-test-port-{port}")
+            with socket.socket() as probe:
+                probe.bind((HOST, port))
+        except OSError as error:
+            reservation.close()
+            if error.errno != errno.EADDRINUSE:
+                raise
             continue
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind((HOST, port))
-            ports.append(port)
+        _reservations.append(reservation)
+        ports.append(port)
     return ports
+
+
+def keep_ports_for(pid):
+    """Keeps the ports of this process reserved until another process exits."""
+    descriptors = [reservation.fileno() for reservation in _reservations]
+    # The holder must not inherit the output, because the caller reads it to its end.
+    subprocess.Popen(
+        ["tail", f"--pid={pid}", "--sleep-interval=0.2", "--follow", os.devnull],
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        pass_fds=descriptors,
+    )
 
 
 def clean_environment():
@@ -680,6 +706,7 @@ def start(arguments):
         on_failure.callback(cluster.kill)
         cluster.start(timeout=arguments.timeout)
         on_failure.pop_all()
+    keep_ports_for(os.getppid())
     print_nodes(cluster.nodes)
 
 
@@ -691,7 +718,14 @@ def start_spare(arguments):
         # A node is not ready until it is a member of a cluster.
         node.wait_ready(probe="/livez")
         on_failure.pop_all()
+    keep_ports_for(os.getppid())
     print_nodes([node])
+
+
+def reserve_port(pid):
+    [port] = free_ports(1)
+    keep_ports_for(pid)
+    print(port)
 
 
 def restart(cluster, timeout=READY_TIMEOUT):
@@ -757,6 +791,9 @@ def parse_arguments(words):
     action.add_argument("directory", type=Path)
     action.add_argument("--node", type=int, metavar="N", help="only node-N")
 
+    action = actions.add_parser("reserve-port", help="print an unused port, and reserve it")
+    action.add_argument("pid", type=int, help="the reservation ends when this process exits")
+
     # Split the command off first: argparse would remove a second "--" from it.
     separator = words.index("--") if "--" in words else len(words)
     arguments = parser.parse_args(words[:separator])
@@ -785,6 +822,8 @@ def main():
             restart(Cluster(arguments.directory), arguments.timeout)
         elif arguments.action == "nodes":
             print_nodes(Cluster(arguments.directory).nodes)
+        elif arguments.action == "reserve-port":
+            reserve_port(arguments.pid)
         elif arguments.action == "kill-leader":
             kill_leader(Cluster(arguments.directory))
         elif arguments.action == "kill" and arguments.node:
