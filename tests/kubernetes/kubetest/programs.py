@@ -51,7 +51,7 @@ def install():
         say("installing packages from Debian")
         run(REPOSITORY / "scripts/setup", "--with-kubernetes", seconds=3600)
 
-    clients = Path(run(REPOSITORY / "scripts/kubernetes-tools", seconds=1800).strip())
+    clients = Path(run(REPOSITORY / "scripts/tool", "helm", seconds=1800).strip()).parent
     servers = cached("kubernetes-servers", " ".join(CONDA_PACKAGES), _install_from_conda)
     runtime = cached("kubernetes-runtime", " ".join(DEBIAN_PACKAGES), _unpack_from_debian)
     return Programs(
