@@ -71,15 +71,13 @@ test("a user signs in at the provider, and arrives at the page that was asked fo
   assert.deepEqual(sameSite, { "annals-token": "Lax", "__Host-annals-session": "Strict" });
 });
 
-if (SQL_BINARY) {
-  test("SQL runs with the permissions of the identity", async () => {
-    await page.goto("/sql");
-    await page.getByLabel("Statement").fill("SELECT stream FROM events WHERE type = 'Changed'");
-    await page.getByLabel("Statement").press("Control+Enter");
-    await page.locator("#result[aria-busy=false]").waitFor();
-    assert.deepEqual(await cells(page, "#result"), [["order-1"]]);
-  });
-}
+test("SQL runs with the permissions of the identity", { skip: !SQL_BINARY && "needs annals-sql" }, async () => {
+  await page.goto("/sql");
+  await page.getByLabel("Statement").fill("SELECT stream FROM events WHERE type = 'Changed'");
+  await page.getByLabel("Statement").press("Control+Enter");
+  await page.locator("#result[aria-busy=false]").waitFor();
+  assert.deepEqual(await cells(page, "#result"), [["order-1"]]);
+});
 
 test("a revocation ends a page that is open", async () => {
   await page.goto("/");

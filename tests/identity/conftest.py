@@ -17,7 +17,9 @@ def pytest_generate_tests(metafunc):
 
 def pytest_collection_modifyitems(config, items):
     if not config.getoption("keycloak"):
-        items[:] = [item for item in items if not item.get_closest_marker("keycloak")]
+        for item in items:
+            if item.get_closest_marker("keycloak"):
+                item.add_marker(pytest.mark.skip(reason="runs only with --keycloak"))
 
 
 @pytest.fixture(scope="session")

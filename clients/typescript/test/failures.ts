@@ -13,8 +13,7 @@ import { account, connect, unique, url } from "./support.js";
 /** What the proxy does with a call after the server has executed it. */
 type Fault = "lose the reply" | "cut the reply" | "deny";
 
-/** The proxy does not speak TLS. */
-const options = { skip: !url.includes("tls=false") };
+const options = { skip: url.includes("tls=false") ? false : "the proxy does not speak TLS" };
 const direct = connect();
 
 /** Returns a client whose next calls of a method have these faults. */
