@@ -1,6 +1,6 @@
 //! Three nodes: any node answers, and the death of the leader loses and repeats nothing.
 //!
-//! Runs only with `ANNALS_CLUSTER_URL`; killing needs `ANNALS_KILL_LEADER_CMD` and
+//! The tests need `ANNALS_CLUSTER_URL`; killing needs `ANNALS_KILL_LEADER_CMD` and
 //! `ANNALS_RESTART_CMD` as well. This client does not look for another node when its own fails: it
 //! reconnects to the same one. So the scenarios make a new client, as an application has to.
 
@@ -19,20 +19,22 @@ use crate::support::*;
 /// Only one scenario at a time may kill nodes.
 static ALONE: tokio::sync::RwLock<()> = tokio::sync::RwLock::const_new(());
 
-fn hosts() -> Option<Vec<String>> {
-    let url = cluster_url()?;
-    let hosts = url.split("://").nth(1)?.split(['?', '/']).next()?.rsplit('@').next()?;
-    Some(hosts.split(',').map(str::to_owned).collect())
+fn hosts() -> Vec<String> {
+    let url = cluster_url().expect("ANNALS_CLUSTER_URL names three nodes");
+    let (_, rest) = url.split_once("://").expect("a scheme");
+    let authority = rest.split(['?', '/']).next().expect("an authority");
+    let hosts = authority.rsplit('@').next().expect("hosts");
+    hosts.split(',').map(str::to_owned).collect()
 }
 
 fn direct(host: &str, preference: &str) -> Client {
     let url = cluster_url().expect("set");
-let all = hosts().expect("set").join(",");
+let all = hosts().join(",");
     connect_to(&format!("{}&nodePreference={preference}", url.replace(&all, host)))
 }
 
-fn harness(variable: &str) -> Option<String> {
-    std::env::var(variable).ok().filter(|command| !command.is_empty())
+fn harness(variable: &str) -> String {
+    std::env::var(variable).unwrap_or_else(|_| panic!("{variable} is not set"))
 }
 
 fn run(command: &str) {
@@ -82,8 +84,9 @@ where
 }
 
 #[tokio::test]
+#[ignore = "needs three nodes"]
 async fn a_cluster_is_discovered_written_and_read() {
-    let Some(hosts) = hosts() else { return };
+    let hosts = hosts();
     let _shared = ALONE.read().await;
     let (leader, _) = leader_and_followers(&hosts).await;
     let client = connect_to(&cluster_url().expect("set"));
@@ -94,8 +97,9 @@ async fn a_cluster_is_discovered_written_and_read() {
 }
 
 #[tokio::test]
+#[ignore = "needs three nodes"]
 async fn a_follower_takes_writes_that_do_not_demand_the_leader() {
-    let Some(hosts) = hosts() else { return };
+    let hosts = hosts();
     let _shared = ALONE.read().await;
     let (_, followers) = leader_and_followers(&hosts).await;
     let leader = connect_to(&cluster_url().expect("set"));
@@ -117,8 +121,9 @@ let batch = events(3);
 }
 
 #[tokio::test]
+#[ignore = "needs three nodes"]
 async fn a_follower_says_where_the_leader_is_and_the_client_goes_there() {
-    let Some(hosts) = hosts() else { return };
+    let hosts = hosts();
     let _shared = ALONE.read().await;
     let (leader, followers) = leader_and_followers(&hosts).await;
     let stream = make_live(&connect_to(&cluster_url().expect("set")), 1).await;
@@ -137,8 +142,9 @@ async fn a_follower_says_where_the_leader_is_and_the_client_goes_there() {
 }
 
 #[tokio::test]
+#[ignore = "needs three nodes"]
 async fn every_node_serves_reads_indexes_and_subscriptions() {
-    let Some(hosts) = hosts() else { return };
+    let hosts = hosts();
     let _shared = ALONE.read().await;
     leader_and_followers(&hosts).await;
     let word = fresh_word();
@@ -157,12 +163,11 @@ let batch = events(30);
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs three nodes"]
 async fn the_death_of_the_leader_loses_nothing_and_repeats_nothing() {
-    let (Some(hosts), Some(kill), Some(restart)) =
-        (hosts(), harness("ANNALS_KILL_LEADER_CMD"), harness("ANNALS_RESTART_CMD"))
-    else {
-        return;
-    };
+    let hosts = hosts();
+    let kill = harness("ANNALS_KILL_LEADER_CMD");
+    let restart = harness("ANNALS_RESTART_CMD");
     let _alone = ALONE.write().await;
     leader_and_followers(&hosts).await;
     let url = cluster_url().expect("set");

@@ -1,7 +1,9 @@
 //! Annals under the official Rust client, `kurrentdb` 1.2.0.
 //!
 //! `ANNALS_URL` names the server, for example `kurrentdb://127.0.0.1:2113?tls=false`;
-//! `ANNALS_CLUSTER_URL` names all nodes and switches the scenarios of `cluster` on.
+//! `ANNALS_CLUSTER_URL` names all nodes. A scenario that needs more than any server is ignored, and
+//! `tests/clients/run` either runs it or reports it as skipped.
+//!
 //! Stream names are new in every scenario, so the suite runs again and again on one
 //! server, whatever `$all` already holds.
 //!

@@ -225,9 +225,13 @@ let pad = "x".repeat(100_000);
 }
 
 #[tokio::test]
+#[ignore = "stops the node, so it needs one of its own"]
 async fn calls_that_time_out_together_end_nobody_elses_subscription() {
-    let Some(node) = std::env::var("ANNALS_NODE_PID").ok().filter(|pid| !pid.is_empty()) else { return };
-    let signal = |name: &str| std::process::Command::new("kill").args([name, &node]).status().expect("kill");
+    let node = std::env::var("ANNALS_NODE_PID").expect("ANNALS_NODE_PID names the process of the only node");
+    let signal = |name: &str| {
+        let status = std::process::Command::new("kill").args([name, &node]).status().expect("kill");
+        assert!(status.success(), "kill {name} {node}: {status}");
+    };
     let client = connect();
     let stream = make_live(&client, 1).await;
     let mut subscriber = subscribe(&client, &stream, StreamPosition::Start).await;

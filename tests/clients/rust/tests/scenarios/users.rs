@@ -1,5 +1,4 @@
-//! Accounts and their access permissions. Access permissions are only tested on a server with authentication,
-//! which `ANNALS_USERS` indicates.
+//! Accounts and their access permissions. The ignored tests need a server with authentication.
 
 use std::time::SystemTime;
 
@@ -17,10 +16,6 @@ fn url_of(login: &str, password: &str) -> String {
     let (scheme, rest) = url().split_once("://").map(|(s, r)| (s.to_owned(), r.to_owned())).expect("a scheme");
     let hosts = rest.rsplit_once('@').map_or(rest.as_str(), |(_, hosts)| hosts).to_owned();
     format!("{scheme}://{login}:{password}@{hosts}")
-}
-
-fn asks_who() -> bool {
-    std::env::var_os("ANNALS_USERS").is_some()
 }
 
 async fn details(client: &operations::Client, login: &str) -> Vec<UserDetails> {
@@ -70,10 +65,8 @@ async fn an_account_is_made_told_changed_disabled_and_deleted() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server with accounts"]
 async fn a_list_of_permissions_holds_for_every_call() {
-    if !asks_who() {
-        return;
-    }
     let ann = fresh();
 let bob = fresh();
     made(&ann, "anns", &["sales"]).await;
@@ -98,10 +91,8 @@ let bobs = connect_to(&url_of(&bob, "bobs"));
 }
 
 #[tokio::test]
+#[ignore = "needs a server with accounts"]
 async fn two_hundred_first_calls_of_an_account_wait_for_one_check() {
-    if !asks_who() {
-        return;
-    }
     let ann = fresh();
     made(&ann, "anns", &[]).await;
     let stream = make_live(&connect(), 1).await;
