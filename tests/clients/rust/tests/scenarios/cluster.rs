@@ -29,8 +29,11 @@ fn hosts() -> Vec<String> {
 
 fn direct(host: &str, preference: &str) -> Client {
     let url = cluster_url().expect("set");
-let all = hosts().join(",");
-    connect_to(&format!("{}&nodePreference={preference}", url.replace(&all, host)))
+    let all = hosts().join(",");
+    connect_to(&format!(
+        "{}&nodePreference={preference}",
+        url.replace(&all, host)
+    ))
 }
 
 fn harness(variable: &str) -> String {
@@ -38,7 +41,10 @@ fn harness(variable: &str) -> String {
 }
 
 fn run(command: &str) {
-    let status = Command::new("sh").args(["-c", command]).status().expect("the harness's command");
+    let status = Command::new("sh")
+        .args(["-c", command])
+        .status()
+        .expect("the harness's command");
     assert!(status.success(), "{command}: {status}");
 }
 
@@ -49,15 +55,19 @@ async fn leader_and_followers(hosts: &[String]) -> (String, Vec<String>) {
     let mut last = String::new();
     while Instant::now() < deadline {
         for host in hosts {
-            let gossip = Operations::from(direct(host, "follower")).read_gossip().await;
+            let gossip = Operations::from(direct(host, "follower"))
+                .read_gossip()
+                .await;
             last = format!("{gossip:?}");
             let Ok(members) = gossip else { continue };
             let named = |state: VNodeState| -> Vec<String> {
                 let in_state = members.iter().filter(|m| m.is_alive && m.state == state);
-                in_state.map(|m| format!("{}:{}", m.http_end_point.host, m.http_end_point.port)).collect()
+                in_state
+                    .map(|m| format!("{}:{}", m.http_end_point.host, m.http_end_point.port))
+                    .collect()
             };
             let leaders = named(VNodeState::Leader);
-let followers = named(VNodeState::Follower);
+            let followers = named(VNodeState::Follower);
             if leaders.len() == 1 && followers.len() == hosts.len() - 1 {
                 return (leaders[0].clone(), followers);
             }
@@ -77,7 +87,11 @@ where
     loop {
         match tokio::time::timeout(Duration::from_secs(10), action(connect_to(url))).await {
             Ok(Ok(done)) => return done,
-            other => assert!(Instant::now() < deadline, "did not succeed: {:?}", other.map(|r| r.err())),
+            other => assert!(
+                Instant::now() < deadline,
+                "did not succeed: {:?}",
+                other.map(|r| r.err())
+            ),
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -90,10 +104,16 @@ async fn a_cluster_is_discovered_written_and_read() {
     let _shared = ALONE.read().await;
     let (leader, _) = leader_and_followers(&hosts).await;
     let client = connect_to(&cluster_url().expect("set"));
-    let chosen = Operations::from(client.clone()).current_selected_node().await.expect("a node");
+    let chosen = Operations::from(client.clone())
+        .current_selected_node()
+        .await
+        .expect("a node");
     assert_eq!(format!("{}:{}", chosen.host, chosen.port), leader);
     let stream = make_live(&client, 3).await;
-    assert_eq!(revisions(&read(&client, &stream).await.expect("read")), range(0, 3));
+    assert_eq!(
+        revisions(&read(&client, &stream).await.expect("read")),
+        range(0, 3)
+    );
 }
 
 #[tokio::test]
@@ -106,17 +126,36 @@ async fn a_follower_takes_writes_that_do_not_demand_the_leader() {
     for follower in followers {
         let client = direct(&follower, "follower");
         let stream = fresh();
-let batch = events(3);
-        let first = append(&client, &stream, StreamState::NoStream, &batch).await.expect("forwarded");
-        let again = append(&client, &stream, StreamState::NoStream, &batch).await.expect("forwarded again");
-        assert_eq!((again.next_expected_version, again.position), (first.next_expected_version, first.position));
-        assert_eq!(ids(&read(&leader, &stream).await.expect("at once on the leader")), ids_of(&batch));
+        let batch = events(3);
+        let first = append(&client, &stream, StreamState::NoStream, &batch)
+            .await
+            .expect("forwarded");
+        let again = append(&client, &stream, StreamState::NoStream, &batch)
+            .await
+            .expect("forwarded again");
+        assert_eq!(
+            (again.next_expected_version, again.position),
+            (first.next_expected_version, first.position)
+        );
+        assert_eq!(
+            ids(&read(&leader, &stream).await.expect("at once on the leader")),
+            ids_of(&batch)
+        );
         let conflict = append(&client, &stream, StreamState::StreamRevision(9), &events(1)).await;
-        assert!(matches!(conflict, Err(Error::WrongExpectedVersion { .. })), "{conflict:?}");
-        batch_append(&client, &stream, StreamState::StreamRevision(2), &events(2)).await.expect("forwarded batch");
-        delete(&client, &stream, StreamState::StreamRevision(4)).await.expect("forwarded delete");
+        assert!(
+            matches!(conflict, Err(Error::WrongExpectedVersion { .. })),
+            "{conflict:?}"
+        );
+        batch_append(&client, &stream, StreamState::StreamRevision(2), &events(2))
+            .await
+            .expect("forwarded batch");
+        delete(&client, &stream, StreamState::StreamRevision(4))
+            .await
+            .expect("forwarded delete");
         assert!(is_missing(&read(&leader, &stream).await));
-        tombstone(&client, &stream, StreamState::Any).await.expect("forwarded tombstone");
+        tombstone(&client, &stream, StreamState::Any)
+            .await
+            .expect("forwarded tombstone");
     }
 }
 
@@ -129,16 +168,28 @@ async fn a_follower_says_where_the_leader_is_and_the_client_goes_there() {
     let stream = make_live(&connect_to(&cluster_url().expect("set")), 1).await;
     let client = direct(&followers[0], "leader"); // demands the leader in every call
     for attempt in ["write", "read", "delete"] {
-        let client = if attempt == "write" { client.clone() } else { direct(&followers[0], "leader") };
+        let client = if attempt == "write" {
+            client.clone()
+        } else {
+            direct(&followers[0], "leader")
+        };
         let rejected = match attempt {
-            "write" => append(&client, &fresh(), StreamState::Any, &events(1)).await.map(|_| ()),
+            "write" => append(&client, &fresh(), StreamState::Any, &events(1))
+                .await
+                .map(|_| ()),
             "read" => read(&client, &stream).await.map(|_| ()),
             _ => delete(&client, &stream, StreamState::Any).await.map(|_| ()),
         };
-        let Err(Error::NotLeaderException(told)) = rejected else { panic!("{attempt}: {rejected:?}") };
+        let Err(Error::NotLeaderException(told)) = rejected else {
+            panic!("{attempt}: {rejected:?}")
+        };
         assert_eq!(format!("{}:{}", told.host, told.port), leader);
     }
-    assert_eq!(add(&client, &fresh(), 1).await.len(), 1, "it has moved to the leader");
+    assert_eq!(
+        add(&client, &fresh(), 1).await.len(),
+        1,
+        "it has moved to the leader"
+    );
 }
 
 #[tokio::test]
@@ -148,17 +199,33 @@ async fn every_node_serves_reads_indexes_and_subscriptions() {
     let _shared = ALONE.read().await;
     leader_and_followers(&hosts).await;
     let word = fresh_word();
-let batch = events(30);
+    let batch = events(30);
     let stream = format!("{word}-1");
-    append(&connect_to(&cluster_url().expect("set")), &stream, StreamState::NoStream, &batch).await.expect("append");
+    append(
+        &connect_to(&cluster_url().expect("set")),
+        &stream,
+        StreamState::NoStream,
+        &batch,
+    )
+    .await
+    .expect("append");
     for host in &hosts {
         let client = direct(host, "follower");
         // Waits until the node has all events, because a local read may lag.
         let options = SubscribeToStreamOptions::default().start_from(StreamPosition::Start);
-        let mut subscriber = Subscriber::new(client.subscribe_to_stream(stream.as_str(), &options).await);
+        let mut subscriber =
+            Subscriber::new(client.subscribe_to_stream(stream.as_str(), &options).await);
         assert_eq!(ids(subscriber.until_events(30).await), ids_of(&batch));
-        assert_eq!(ids(&read(&client, &stream).await.expect("read")), ids_of(&batch));
-        assert_eq!(ids(&read_resolved(&client, &format!("$ce-{word}")).await.expect("read")), ids_of(&batch));
+        assert_eq!(
+            ids(&read(&client, &stream).await.expect("read")),
+            ids_of(&batch)
+        );
+        assert_eq!(
+            ids(&read_resolved(&client, &format!("$ce-{word}"))
+                .await
+                .expect("read")),
+            ids_of(&batch)
+        );
     }
 }
 
@@ -171,20 +238,24 @@ async fn the_death_of_the_leader_loses_nothing_and_repeats_nothing() {
     let _alone = ALONE.write().await;
     leader_and_followers(&hosts).await;
     let url = cluster_url().expect("set");
-let stream = fresh();
+    let stream = fresh();
     let written: Arc<Mutex<Vec<Uuid>>> = Arc::default();
     let seen: Arc<Mutex<Vec<(Uuid, u64)>>> = Arc::default();
 
     let writer = tokio::spawn({
         let url = url.clone();
-let stream = stream.clone();
-let written = written.clone();
+        let stream = stream.clone();
+        let written = written.clone();
         async move {
             let mut client = connect_to(&url);
             loop {
                 let batch = events(3);
                 let count = written.lock().expect("unpoisoned").len() as u64;
-                let state = if count == 0 { StreamState::NoStream } else { StreamState::StreamRevision(count - 1) };
+                let state = if count == 0 {
+                    StreamState::NoStream
+                } else {
+                    StreamState::StreamRevision(count - 1)
+                };
                 while append(&client, &stream, state, &batch).await.is_err() {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     client = connect_to(&url);
@@ -195,16 +266,24 @@ let written = written.clone();
     });
     let reader = tokio::spawn({
         let url = url.clone();
-let stream = stream.clone();
-let seen = seen.clone();
+        let stream = stream.clone();
+        let seen = seen.clone();
         async move {
             loop {
-                let last = seen.lock().expect("unpoisoned").last().map(|(_, revision)| *revision);
+                let last = seen
+                    .lock()
+                    .expect("unpoisoned")
+                    .last()
+                    .map(|(_, revision)| *revision);
                 let start = last.map_or(StreamPosition::Start, StreamPosition::Position);
                 let options = SubscribeToStreamOptions::default().start_from(start);
-                let mut subscription = connect_to(&url).subscribe_to_stream(stream.as_str(), &options).await;
+                let mut subscription = connect_to(&url)
+                    .subscribe_to_stream(stream.as_str(), &options)
+                    .await;
                 while let Ok(event) = subscription.next().await {
-                    seen.lock().expect("unpoisoned").push((recorded(&event).id, recorded(&event).revision));
+                    seen.lock()
+                        .expect("unpoisoned")
+                        .push((recorded(&event).id, recorded(&event).revision));
                 }
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
@@ -229,7 +308,10 @@ let seen = seen.clone();
     writer.abort();
     // The last append may have been in flight. Read all events, and check that they include every
     // acknowledged one.
-    assert!(writer.await.expect_err("aborted").is_cancelled(), "the writer must not have failed");
+    assert!(
+        writer.await.expect_err("aborted").is_cancelled(),
+        "the writer must not have failed"
+    );
     leader_and_followers(&hosts).await;
     let acknowledged = written.lock().expect("unpoisoned").clone();
     let stored = retrying(&url, |client| {
@@ -238,11 +320,20 @@ let seen = seen.clone();
     })
     .await;
     assert_eq!(ids(&stored)[..acknowledged.len()], acknowledged);
-    assert!(stored.len() - acknowledged.len() <= 3, "at most the append under way is there besides");
+    assert!(
+        stored.len() - acknowledged.len() <= 3,
+        "at most the append under way is there besides"
+    );
     assert_eq!(revisions(&stored), range(0, stored.len() as u64));
 
-    let wanted: Vec<_> = stored.iter().map(|e| (recorded(e).id, recorded(e).revision)).collect();
-    until("the subscriber", &|| seen.lock().expect("unpoisoned").len() >= wanted.len()).await;
+    let wanted: Vec<_> = stored
+        .iter()
+        .map(|e| (recorded(e).id, recorded(e).revision))
+        .collect();
+    until("the subscriber", &|| {
+        seen.lock().expect("unpoisoned").len() >= wanted.len()
+    })
+    .await;
     reader.abort();
     assert_eq!(*seen.lock().expect("unpoisoned"), wanted);
 }

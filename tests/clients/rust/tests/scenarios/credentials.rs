@@ -53,25 +53,39 @@ impl Application {
     }
 
     async fn append(&self, stream: &str) -> Result<(), Error> {
-        self.client.append_to_stream(stream, &self.appending, data(&events(3))).await?;
+        self.client
+            .append_to_stream(stream, &self.appending, data(&events(3)))
+            .await?;
         Ok(())
     }
 
     async fn read(&self, stream: &str) -> Result<Vec<u64>, Error> {
-        Ok(revisions(&read_with(&self.client, stream, &self.reading).await?))
+        Ok(revisions(
+            &read_with(&self.client, stream, &self.reading).await?,
+        ))
     }
 
     async fn subscribe(&self, stream: &str) -> Result<Vec<u64>, Error> {
-        let mut subscription = self.client.subscribe_to_stream(stream, &self.subscribing).await;
+        let mut subscription = self
+            .client
+            .subscribe_to_stream(stream, &self.subscribing)
+            .await;
         let mut seen = Vec::new();
         while seen.len() < 3 {
-            seen.push(timeout(PATIENCE, subscription.next()).await.expect("in time")?);
+            seen.push(
+                timeout(PATIENCE, subscription.next())
+                    .await
+                    .expect("in time")?,
+            );
         }
         Ok(revisions(&seen))
     }
 
     async fn consume(&self, stream: &str) -> Result<Vec<u64>, Error> {
-        let mut consumer = self.client.subscribe_to_persistent_subscription(stream, "readers", &self.consuming).await?;
+        let mut consumer = self
+            .client
+            .subscribe_to_persistent_subscription(stream, "readers", &self.consuming)
+            .await?;
         let mut seen = Vec::new();
         while seen.len() < 3 {
             let event = timeout(PATIENCE, consumer.next()).await.expect("in time")?;
@@ -85,7 +99,11 @@ impl Application {
 /// This client has one error for both `UNAUTHENTICATED` and `PERMISSION_DENIED`.
 #[track_caller]
 fn assert_denied<T: std::fmt::Debug>(case: &Value, result: Result<T, Error>) {
-    assert!(matches!(result, Err(Error::AccessDenied)), "{}: {result:?}", field(case, "name"));
+    assert!(
+        matches!(result, Err(Error::AccessDenied)),
+        "{}: {result:?}",
+        field(case, "name")
+    );
 }
 
 #[tokio::test]
@@ -97,9 +115,21 @@ async fn credentials_grant_what_the_prefix_rule_allows() {
         let stream = field(case, "stream");
         application.append(stream).await.expect(name);
         // The subscription comes before the read, because it waits until a follower has the events.
-        assert_eq!(application.subscribe(stream).await.expect(name), range(0, 3), "{name}");
-        assert_eq!(application.read(stream).await.expect(name), range(0, 3), "{name}");
-        assert_eq!(application.consume(stream).await.expect(name), range(0, 3), "{name}");
+        assert_eq!(
+            application.subscribe(stream).await.expect(name),
+            range(0, 3),
+            "{name}"
+        );
+        assert_eq!(
+            application.read(stream).await.expect(name),
+            range(0, 3),
+            "{name}"
+        );
+        assert_eq!(
+            application.consume(stream).await.expect(name),
+            range(0, 3),
+            "{name}"
+        );
 
         let forbidden = field(case, "forbidden");
         assert_denied(case, application.append(forbidden).await);

@@ -48,7 +48,9 @@ fn outcome(is: Is, expected: StreamState) -> Then {
         (Is::Missing | Is::MetadataOnly, _) => Written(0),
         (Is::Live, StreamState::NoStream) => Conflict(Current(LAST)),
         (Is::SoftDeleted, StreamState::StreamExists) => Deleted,
-        (Is::Live | Is::SoftDeleted, StreamState::StreamRevision(n)) if n != LAST => Conflict(Current(LAST)),
+        (Is::Live | Is::SoftDeleted, StreamState::StreamRevision(n)) if n != LAST => {
+            Conflict(Current(LAST))
+        }
         (Is::Live | Is::SoftDeleted, _) => Written(LAST + 1),
     }
 }
@@ -77,7 +79,10 @@ async fn check_row(is: Is, way: Way) {
                         assert_eq!(written.position.commit, written.position.prepare, "{cell}");
                     }
                     Then::Conflict(actual) => match result {
-                        Err(Error::WrongExpectedVersion { expected: told, current }) => {
+                        Err(Error::WrongExpectedVersion {
+                            expected: told,
+                            current,
+                        }) => {
                             assert_eq!((told, current), (expected, actual), "{cell}");
                         }
                         other => panic!("{cell}: {other:?}"),
@@ -94,18 +99,28 @@ async fn check_row(is: Is, way: Way) {
                         assert!(position.is_some(), "{cell}");
                     }
                     // This client keeps only the code and the text of an error.
-                    Then::Conflict(_) => assert!(is_code(&result, "AlreadyExists"), "{cell}: {result:?}"),
+                    Then::Conflict(_) => {
+                        assert!(is_code(&result, "AlreadyExists"), "{cell}: {result:?}")
+                    }
                     Then::Deleted => assert!(is_code(&result, "NotFound"), "{cell}: {result:?}"),
                 }
             }
         }
         match (wanted, is) {
             (Then::Written(revision), _) => {
-                let last = read_with(&client, &stream, &backwards().max_count(1)).await.expect("read");
-                assert_eq!((recorded(&last[0]).id, recorded(&last[0]).revision), (new.id, revision), "{cell}");
+                let last = read_with(&client, &stream, &backwards().max_count(1))
+                    .await
+                    .expect("read");
+                assert_eq!(
+                    (recorded(&last[0]).id, recorded(&last[0]).revision),
+                    (new.id, revision),
+                    "{cell}"
+                );
             }
             // A rejected operation must not have been applied.
-            (_, Is::Live) => assert_eq!(last_revision(&client, &stream).await, Some(LAST), "{cell}"),
+            (_, Is::Live) => {
+                assert_eq!(last_revision(&client, &stream).await, Some(LAST), "{cell}")
+            }
             (_, Is::Tombstoned) => assert!(is_deleted(&read(&client, &stream).await), "{cell}"),
             _ => assert_eq!(last_revision(&client, &stream).await, None, "{cell}"),
         }
@@ -146,43 +161,76 @@ async fn a_tombstoned_stream() {
 async fn an_append_of_no_events_is_accepted_checked_and_writes_nothing() {
     let client = connect();
     let missing = fresh();
-let live = make_live(&client, 2).await;
-    append(&client, &missing, StreamState::NoStream, &[]).await.expect("accepted");
-    let answer = append(&client, &live, StreamState::StreamRevision(1), &[]).await.expect("accepted");
+    let live = make_live(&client, 2).await;
+    append(&client, &missing, StreamState::NoStream, &[])
+        .await
+        .expect("accepted");
+    let answer = append(&client, &live, StreamState::StreamRevision(1), &[])
+        .await
+        .expect("accepted");
     assert_eq!(answer.next_expected_version, 1);
     assert_eq!(last_revision(&client, &missing).await, None);
     assert_eq!(last_revision(&client, &live).await, Some(1));
 
     let rejected = append(&client, &missing, StreamState::StreamExists, &[]).await;
-    assert!(matches!(rejected, Err(Error::WrongExpectedVersion { current: CurrentRevision::NoStream, .. })));
+    assert!(matches!(
+        rejected,
+        Err(Error::WrongExpectedVersion {
+            current: CurrentRevision::NoStream,
+            ..
+        })
+    ));
     let rejected = append(&client, &live, StreamState::StreamRevision(5), &[]).await;
-    assert!(matches!(rejected, Err(Error::WrongExpectedVersion { current: CurrentRevision::Current(1), .. })));
+    assert!(matches!(
+        rejected,
+        Err(Error::WrongExpectedVersion {
+            current: CurrentRevision::Current(1),
+            ..
+        })
+    ));
 }
 
 #[tokio::test]
 async fn an_append_of_no_events_undeletes_a_soft_deleted_stream() {
     let client = connect();
     let stream = make_soft_deleted(&client, 3).await;
-    append(&client, &stream, StreamState::Any, &[]).await.expect("accepted");
-    assert!(read(&client, &stream).await.expect("it exists again").is_empty());
+    append(&client, &stream, StreamState::Any, &[])
+        .await
+        .expect("accepted");
+    assert!(
+        read(&client, &stream)
+            .await
+            .expect("it exists again")
+            .is_empty()
+    );
 }
 
 #[tokio::test]
 async fn a_multi_event_append_is_adjacent_and_answers_with_its_last_event() {
     let client = connect();
     let stream = fresh();
-let batch = events(50);
-    let answer = append(&client, &stream, StreamState::NoStream, &batch).await.expect("append");
+    let batch = events(50);
+    let answer = append(&client, &stream, StreamState::NoStream, &batch)
+        .await
+        .expect("append");
     let stored = read(&client, &stream).await.expect("read");
     assert_eq!(ids(&stored), ids_of(&batch));
     assert_eq!(revisions(&stored), range(0, 50));
     assert_eq!(answer.next_expected_version, 49);
     assert_eq!(answer.position, recorded(&stored[49]).position);
-    assert!(stored.windows(2).all(|w| recorded(&w[0]).position < recorded(&w[1]).position));
+    assert!(
+        stored
+            .windows(2)
+            .all(|w| recorded(&w[0]).position < recorded(&w[1]).position)
+    );
 }
 
 #[tokio::test]
 async fn the_server_says_who_it_is() {
     let info = connect().server_info().await.expect("server features");
-    assert!(info.version().major() >= 26, "a client enables its features by this: {}", info.version());
+    assert!(
+        info.version().major() >= 26,
+        "a client enables its features by this: {}",
+        info.version()
+    );
 }

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kurrentdb::{
-    AppendToStreamOptions, BatchAppendOptions, Client, DeleteStreamOptions, Error, EventData, Position, ReadAllOptions,
-    ReadStream, ReadStreamOptions, RecordedEvent, ResolvedEvent, StreamMetadataBuilder, StreamPosition, StreamState,
-    Subscription, SubscriptionEvent, TombstoneStreamOptions, WriteResult,
+    AppendToStreamOptions, BatchAppendOptions, Client, DeleteStreamOptions, Error, EventData,
+    Position, ReadAllOptions, ReadStream, ReadStreamOptions, RecordedEvent, ResolvedEvent,
+    StreamMetadataBuilder, StreamPosition, StreamState, Subscription, SubscriptionEvent,
+    TombstoneStreamOptions, WriteResult,
 };
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -24,7 +25,9 @@ pub const PATIENCE: Duration = Duration::from_secs(15);
 pub const QUIET: Duration = Duration::from_millis(700);
 
 pub fn cluster_url() -> Option<String> {
-    std::env::var("ANNALS_CLUSTER_URL").ok().filter(|url| !url.is_empty())
+    std::env::var("ANNALS_CLUSTER_URL")
+        .ok()
+        .filter(|url| !url.is_empty())
 }
 
 pub fn url() -> String {
@@ -62,7 +65,10 @@ pub struct Event {
 
 pub fn event(kind: &str, data: &Value) -> Event {
     let id = Uuid::new_v4();
-    Event { id, data: EventData::json(kind, data).expect("JSON").id(id) }
+    Event {
+        id,
+        data: EventData::json(kind, data).expect("JSON").id(id),
+    }
 }
 
 pub fn happened() -> Event {
@@ -70,12 +76,17 @@ pub fn happened() -> Event {
 }
 
 pub fn events(count: usize) -> Vec<Event> {
-    (0..count).map(|n| event("Happened", &json!({ "n": n }))).collect()
+    (0..count)
+        .map(|n| event("Happened", &json!({ "n": n })))
+        .collect()
 }
 
 pub fn binary(kind: &str, data: impl Into<Bytes>) -> Event {
     let id = Uuid::new_v4();
-    Event { id, data: EventData::binary(kind, data.into()).id(id) }
+    Event {
+        id,
+        data: EventData::binary(kind, data.into()).id(id),
+    }
 }
 
 pub fn link(revision: u64, stream: &str) -> Event {
@@ -92,15 +103,24 @@ pub fn ids_of(events: &[Event]) -> Vec<Uuid> {
 
 // --- writing ----------------------------------------------------------------------
 
-pub async fn append(client: &Client, stream: &str, state: StreamState, events: &[Event]) -> Result<WriteResult, Error> {
+pub async fn append(
+    client: &Client,
+    stream: &str,
+    state: StreamState,
+    events: &[Event],
+) -> Result<WriteResult, Error> {
     let options = AppendToStreamOptions::default().stream_state(state);
-    client.append_to_stream(stream, &options, data(events)).await
+    client
+        .append_to_stream(stream, &options, data(events))
+        .await
 }
 
 /// Appends without an expectation, which must succeed.
 pub async fn add(client: &Client, stream: &str, count: usize) -> Vec<Uuid> {
     let batch = events(count);
-    append(client, stream, StreamState::Any, &batch).await.expect("append");
+    append(client, stream, StreamState::Any, &batch)
+        .await
+        .expect("append");
     ids_of(&batch)
 }
 
@@ -119,12 +139,22 @@ pub async fn batch_append(
 
 pub async fn delete(client: &Client, stream: &str, state: StreamState) -> Result<Position, Error> {
     let options = DeleteStreamOptions::default().stream_state(state);
-    client.delete_stream(stream, &options).await.map(|position| position.expect("a position is always told"))
+    client
+        .delete_stream(stream, &options)
+        .await
+        .map(|position| position.expect("a position is always told"))
 }
 
-pub async fn tombstone(client: &Client, stream: &str, state: StreamState) -> Result<Position, Error> {
+pub async fn tombstone(
+    client: &Client,
+    stream: &str,
+    state: StreamState,
+) -> Result<Position, Error> {
     let options = TombstoneStreamOptions::default().stream_state(state);
-    client.tombstone_stream(stream, &options).await.map(|position| position.expect("a position is always told"))
+    client
+        .tombstone_stream(stream, &options)
+        .await
+        .map(|position| position.expect("a position is always told"))
 }
 
 pub async fn make_live(client: &Client, count: usize) -> String {
@@ -132,27 +162,38 @@ pub async fn make_live(client: &Client, count: usize) -> String {
 }
 
 pub async fn make_live_as(client: &Client, count: usize, stream: String) -> String {
-    append(client, &stream, StreamState::NoStream, &events(count)).await.expect("a new stream");
+    append(client, &stream, StreamState::NoStream, &events(count))
+        .await
+        .expect("a new stream");
     stream
 }
 
 pub async fn make_soft_deleted(client: &Client, count: usize) -> String {
     let stream = make_live(client, count).await;
-    delete(client, &stream, StreamState::Any).await.expect("soft delete");
+    delete(client, &stream, StreamState::Any)
+        .await
+        .expect("soft delete");
     stream
 }
 
 pub async fn make_tombstoned(client: &Client, count: usize) -> String {
     let stream = make_live(client, count).await;
-    tombstone(client, &stream, StreamState::Any).await.expect("tombstone");
+    tombstone(client, &stream, StreamState::Any)
+        .await
+        .expect("tombstone");
     stream
 }
 
 pub async fn make_metadata_only(client: &Client) -> String {
     let stream = fresh();
-    let metadata = StreamMetadataBuilder::new().insert_custom_property("owner", "nobody").build();
+    let metadata = StreamMetadataBuilder::new()
+        .insert_custom_property("owner", "nobody")
+        .build();
     let options = AppendToStreamOptions::default().stream_state(StreamState::NoStream);
-    client.set_stream_metadata(stream.as_str(), &options, &metadata).await.expect("metadata");
+    client
+        .set_stream_metadata(stream.as_str(), &options, &metadata)
+        .await
+        .expect("metadata");
     stream
 }
 
@@ -196,10 +237,18 @@ pub async fn read_backwards(client: &Client, stream: &str) -> Result<Vec<Resolve
 }
 
 pub async fn read_resolved(client: &Client, stream: &str) -> Result<Vec<ResolvedEvent>, Error> {
-    read_with(client, stream, &ReadStreamOptions::default().resolve_link_tos()).await
+    read_with(
+        client,
+        stream,
+        &ReadStreamOptions::default().resolve_link_tos(),
+    )
+    .await
 }
 
-pub async fn read_all(client: &Client, options: &ReadAllOptions) -> Result<Vec<ResolvedEvent>, Error> {
+pub async fn read_all(
+    client: &Client,
+    options: &ReadAllOptions,
+) -> Result<Vec<ResolvedEvent>, Error> {
     drain(client.read_all(options).await?).await
 }
 
@@ -220,9 +269,12 @@ pub async fn last_revision(client: &Client, stream: &str) -> Option<u64> {
 
 /// Returns the end of the log. Everything that a scenario writes afterwards comes after it.
 pub async fn end_of_all(client: &Client) -> Position {
-    let options = ReadAllOptions::default().position(StreamPosition::End).max_count(1);
+    let options = ReadAllOptions::default()
+        .position(StreamPosition::End)
+        .max_count(1);
     let last = read_all(client, &options).await.expect("the end of $all");
-    last.first().map_or_else(Position::start, |e| e.get_original_event().position)
+    last.first()
+        .map_or_else(Position::start, |e| e.get_original_event().position)
 }
 
 /// Returns the event itself: the target, if it was a resolved link.
@@ -292,9 +344,16 @@ impl Subscriber {
             }
         });
         let events = Vec::new();
-let caught_up = Vec::new();
-let checkpoints = Vec::new();
-        Self { messages, task, confirmed: None, events, caught_up, checkpoints }
+        let caught_up = Vec::new();
+        let checkpoints = Vec::new();
+        Self {
+            messages,
+            task,
+            confirmed: None,
+            events,
+            caught_up,
+            checkpoints,
+        }
     }
 
     /// Takes one message, or returns an error if none arrives in time.
@@ -305,12 +364,17 @@ let checkpoints = Vec::new();
             Ok(Some(Ok(message))) => {
                 match message {
                     SubscriptionEvent::Confirmed(id) => {
-                        assert!(self.events.is_empty() && self.caught_up.is_empty(), "the confirmation comes first");
+                        assert!(
+                            self.events.is_empty() && self.caught_up.is_empty(),
+                            "the confirmation comes first"
+                        );
                         self.confirmed = Some(id);
                     }
                     SubscriptionEvent::EventAppeared(event) => self.events.push(event),
                     SubscriptionEvent::Checkpoint(position) => self.checkpoints.push(position),
-                    SubscriptionEvent::CaughtUp(info) => self.caught_up.push(info.expect("caught up tells the time")),
+                    SubscriptionEvent::CaughtUp(info) => {
+                        self.caught_up.push(info.expect("caught up tells the time"))
+                    }
                     other => panic!("a subscription must not carry {other:?}"),
                 }
                 Ok(())
@@ -323,13 +387,17 @@ let checkpoints = Vec::new();
         while !what(self) {
             let left = deadline.saturating_duration_since(tokio::time::Instant::now());
             if let Err(error) = self.step(left).await {
-                panic!("waited for {describe}; error {error:?}; saw {} events", self.events.len());
+                panic!(
+                    "waited for {describe}; error {error:?}; saw {} events",
+                    self.events.len()
+                );
             }
         }
     }
 
     pub async fn until_events(&mut self, count: usize) -> &[ResolvedEvent] {
-        self.until(|s| s.events.len() >= count, &format!("{count} events")).await;
+        self.until(|s| s.events.len() >= count, &format!("{count} events"))
+            .await;
         &self.events
     }
 
@@ -343,7 +411,10 @@ let checkpoints = Vec::new();
             match self.step(PATIENCE).await {
                 Ok(()) => {}
                 Err(Some(error)) => return error,
-                Err(None) => panic!("the subscription should have ended; saw {} events", self.events.len()),
+                Err(None) => panic!(
+                    "the subscription should have ended; saw {} events",
+                    self.events.len()
+                ),
             }
         }
     }
