@@ -16,7 +16,6 @@ import launcher
 from kurrentdbclient import KurrentDBClient, NewEvent, StreamState
 
 URL, OLDER, NEWER = (os.environ[f"ANNALS_{name}"] for name in ("URL", "OLDER", "NEWER"))
-cluster = launcher.Cluster(os.environ["ANNALS_CLUSTER_DIR"])
 stop = threading.Event()
 durations = []
 
@@ -45,6 +44,7 @@ def leads(node):
 
 
 def roll(program):
+    cluster = launcher.Cluster(os.environ["ANNALS_CLUSTER_DIR"])
     for node in cluster.nodes:
         time.sleep(2)
         # As the upgrade guide says: the drain of a leader that runs 0.2.0 may transfer leadership twice.
@@ -68,16 +68,21 @@ def phase(name, work):
     print(f"| {name} | {time.monotonic() - began:.0f} | {len(own):,} | {' | '.join(figures)} |", flush=True)
 
 
-with ThreadPoolExecutor() as pool:
-    writers = [pool.submit(write, f"upgrade-{number}") for number in range(4)]
-    try:
-        print("| | seconds | appends | p50, ms | p99, ms | longest, ms |\n|---|--:|--:|--:|--:|--:|")
-        phase("before", lambda: time.sleep(5))
-        phase("to the newer release", lambda: roll(NEWER))
-        phase("back", lambda: roll(OLDER))
-        phase("to the newer one again", lambda: roll(NEWER))
-        phase("raising the cluster version", lambda: subprocess.check_output([NEWER, "cluster", "raise"]))
-    finally:
-        stop.set()
-        written = sum(writer.result() for writer in writers)
-print(f"{written:,} appends are there, once and in order")
+def main():
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(write, f"upgrade-{number}") for number in range(4)]
+        try:
+            print("| | seconds | appends | p50, ms | p99, ms | longest, ms |\n|---|--:|--:|--:|--:|--:|")
+            phase("before", lambda: time.sleep(5))
+            phase("to the newer release", lambda: roll(NEWER))
+            phase("back", lambda: roll(OLDER))
+            phase("to the newer one again", lambda: roll(NEWER))
+            phase("raising the cluster version", lambda: subprocess.check_output([NEWER, "cluster", "raise"]))
+        finally:
+            stop.set()
+            written = sum(writer.result() for writer in writers)
+    print(f"{written:,} appends are there, once and in order")
+
+
+if __name__ == "__main__":
+    main()
