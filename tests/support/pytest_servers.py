@@ -19,6 +19,8 @@ import pytest
 # Prints the environment, and waits. The input also ends if the worker dies, so no server outlives it.
 REPORT_AND_WAIT = "import json, os, sys; print(json.dumps(dict(os.environ)), flush=True); sys.stdin.read()"
 
+SERVERS = pytest.StashKey[subprocess.Popen]()
+
 
 def pytest_addoption(parser):
     parser.addoption("--servers", metavar="COMMAND", help="starts the servers of one worker")
@@ -27,28 +29,30 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     # With workers, the main process runs no test.
     only_distributes = config.getoption("numprocesses", None) and not hasattr(config, "workerinput")
-    if config.getoption("servers") and not only_distributes:
-        config.pluginmanager.register(Servers(config.getoption("servers")))
+    command = config.getoption("servers")
+    if not command or only_distributes:
+        return
+
+    # Start the servers before collection, because test modules read the environment when they are imported.
+    words = [*shlex.split(command), sys.executable, "-c", REPORT_AND_WAIT]
+    process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    environment = process.stdout.readline()
+    if not environment:
+        raise pytest.UsageError(f"the servers did not start: {command}")
+    os.environ.update(json.loads(environment))
+    config.stash[SERVERS] = process
 
 
-class Servers:
-    """Starts the servers before collection, because test modules read the environment when they are imported."""
+@pytest.fixture(scope="session", autouse=True)
+def servers_end_cleanly(pytestconfig):
+    yield
+    if process := pytestconfig.stash.get(SERVERS, None):
+        output, _ = process.communicate()
+        assert process.returncode == 0, f"the servers failed their final checks (see stderr):\n{output}"
 
-    def __init__(self, command):
-        words = [*shlex.split(command), sys.executable, "-c", REPORT_AND_WAIT]
-        self.process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        environment = self.process.stdout.readline()
-        if not environment:
-            raise pytest.UsageError(f"the servers did not start: {command}")
-        os.environ.update(json.loads(environment))
 
-    @pytest.fixture(scope="session", autouse=True)
-    def servers_end_cleanly(self):
-        yield
-        output, _ = self.process.communicate()
-        assert self.process.returncode == 0, f"the servers failed their final checks (see stderr):\n{output}"
-
-    def pytest_unconfigure(self):
-        # The fixture has not run if all tests of this worker were skipped.
-        if self.process.returncode is None:
-            self.process.communicate()
+def pytest_unconfigure(config):
+    # The fixture has not run if all tests of this worker were skipped.
+    process = config.stash.get(SERVERS, None)
+    if process and process.returncode is None:
+        process.communicate()
