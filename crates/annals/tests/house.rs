@@ -179,8 +179,9 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
             "annals-bench",
             BTreeSet::from(["annals-client", "annals-proto", "tonic"]),
         ),
-        // It depends on the code that it measures as a test does.
+        // These two have only dev-dependencies.
         ("annals-micro", BTreeSet::from([])),
+        ("annals-system-tests", BTreeSet::from([])),
         (
             "annals-fuzz",
             BTreeSet::from([

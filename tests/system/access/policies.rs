@@ -1,0 +1,366 @@
+//! Permissions by prefix, on nodes with TLS and accounts.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::support::secure::{self, Certs};
+use crate::support::{
+    CommandOutput, Running, eventually, free_ports, run, run_with_input, signal, spawn_cluster,
+};
+
+const PASSWORD: &str = "the-password-of-all";
+
+const GUIDE: &str = include_str!("../../../docs/guides/permissions.md");
+
+struct Cluster {
+    nodes: Vec<Running>,
+    certs: Certs,
+    _directory: tempfile::TempDir,
+}
+
+impl Cluster {
+    /// Starts nodes, and creates accounts with one group each.
+    fn start(size: u16, accounts: &[(&str, &str)]) -> Cluster {
+        let certs = Certs::new("127.0.0.1", "admin");
+        let directory = tempfile::tempdir().expect("a directory");
+        let password = directory.path().join("password");
+        fs::write(&password, PASSWORD).expect("written");
+        let first = free_ports(size);
+        let identity = certs.of("node-127.0.0.1");
+        let nodes = spawn_cluster(first..first + size, |port| {
+            let data = directory.path().join(port.to_string());
+            let log = data.with_extension("log");
+            secure::serve(&certs.ca(), &identity, port, &data, &log)
+                .set("authentication=true")
+                .admin_password_file(&password)
+                .kill_on_drop()
+        });
+        for node in &nodes {
+            certs.wait_ready(node.port);
+        }
+
+        let cluster = Cluster {
+            nodes,
+            certs,
+            _directory: directory,
+        };
+        for (login, group) in accounts {
+            let create = format!("user create {login} --group {group} --password-stdin");
+            cluster.feed("admin", &create, PASSWORD).exits(0);
+        }
+        cluster
+    }
+
+    fn url(&self, port: u16, login: &str) -> String {
+        let credentials = format!("://{login}:{PASSWORD}@");
+        self.certs.url(port).replacen("://", &credentials, 1)
+    }
+
+    /// Runs a command whose arguments are separated by spaces.
+    fn run(&self, login: &str, command: &str) -> CommandOutput {
+        run_at(&self.url(self.nodes[0].port, login), command)
+    }
+
+    fn feed(&self, login: &str, command: &str, input: &str) -> CommandOutput {
+        let server = self.url(self.nodes[0].port, login);
+        let mut arguments: Vec<&str> = command.split(' ').collect();
+        arguments.extend(["--server", &server]);
+        run_with_input(&arguments, input)
+    }
+
+    fn apply(&self, document: &str) -> CommandOutput {
+        self.feed("admin", "policy apply - -o json", document)
+    }
+
+    /// Asserts that a command is denied, and that the error names the cause.
+    #[track_caller]
+    fn denies(&self, login: &str, command: &str, cause: &str) {
+        let denied = self.run(login, command).exits(1);
+        let is_explained = denied.err.contains("access denied") && denied.err.contains(cause);
+        assert!(is_explained, "{command}: {denied:#?}");
+    }
+}
+
+fn run_at(server: &str, command: &str) -> CommandOutput {
+    let mut arguments: Vec<&str> = command.split(' ').collect();
+    arguments.extend(["--server", server]);
+    run(&arguments)
+}
+
+fn append(stream: &str) -> String {
+    format!("stream append {stream} --type T --data {{}}")
+}
+
+/// A document in which one account has every permission on `order-…`.
+fn owned_by(login: &str) -> String {
+    let owner = [login];
+    let policy = json!({"$r": owner, "$w": owner, "$d": owner, "$mr": owner, "$mw": owner});
+    let rule = json!({"startsWith": "order-", "policy": "orders"});
+    json!({"streamPolicies": {"orders": policy}, "streamRules": [rule]}).to_string()
+}
+
+/// Starts a node with the document and the accounts of the guide, and one order.
+fn cluster_of_the_guide() -> Cluster {
+    let accounts = [
+        ("shop", "orders"),
+        ("billing", "billing-team"),
+        ("report", "readers"),
+        ("worker", "$connectors"),
+        ("olga", "$ops"),
+    ];
+    let cluster = Cluster::start(1, &accounts);
+    let (_, rest) = GUIDE.split_once("```json\n").expect("an example");
+    let (document, _) = rest.split_once("```").expect("the example ends");
+    cluster.apply(document).exits(0);
+    cluster.run("shop", &append("order-1")).exits(0);
+    cluster
+}
+
+#[test]
+fn the_example_of_the_guide_gives_each_caller_its_streams_and_names_the_cause_of_a_denial() {
+    let cluster = cluster_of_the_guide();
+    let rule = r#"the rule for "order-" (policy "order-streams") does not grant"#;
+    let default = r#"the default policy "closed" does not grant"#;
+
+    // The application owns its streams and nothing else.
+    let retention = r#"stream meta set order-1 {"$maxCount":9} --yes"#;
+    cluster.run("shop", retention).exits(0);
+    cluster.denies("shop", &append("invoice-1"), default);
+    cluster.denies("shop", "all read", r#"the rule for "$all""#);
+    cluster.denies("billing", &append("order-1"), &format!("{rule} $w"));
+    cluster.denies("billing", &append("$$order-1"), &format!("{rule} $mw"));
+
+    // The connector reads the log and writes its own streams. The operator reads nothing.
+    cluster.run("worker", &append("payment-1")).exits(0);
+    cluster.run("worker", "all read").exits(0);
+    cluster.denies("worker", "stream read $policies", "is reserved");
+    cluster.run("olga", "cluster status").exits(0);
+    cluster.denies("olga", "stream read order-1", &format!("{rule} $r"));
+
+    // An index shows the read model only what it may read.
+    let read_index = "stream read $et-T --resolve-links -o json";
+    let typed = cluster.run("report", read_index).exits(0);
+    assert!(typed.out.contains("order-1"), "{typed:#?}");
+    assert!(!typed.out.contains("payment-1"), "{typed:#?}");
+
+    // The explanation is the one in the guide, and in the audit trail.
+    let explained = cluster.run("admin", "auth check billing write order-1");
+    let explained = explained.exits(1).out;
+    assert!(explained.starts_with("denied: ") && GUIDE.contains(&explained));
+    let why = json!(format!("{rule} $w"));
+    eventually("the denial is audited", || {
+        let entries = cluster.run("admin", "stream read $audit -o json").lines();
+        entries
+            .into_iter()
+            .find(|entry| entry["data"]["why"] == why)
+    });
+
+    // Other names of a stream follow its rule.
+    for name in ["$at-1@order-1", "$load-s@order-1", "$snapshot-s@order-1"] {
+        let check = format!("auth check report read {name} -o json");
+        let answer = cluster.run("report", &check).exits(0).json();
+        assert_eq!(answer["source"], "policy", "{name}");
+    }
+    let server_stream = "auth check admin write $holds";
+    cluster.run("admin", server_stream).exits(1);
+    cluster.denies(
+        "report",
+        "auth check shop read order-1",
+        "permissions:check",
+    );
+}
+
+#[test]
+fn the_example_of_the_guide_covers_consumer_groups_and_projections() {
+    let cluster = cluster_of_the_guide();
+
+    // The owner manages the groups of its category, and the listed account consumes.
+    let create = "psub create $ce-order invoicing --resolve-links";
+    cluster.denies("billing", create, "does not grant $manage");
+    cluster.run("shop", create).exits(0);
+    cluster.denies("shop", "psub create $ce-orderbook g", "not in $ops");
+    let consume = "psub consume $ce-order invoicing --limit 1";
+    cluster.denies("report", consume, "does not grant $consume");
+    let consumed = cluster.run("billing", consume).exits(0);
+    assert!(consumed.out.contains("order-1"), "{consumed:#?}");
+    let check = "auth check billing consume $ce-order --group invoicing";
+    cluster.run("admin", check).exits(0);
+    let delete = "psub delete $ce-order invoicing --yes";
+    cluster.run("shop", delete).exits(0);
+
+    // Only the owner of a prefix creates projections there, and it creates none elsewhere.
+    let script = "fromCategory('order').when({T: () => ({seen: true})})";
+    let create = |login: &str, name: &str| {
+        cluster.feed(login, &format!("projection create {name} --file -"), script)
+    };
+    let squatted = create("olga", "order-totals").exits(1);
+    assert!(squatted.err.contains("grant $manage"), "{squatted:#?}");
+    assert!(squatted.err.contains("order-totals"), "{squatted:#?}");
+    let elsewhere = create("shop", "totals").exits(1);
+    assert!(
+        elsewhere.err.contains("not in $deployers"),
+        "{elsewhere:#?}"
+    );
+    create("shop", "order-totals").exits(0);
+
+    let state = "projection state order-totals";
+    eventually("the reader sees the state", || {
+        let state = cluster.run("report", state);
+        state.out.contains("seen").then_some(())
+    });
+    cluster.denies("billing", state, "projections:read");
+    cluster.denies("billing", "stream read $projections-order-totals", "$r");
+    let disable = "projection disable order-totals";
+    cluster.denies("report", disable, "projections:disable");
+    cluster.run("shop", disable).exits(0);
+}
+
+#[test]
+fn a_write_that_would_not_change_permissions_as_it_seems_to_is_rejected() {
+    let cluster = Cluster::start(1, &[("ann", "staff"), ("bob", "staff")]);
+    let old_acl = r#"stream meta set order-1 {"$acl":{"$w":"bob"}}"#;
+    cluster.run("admin", old_acl).exits(0);
+
+    // Applying is idempotent, and does not overwrite another change.
+    let first = cluster.apply(&owned_by("ann")).exits(0).json();
+    assert_eq!(first, json!({"changed": true, "revision": 0}));
+    let shown = cluster.run("admin", "policy show").exits(0).out;
+    let again = cluster.apply(&shown).exits(0).json();
+    assert_eq!(again, json!({"changed": false, "revision": 0}));
+    let stale = "policy apply - --expected-revision 7";
+    cluster.feed("admin", stale, &owned_by("bob")).exits(4);
+
+    let shadowed = owned_by("bob").replace(
+        r#""streamRules":["#,
+        r#""streamRules":[{"startsWith":"o","policy":"orders"},"#,
+    );
+    let imported = json!({"id": "6f1c1f0e-3c1b-4a52-9d53-0b7c1d2e4a10", "stream": "$policies", "type": "$policy-updated", "data": {}});
+    let run = |command: &str| cluster.run("admin", command);
+    for (rejected, cause) in [
+        (
+            cluster.apply(&shadowed),
+            "rule 2 (\"order-\") never applies",
+        ),
+        (run(&append("$policies")), "$policy-updated"),
+        (
+            cluster.feed(
+                "admin",
+                "import --system --file -",
+                &format!("{imported}\n"),
+            ),
+            "missing field `streamPolicies`",
+        ),
+        (run("stream delete $policies --yes"), "policy clear"),
+        (
+            run(r#"stream meta set $policies {"$tb":9} --yes"#),
+            "policy clear",
+        ),
+        (run(&old_acl.replace("bob", "eve")), "would have no effect"),
+    ] {
+        let is_explained = rejected.code != 0 && rejected.err.contains(cause);
+        assert!(is_explained, "{cause}: {rejected:#?}");
+    }
+
+    // The first document is still in force, and the ACL that it overrides can be sent back.
+    run(old_acl).exits(0);
+    cluster.run("ann", &append("order-1")).exits(0);
+    cluster.denies("bob", &append("order-1"), "the rule for");
+
+    run("policy clear --yes").exits(0);
+    cluster.run("bob", &append("order-1")).exits(0);
+    cluster.denies("ann", &append("order-1"), "the $acl of the stream");
+}
+
+#[test]
+fn defaults_that_seem_stricter_than_the_default_policy_are_rejected() {
+    let cluster = Cluster::start(1, &[("ann", "staff"), ("bob", "staff")]);
+    let mut document: Value = serde_json::from_str(&owned_by("ann")).expect("JSON");
+    document["defaultStreamRules"] = json!({"userStreams": "orders", "systemStreams": "orders"});
+    cluster.apply(&document.to_string()).exits(0);
+    let set_defaults = |login: &str, defaults: Value| {
+        let command = format!("stream append $settings --type T --data {defaults}");
+        cluster.run(login, &command)
+    };
+
+    for kind in ["$userStreamAcl", "$systemStreamAcl"] {
+        let closed = json!({kind: {"$r": "$admins"}});
+        let rejected = set_defaults("admin", closed.clone()).exits(1);
+        assert!(rejected.err.contains("grants $r to ann"), "{rejected:#?}");
+        let denied = set_defaults("bob", closed).exits(1);
+        assert!(denied.err.contains("access denied"), "{denied:#?}");
+    }
+
+    // Equal defaults keep the streams closed when the document is removed.
+    set_defaults("admin", json!({"$userStreamAcl": {"$w": "ann"}})).exits(0);
+    cluster.run("admin", "policy clear --yes").exits(0);
+    cluster.run("ann", &append("cart-1")).exits(0);
+    cluster.denies("bob", &append("cart-1"), "$settings");
+}
+
+#[test]
+fn no_append_through_a_lagging_follower_uses_a_replaced_rule() {
+    let cluster = Cluster::start(3, &[("ann", "staff"), ("bob", "staff")]);
+    let has_state = |node: &&Running, state: &str| {
+        let info: Value = cluster.certs.get(node.port, "/info").json();
+        info["state"] == state
+    };
+    let find = |state| {
+        eventually(state, || {
+            cluster.nodes.iter().find(|node| has_state(node, state))
+        })
+    };
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+
+    for round in 0..3 {
+        // The follower knows the rule for Ann, and has an open connection from her.
+        cluster.apply(&owned_by("ann")).exits(0);
+        let follower = find("follower");
+        let ann = runtime.block_on(connect(&cluster.certs, follower.port, "ann"));
+        let event = || vec![annals_client::NewEvent::new("T", true, "{}")];
+        let any = annals_client::Expected::Any;
+        let before = runtime.block_on(ann.append("order-1", any, event()));
+        assert_eq!(before.expect("she owns it").revision, Some(round));
+
+        // The change is acknowledged without the follower.
+        let admin = cluster.url(find("leader").port, "admin");
+        signal(follower.child.id(), "STOP");
+        let arguments = ["policy", "apply", "-", "--server", &admin];
+        run_with_input(&arguments, &owned_by("bob")).exits(0);
+
+        // The append is sent before the follower resumes, so it competes with the change.
+        let late = event();
+        let denial = runtime.block_on(async {
+            let mut attempt = Box::pin(ann.append("order-1", any, late.clone()));
+            let early = tokio::time::timeout(SEND_TIME, &mut attempt).await;
+            assert!(early.is_err(), "a stopped node responded: {early:?}");
+            signal(follower.child.id(), "CONT");
+            let mut result = attempt.await;
+            while result.as_ref().is_err_and(|error| error.is_retryable()) {
+                result = ann.append("order-1", any, late.clone()).await;
+            }
+            result.expect_err("she no longer owns it")
+        });
+        assert!(denial.to_string().contains("the rule for"), "{denial}");
+    }
+}
+
+/// The time that a request gets to reach a stopped node. If it is too short, the test is only weaker.
+const SEND_TIME: std::time::Duration = std::time::Duration::from_millis(200);
+
+/// Returns a client that uses only the node on this port.
+async fn connect(certs: &Certs, port: u16, login: &str) -> annals_client::Client {
+    use base64::prelude::{BASE64_STANDARD, Engine as _};
+    use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
+
+    let ca = Certificate::from_pem(fs::read(certs.ca()).expect("a file"));
+    let endpoint = Endpoint::from_shared(format!("https://127.0.0.1:{port}")).expect("an address");
+    let endpoint = endpoint.tls_config(ClientTlsConfig::new().ca_certificate(ca));
+    let channel = endpoint.expect("a CA").connect().await.expect("connected");
+
+    let basic = BASE64_STANDARD.encode(format!("{login}:{PASSWORD}"));
+    let mut headers = tonic::metadata::MetadataMap::new();
+    let authorization = format!("Basic {basic}").parse().expect("ASCII");
+    headers.insert("authorization", authorization);
+    annals_client::Client::on_channel(channel, headers)
+}

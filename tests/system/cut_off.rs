@@ -1,0 +1,385 @@
+//! A node that is partitioned from the majority sends its clients to other nodes, whatever its
+//! role.
+//!
+//! The other nodes are paused with SIGSTOP, so their connections stay open, as in a partition.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
+use annals_proto::event_store::client::gossip::gossip_client::GossipClient;
+use annals_proto::event_store::client::persistent_subscriptions as groups;
+use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;
+use annals_proto::event_store::client::streams::read_req::options as read_options;
+use annals_proto::event_store::client::streams::streams_client::StreamsClient;
+use annals_proto::event_store::client::streams::{ReadReq, read_req};
+use annals_proto::event_store::client::{Empty, StreamIdentifier};
+use futures::{StreamExt as _, stream};
+use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Request, Response, Status, Streaming};
+
+use crate::support::{
+    Running, Serve, WAIT_TIMEOUT, eventually, free_ports, get, run, signal, spawn_cluster, url,
+    wait_ready,
+};
+
+const STREAM: &str = "orders";
+const GROUP: &str = "billing";
+
+/// Three voters and a replica, identified by their ports, with one event and a consumer group.
+struct Cluster {
+    voters: [u16; 3],
+    replica: u16,
+    processes: Vec<Running>,
+    runtime: Runtime,
+    _directory: tempfile::TempDir,
+}
+
+impl Cluster {
+    fn start() -> Cluster {
+        let first = free_ports(4);
+        let voters = [first, first + 1, first + 2];
+        let replica = first + 3;
+        let directory = tempfile::tempdir().expect("a directory");
+
+        let node = |port: u16| {
+            Serve::new(port, directory.path().join(port.to_string()))
+                .insecure()
+                // Pings would end some of the calls too, but only after half a minute.
+                .set("keep_alive_interval_ms=600000")
+                .discard_log()
+                .kill_on_drop()
+        };
+        let mut processes = spawn_cluster(first..replica, node);
+        processes.push(node(replica).args(["--replica"]).join(voters).spawn());
+        let runtime = Runtime::new().expect("a runtime");
+        let cluster = Cluster {
+            voters,
+            replica,
+            processes,
+            runtime,
+            _directory: directory,
+        };
+        (first..=replica).for_each(wait_ready);
+
+        let server = url(first);
+        run(&[
+            "stream", "append", STREAM, "--type", "Placed", "--data", "{}", "--server", &server,
+        ])
+        .exits(0);
+        eventually("the group exists", || {
+            (run(&["psub", "create", STREAM, GROUP, "--server", &server]).code == 0).then_some(())
+        });
+        cluster
+    }
+
+    /// Returns the leader and the two followers.
+    fn roles(&self) -> (u16, [u16; 2]) {
+        eventually("one leader", || {
+            let followers: Vec<u16> = self
+                .voters
+                .into_iter()
+                .filter(|port| state(*port) == "follower")
+                .collect();
+            let leader = self
+                .voters
+                .into_iter()
+                .find(|port| state(*port) == "leader")?;
+            Some((leader, followers.try_into().ok()?))
+        })
+    }
+
+    fn signal(&self, ports: &[u16], name: &str) {
+        for process in &self.processes {
+            if ports.contains(&process.port) {
+                signal(process.child.id(), name);
+            }
+        }
+    }
+
+    fn channel(&self, port: u16) -> Channel {
+        let endpoint =
+            Endpoint::from_shared(format!("http://127.0.0.1:{port}")).expect("an address");
+        self.runtime
+            .block_on(endpoint.connect())
+            .expect("the node listens")
+    }
+
+    fn subscribe(&self, port: u16) -> Result<OpenCall, Status> {
+        let mut client = StreamsClient::new(self.channel(port));
+        self.open(
+            client.read(read_request(read_options::CountOption::Subscription(
+                Default::default(),
+            ))),
+        )
+    }
+
+    fn batch_append(&self, port: u16) -> Result<OpenCall, Status> {
+        let mut client = StreamsClient::new(self.channel(port));
+        self.open(client.batch_append(stream::pending()))
+    }
+
+    fn consume(&self, port: u16) -> Result<OpenCall, Status> {
+        use groups::read_req::options::{StreamOption, UuidOption, uuid_option};
+        let options = groups::read_req::Options {
+            stream_option: Some(StreamOption::StreamIdentifier(stream_identifier())),
+            group_name: GROUP.to_owned(),
+            buffer_size: 10,
+            uuid_option: Some(UuidOption {
+                content: Some(uuid_option::Content::String(Empty {})),
+            }),
+        };
+        let first = groups::ReadReq {
+            content: Some(groups::read_req::Content::Options(options)),
+        };
+        let mut client = PersistentSubscriptionsClient::new(self.channel(port));
+        self.open(client.read(stream::iter([first]).chain(stream::pending())))
+    }
+
+    /// Waits for the response headers of a call, and then discards its messages in the background.
+    fn open<T: Send + 'static>(
+        &self,
+        call: impl Future<Output = Result<Response<Streaming<T>>, Status>>,
+    ) -> Result<OpenCall, Status> {
+        let mut messages = self.runtime.block_on(call)?.into_inner();
+        Ok(OpenCall(self.runtime.spawn(async move {
+            loop {
+                match messages.message().await {
+                    Ok(Some(_)) => {}
+                    Ok(None) => return Code::Ok,
+                    Err(status) => return status.code(),
+                }
+            }
+        })))
+    }
+
+    /// Opens one long call of each kind, over gRPC and HTTP.
+    fn long_calls(&self, port: u16) -> LongCalls {
+        LongCalls {
+            subscription: self.subscribe(port).expect("a subscription"),
+            batch_append: self.batch_append(port).expect("a batch append"),
+            consumer: eventually("the group is served", || self.consume(port).ok()),
+            event_source: event_source(port),
+        }
+    }
+
+    /// Returns the status code with which a call ends.
+    fn end_of(&self, call: Result<OpenCall, Status>) -> Code {
+        match call {
+            Ok(OpenCall(task)) => {
+                let ended = self
+                    .runtime
+                    .block_on(async { tokio::time::timeout(WAIT_TIMEOUT, task).await });
+                ended
+                    .expect("the call ends")
+                    .expect("its task does not panic")
+            }
+            Err(status) => status.code(),
+        }
+    }
+
+    /// Reads the stream's event, with these headers.
+    fn read(&self, port: u16, headers: &[(&'static str, &'static str)]) -> Code {
+        let mut request = Request::new(read_request(read_options::CountOption::Count(1)));
+        for (name, value) in headers {
+            request
+                .metadata_mut()
+                .insert(*name, value.parse().expect("ASCII"));
+        }
+        let mut client = StreamsClient::new(self.channel(port));
+        self.end_of(self.open(client.read(request)))
+    }
+
+    /// Asserts everything that a node does once it has noticed that it is cut off.
+    fn assert_cut_off(&self, port: u16, calls: LongCalls) {
+        // Its clients are disconnected.
+        assert_eq!(self.end_of(Ok(calls.subscription)), Code::Unavailable);
+        assert_eq!(self.end_of(Ok(calls.batch_append)), Code::Unavailable);
+        assert_eq!(self.end_of(Ok(calls.consumer)), Code::Unavailable);
+        let mut events = String::new();
+        (&calls.event_source)
+            .read_to_string(&mut events)
+            .expect("the HTTP subscription ends");
+        assert!(events.contains("event: problem"), "{events}");
+
+        // It attracts no new ones.
+        assert_eq!(get(port, "/readyz").status, 503);
+        assert_eq!(get(port, "/health/live").status, 503);
+        assert_eq!(state(port), "unknown");
+        let members = get(port, "/gossip").json()["members"].take();
+        assert!(
+            members
+                .as_array()
+                .expect("a list")
+                .iter()
+                .all(|member| member["state"] == "Unknown"),
+            "{members}"
+        );
+        let gossip = self
+            .runtime
+            .block_on(GossipClient::new(self.channel(port)).read(Empty {}));
+        assert_eq!(
+            gossip.expect_err("clients have to ask another seed").code(),
+            Code::Unavailable
+        );
+        assert!(
+            get(port, "/metrics")
+                .body
+                .contains("\nannals_raft_has_leader 0\n")
+        );
+
+        // It rejects whatever needs the rest of the cluster.
+        assert_eq!(self.end_of(self.subscribe(port)), Code::Unavailable);
+        assert_eq!(self.end_of(self.batch_append(port)), Code::Unavailable);
+        assert_eq!(self.end_of(self.consume(port)), Code::Unavailable);
+        assert_eq!(get(port, "/api/subscribe?from=start").status, 503);
+        assert_eq!(
+            self.read(port, &[("requires-leader", "true")]),
+            Code::Unavailable
+        );
+        assert_eq!(
+            self.read(port, &[("annals-consistency", "linearizable")]),
+            Code::Unavailable
+        );
+        assert_eq!(
+            self.read(port, &[("annals-min-position", "1000000")]),
+            Code::Unavailable
+        );
+
+        // It remains alive, and serves what it has.
+        assert_eq!(get(port, "/livez").status, 200);
+        assert_eq!(get(port, "/readyz?exclude=leader").status, 200);
+        assert_eq!(self.read(port, &[]), Code::Ok);
+    }
+}
+
+/// A streaming call. The task returns the status code with which it ends.
+struct OpenCall(JoinHandle<Code>);
+
+struct LongCalls {
+    subscription: OpenCall,
+    batch_append: OpenCall,
+    consumer: OpenCall,
+    event_source: TcpStream,
+}
+
+/// Returns the state that a node reports in `/info`.
+fn state(port: u16) -> String {
+    get(port, "/info").json()["state"]
+        .as_str()
+        .expect("a string")
+        .to_owned()
+}
+
+fn stream_identifier() -> StreamIdentifier {
+    StreamIdentifier {
+        stream_name: STREAM.into(),
+    }
+}
+
+fn read_request(count: read_options::CountOption) -> ReadReq {
+    let stream = read_options::StreamOptions {
+        stream_identifier: Some(stream_identifier()),
+        revision_option: Some(read_options::stream_options::RevisionOption::Start(
+            Empty {},
+        )),
+    };
+    let options = read_req::Options {
+        stream_option: Some(read_options::StreamOption::Stream(stream)),
+        count_option: Some(count),
+        filter_option: Some(read_options::FilterOption::NoFilter(Empty {})),
+        uuid_option: Some(read_options::UuidOption {
+            content: Some(read_options::uuid_option::Content::String(Empty {})),
+        }),
+        ..Default::default()
+    };
+    ReadReq {
+        options: Some(options),
+    }
+}
+
+/// Opens a subscription of the HTTP API, and reads the beginning of its response.
+fn event_source(port: u16) -> TcpStream {
+    let mut socket = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
+    socket
+        .set_read_timeout(Some(WAIT_TIMEOUT))
+        .expect("a socket");
+    let request =
+        "GET /api/subscribe?from=start HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    socket
+        .write_all(request.as_bytes())
+        .expect("the node reads");
+    let mut status_line = [0; 12];
+    socket.read_exact(&mut status_line).expect("a response");
+    assert_eq!(&status_line, b"HTTP/1.1 200");
+    socket
+}
+
+#[test]
+fn a_leader_without_a_quorum_and_its_replica_release_their_clients_and_recover() {
+    let cluster = Cluster::start();
+    let (leader, followers) = cluster.roles();
+    let at_leader = cluster.long_calls(leader);
+    let at_replica = cluster.long_calls(cluster.replica);
+
+    // The replica continues to receive the leader's heartbeats.
+    cluster.signal(&followers, "STOP");
+    cluster.assert_cut_off(leader, at_leader);
+    cluster.assert_cut_off(cluster.replica, at_replica);
+
+    cluster.signal(&followers, "CONT");
+    for port in [leader, cluster.replica] {
+        wait_ready(port);
+        eventually("subscriptions are accepted again", || {
+            cluster.subscribe(port).ok()
+        });
+        eventually("consumers are accepted again", || {
+            cluster.consume(port).ok()
+        });
+    }
+}
+
+#[test]
+fn a_follower_releases_the_consumers_of_a_lost_leader_and_all_clients_once_it_is_alone() {
+    let cluster = Cluster::start();
+    let (leader, [follower, _]) = cluster.roles();
+
+    // The follower is in the majority, but it relays its consumer to the paused leader.
+    let relayed = eventually("the group is served", || cluster.consume(follower).ok());
+    cluster.signal(&[leader], "STOP");
+    assert_eq!(cluster.end_of(Ok(relayed)), Code::Unavailable);
+
+    cluster.signal(&[leader], "CONT");
+    cluster.voters.into_iter().for_each(wait_ready);
+    let (leader, [follower, other]) = cluster.roles();
+    let calls = cluster.long_calls(follower);
+    cluster.signal(&[leader, other], "STOP");
+    cluster.assert_cut_off(follower, calls);
+}
+
+#[test]
+fn the_leader_drops_a_consumer_whose_relaying_node_is_cut_off() {
+    let cluster = Cluster::start();
+    let (leader, [follower, _]) = cluster.roles();
+    let consumers = || {
+        let info = run(&[
+            "psub",
+            "info",
+            STREAM,
+            GROUP,
+            "-o",
+            "json",
+            "--server",
+            &url(leader),
+        ]);
+        (info.code == 0).then(|| info.json()["consumers"].as_array().expect("a list").len())
+    };
+    let _relayed = eventually("the group is served", || cluster.consume(follower).ok());
+    assert_eq!(consumers(), Some(1));
+
+    cluster.signal(&[follower], "STOP");
+    eventually("the consumer has left the group", || {
+        (consumers() == Some(0)).then_some(())
+    });
+}

@@ -1,0 +1,174 @@
+//! An erasure redacts the results of the affected partitions only, and reports those that it keeps.
+
+use annals_client::NewEvent;
+use annals_client::erasures::{Report, State, Subject};
+use serde_json::json;
+
+use super::{Cluster, SECRET, and, assert_state, by_stream, collecting, row, until};
+use crate::support::{Serve, address, free_ports, run};
+
+const RESULTS: &str = "result-streams";
+
+/// Returns a script that computes its partitions, and writes their results to the streams of a pattern.
+fn keyed(pattern: &str) -> String {
+    let script = collecting("fromCategory('user').partitionBy(e => e.streamId.slice(5))");
+    format!("{script}.outputState().outputTo('totals', '{pattern}')")
+}
+
+/// Returns the detail of a row that must be manual.
+#[track_caller]
+fn manual<'r>(report: &'r Report, kind: &str, name: &str) -> &'r str {
+    let found = row(&report.copies, kind, name).filter(|row| row.state == State::Manual);
+    let found = found.unwrap_or_else(|| panic!("{kind} {name}: {:#?}", report.copies));
+    &found.detail
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_rebuild_keeps_the_results_of_other_partitions_and_their_effects() {
+    let cluster = Cluster::start(1);
+    let script = format!("options({{ $everyResult: true }}); {}", keyed("total-{0}"));
+    cluster.create("p", &script).await;
+    let invoices = "fromCategory('total').foreachStream().when({ \
+                    Result(s, e) { emit('invoice-' + e.streamId.slice(6), 'Invoice', e.data); } })";
+    cluster.create("q", invoices).await;
+    let secret = cluster.fill(&["p"]).await;
+    let last = cluster.append("user-2", "more").await;
+    cluster.wait(&["p"], last).await;
+    let after_results = cluster.append("else", "x").await;
+    cluster.wait(&["q"], after_results).await;
+
+    // The results stay while the states have the content, and the report says so.
+    let report = cluster.redact(secret).await;
+    let detail = manual(&report, RESULTS, "p");
+    assert!(
+        detail.contains("total-1") && !detail.contains("total-2"),
+        "{detail}"
+    );
+    assert!(cluster.log_has_secret());
+
+    let report = cluster.retry(&report, true).await;
+    assert_state(&report, "p", State::Done);
+    assert!(row(&report.copies, RESULTS, "p").is_none());
+    assert!(!cluster.log_has_secret());
+    let others = [
+        json!({ "seen": ["other"] }),
+        json!({ "seen": ["other", "more"] }),
+    ];
+    assert_eq!(cluster.data("total-2"), others);
+    assert_eq!(cluster.data("invoice-2"), others);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn results_whose_partition_is_unknown_are_kept_and_reported() {
+    let cluster = Cluster::start(1);
+    cluster.create("p", &keyed("mixed")).await;
+    let secret = cluster.fill(&["p"]).await;
+
+    let report = cluster.erase(Subject::positions([secret]), true).await;
+    assert_state(&report, "p", State::Done);
+    assert!(manual(&report, RESULTS, "p").contains("mixed"));
+    let before_rebuild = &cluster.data("mixed")[..2];
+    assert!(before_rebuild.contains(&json!({ "seen": ["other"] })));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_shared_result_stream_loses_only_the_results_of_the_affected_partition() {
+    let cluster = Cluster::start(1);
+    let script = format!(
+        "options({{ $everyResult: true }}); {}.outputState().outputTo('links', 'profiles')",
+        by_stream()
+    );
+    cluster.create("p", &script).await;
+    let secret = cluster.fill(&["p"]).await;
+
+    let report = cluster.redact(secret).await;
+    let last = cluster.append("user-1", "c").await;
+    cluster.wait(&["p"], last).await;
+    let report = cluster.retry(&report, false).await;
+    assert_state(&report, "p", State::Done);
+    assert!(row(&report.copies, RESULTS, "p").is_none());
+    let expected = [
+        json!({ "seen": ["a"] }),
+        json!({ "seen": ["other"] }),
+        json!({ "seen": ["a", "b"] }),
+        json!({ "seen": ["a", "b", "c"] }),
+    ];
+    assert_eq!(cluster.data("profiles"), expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_restore_does_not_hide_what_was_written_from_the_discarded_states() {
+    let cluster = Cluster::start(1);
+    let whole = format!("{}.outputState()", collecting("fromCategory('user')"));
+    cluster.create("whole", &whole).await;
+    cluster
+        .create("emitting", &and(&by_stream(), "emit('out', 'Seen', s);"))
+        .await;
+    let secret = cluster.fill(&["whole", "emitting"]).await;
+
+    // Stopped projections stay at the checkpoint that the restore gives them.
+    for name in ["whole", "emitting"] {
+        cluster.projections.disable(name).await.expect("disabled");
+    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    cluster
+        .nodes
+        .run(&["backup", "create", "--to", &path("old")])
+        .exits(0);
+    let report = cluster.redact(secret).await;
+    cluster
+        .nodes
+        .run(&["backup", "create", "--to", &path("new")])
+        .exits(0);
+
+    let port = free_ports(1);
+    let data = path("data");
+    run(&[
+        "backup",
+        "restore",
+        "--from",
+        &path("old"),
+        "--erasures-from",
+        &path("new"),
+        "--data",
+        &data,
+        "--node-address",
+        &address(port),
+    ])
+    .exits(0);
+    let restored = Cluster::of(Serve::new(port, &data).insecure().kill_on_drop().start());
+    let erasures = restored.client.erasures();
+    until("the node answers", async || {
+        erasures.status(report.id).await.is_ok()
+    })
+    .await;
+    let status = erasures.status(report.id).await;
+    let report = restored.finished(status.expect("a report")).await;
+
+    assert_state(&report, "whole", State::Done);
+    let results = json!(restored.data("$projections-whole-result")).to_string();
+    assert!(!results.contains(SECRET), "{results}");
+    manual(&report, "emitted-events", "emitting");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_state_that_was_emitted_after_a_link_is_reported() {
+    let cluster = Cluster::start(1);
+    let teams = collecting("fromCategory('team').foreachStream()");
+    cluster
+        .create("p", &and(&teams, "emit('out', 'Seen', s);"))
+        .await;
+    let secret = cluster.fill(&[]).await;
+    let mut last = 0;
+    for target in ["1@user-1", "0@user-2"] {
+        last = cluster
+            .append_event("team-1", NewEvent::new("$>", false, target))
+            .await;
+    }
+    cluster.wait(&["p"], last).await;
+
+    let report = cluster.redact(secret).await;
+    assert_state(&report, "p", State::Done);
+    manual(&report, "emitted-events", "p");
+}

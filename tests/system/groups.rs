@@ -1,0 +1,296 @@
+//! `annals psub` on a real node. Tests with the official clients cover consumers.
+
+use crate::support::{Running, eventually, get, run, url};
+
+#[test]
+fn a_group_is_defined_listed_shown_and_deleted() {
+    let node = Running::dev(1, &[]);
+    node.run(&[
+        "stream", "append", "orders-1", "--type", "T", "--data", "{}",
+    ])
+    .exits(0);
+    node.run(&[
+        "psub",
+        "create",
+        "orders-1",
+        "mailer",
+        "--strategy",
+        "Pinned",
+        "--max-retries",
+        "3",
+    ])
+    .exits(0);
+    node.run(&[
+        "psub",
+        "create",
+        "$all",
+        "audit",
+        "--filter-stream",
+        "orders-",
+        "--from",
+        "end",
+    ])
+    .exits(0);
+
+    let groups = node.run(&["psub", "ls", "-o", "json"]).exits(0).lines();
+    let names: Vec<_> = groups
+        .iter()
+        .map(|group| (group["source"].as_str(), group["group"].as_str()))
+        .collect();
+    assert_eq!(
+        names,
+        [
+            (Some("$all"), Some("audit")),
+            (Some("orders-1"), Some("mailer"))
+        ]
+    );
+    assert_eq!(
+        node.run(&["psub", "ls", "orders-1", "-o", "json"])
+            .exits(0)
+            .lines()
+            .len(),
+        1
+    );
+    assert!(node.run(&["psub", "ls"]).exits(0).out.contains("mailer"));
+
+    let info = node
+        .run(&["psub", "info", "orders-1", "mailer", "-o", "json"])
+        .exits(0)
+        .json();
+    assert_eq!(
+        (info["strategy"].as_str(), info["from"].as_str()),
+        (Some("Pinned"), Some("0"))
+    );
+    eventually("the event is loaded", || {
+        let info = node
+            .run(&["psub", "info", "orders-1", "mailer", "-o", "json"])
+            .exits(0)
+            .json();
+        (info["waiting"] == 1 && info["newest"] == "0").then_some(())
+    });
+    eventually("the group is in the metrics", || {
+        let metrics = get(node.port, "/metrics").body;
+        metrics
+            .contains("annals_group_lag_events{group=\"mailer\",source=\"orders-1\"} 1")
+            .then_some(())
+    });
+    assert!(
+        node.run(&["psub", "parked", "orders-1", "mailer"])
+            .exits(0)
+            .out
+            .is_empty()
+    );
+
+    let again = node.run(&["psub", "create", "orders-1", "mailer"]).exits(4);
+    assert!(again.err.contains("exists"), "{}", again.err);
+    node.run(&["psub", "delete", "orders-1", "mailer"]).exits(2);
+    node.run(&["psub", "delete", "orders-1", "mailer", "--yes"])
+        .exits(0);
+    node.run(&["psub", "info", "orders-1", "mailer"]).exits(3);
+    node.run(&["psub", "replay", "orders-1", "mailer"]).exits(3);
+}
+
+#[test]
+fn what_no_group_can_be_is_told() {
+    let node = Running::dev(1, &[]);
+    let rejected = node.run(&["psub", "create", "s", "g", "--strategy", "Best"]);
+    assert!(
+        rejected.code != 0 && rejected.err.contains("unknown consumer strategy"),
+        "{}",
+        rejected.err
+    );
+    node.run(&["psub", "create", "s", "g", "--filter-stream", "x"])
+        .exits(2);
+    let long = "x".repeat(500);
+    let rejected = node.run(&["psub", "create", "s", &long]);
+    assert!(
+        rejected.code != 0 && rejected.err.contains("too long"),
+        "{}",
+        rejected.err
+    );
+}
+
+#[test]
+fn groups_are_there_again_after_a_restart() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let data = directory.path().to_str().expect("text").to_owned();
+    let node = Running::dev(1, &["--data", &data]);
+    node.run(&["psub", "create", "orders-1", "mailer"]).exits(0);
+    assert_eq!(node.terminate(), Some(0));
+    let node = Running::dev(1, &["--data", &data]);
+    let server = url(node.port);
+    eventually("the group is served", || {
+        let info = run(&["psub", "info", "orders-1", "mailer", "--server", &server]);
+        (info.code == 0).then_some(())
+    });
+}
+
+const DEFINITIONS: &str = "$persistentSubscriptionConfig";
+
+/// Changes the definitions of all groups as another release might have written them, and stops the
+/// node.
+fn redefine(node: Running, change: impl FnOnce(&mut Vec<serde_json::Value>)) {
+    let written = node
+        .run(&["stream", "read", DEFINITIONS, "-o", "json"])
+        .exits(0)
+        .lines();
+    let mut groups = written.last().expect("the definitions")["data"].clone();
+    change(groups["entries"].as_array_mut().expect("groups"));
+    let event = [
+        "stream",
+        "append",
+        DEFINITIONS,
+        "--type",
+        "$PersistentConfig",
+        "--data",
+        &groups.to_string(),
+    ];
+    node.run(&event).exits(0);
+    assert_eq!(node.terminate(), Some(0));
+}
+
+#[test]
+fn a_group_whose_source_cannot_be_opened_says_so_and_can_be_deleted() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let data = directory.path().to_str().expect("text").to_owned();
+    let node = Running::dev(1, &["--data", &data]);
+    node.run(&[
+        "psub",
+        "create",
+        "$all",
+        "audit",
+        "--filter-stream",
+        "orders-",
+    ])
+    .exits(0);
+    redefine(node, |groups| {
+        groups[0]["selection"] = serde_json::json!({ "byStream": true, "regex": "(" })
+    });
+
+    let node = Running::dev(1, &["--data", &data]);
+    eventually("the group says that it is not ready", || {
+        let info = node.run(&["psub", "info", "$all", "audit", "-o", "json"]);
+        (info.code == 0 && info.json()["status"] == "NotReady").then_some(())
+    });
+    node.run(&["psub", "delete", "$all", "audit", "--yes"])
+        .exits(0);
+}
+
+#[test]
+fn groups_whose_names_are_alike_have_their_own_parked_events() {
+    let node = Running::dev(1, &[]);
+    node.run(&["psub", "create", "X::Invoice", "mailer"])
+        .exits(0);
+    node.run(&["psub", "create", "X", "Invoice::mailer"])
+        .exits(0);
+    node.run(&["stream", "append", "X", "--type", "T", "--data", "{}"])
+        .exits(0);
+    let parked = "$persistentsubscription-X::Invoice::mailer::2-parked";
+    node.run(&[
+        "stream", "append", parked, "--type", "$>", "--data", "0@X", "--binary",
+    ])
+    .exits(0);
+    assert_eq!(
+        node.run(&["psub", "parked", "X::Invoice", "mailer", "-o", "json"])
+            .exits(0)
+            .lines()
+            .len(),
+        0
+    );
+    let listed = node
+        .run(&["psub", "parked", "X", "Invoice::mailer", "-o", "json"])
+        .exits(0)
+        .lines();
+    assert_eq!(listed.len(), 1);
+    assert_eq!(listed[0]["stream"], "X");
+}
+
+#[test]
+fn groups_that_an_earlier_release_let_share_a_checkpoint_lose_nothing() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let data = directory.path().to_str().expect("text").to_owned();
+    let node = Running::dev(1, &["--data", &data]);
+    let groups = [("X::Invoice", "mailer"), ("X", "Invoice::mailer")];
+    for (source, group) in groups {
+        node.run(&["psub", "create", source, group]).exits(0);
+        node.run(&["stream", "append", source, "--type", "T", "--data", "{}"])
+            .exits(0);
+    }
+    // A checkpoint of one group, after the event of the other.
+    let checkpoints = "$persistentsubscription-X::Invoice::mailer-checkpoint";
+    let checkpoint = [
+        "stream",
+        "append",
+        checkpoints,
+        "--type",
+        "$SubscriptionCheckpoint",
+        "--data",
+        "\"7\"",
+    ];
+    node.run(&checkpoint).exits(0);
+    redefine(node, |groups| {
+        for group in groups {
+            group.as_object_mut().expect("a group").remove("called");
+        }
+    });
+
+    for _ in 0..2 {
+        let node = Running::dev(1, &["--data", &data]);
+        for (source, group) in groups {
+            eventually("the event waits", || {
+                let info = node.run(&["psub", "info", source, group, "-o", "json"]);
+                (info.code == 0 && info.json()["waiting"] == 1).then_some(())
+            });
+        }
+        let definitions = node
+            .run(&["stream", "read", DEFINITIONS, "-o", "json"])
+            .exits(0)
+            .lines();
+        assert_eq!(
+            definitions.len(),
+            4,
+            "it is written once that they have streams of their own"
+        );
+        assert_eq!(node.terminate(), Some(0));
+    }
+}
+
+#[test]
+fn the_exit_code_of_a_program_acknowledges_retries_or_parks() {
+    let node = Running::dev(1, &[]);
+    for kind in ["Good", "Invalid", "Failing", "Last"] {
+        node.run(&["stream", "append", "s", "--type", kind])
+            .exits(0);
+    }
+    node.run(&["psub", "create", "s", "g", "--max-retries", "2"])
+        .exits(0);
+    let script = r#"read -r event; echo "$event"; case "$event" in *Invalid*) exit 65;; *Failing*) exit 1;; esac"#;
+    let consume = [
+        "psub",
+        "consume",
+        "s",
+        "g",
+        "--limit",
+        "6",
+        "--server",
+        &node.url(),
+        "--",
+        "sh",
+        "-c",
+        script,
+    ];
+    let mut seen: Vec<_> = run(&consume)
+        .exits(0)
+        .lines()
+        .iter()
+        .map(|event| event["revision"].as_u64())
+        .collect();
+    seen.sort();
+    assert_eq!(seen, [0, 1, 2, 2, 2, 3].map(Some));
+    eventually("two are parked, with their reasons", || {
+        let parked = node.run(&["psub", "parked", "s", "g"]).exits(0).out;
+        (parked.contains("exit status: 65") && parked.contains("Reached retry count of 2"))
+            .then_some(())
+    });
+    node.run(&["psub", "consume", "s", "none"]).exits(3);
+}

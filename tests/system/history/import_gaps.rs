@@ -1,0 +1,274 @@
+//! An import rejects a source with missing events. If gaps are allowed, `$tb` still hides the same
+//! events.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::node::Node;
+use crate::support::{CommandOutput, run_with_input};
+
+/// An event whose data is its revision in the source.
+fn event(stream: &str, revision: u64) -> Value {
+    json!({ "stream": stream, "revision": revision, "id": uuid::Uuid::new_v4(), "type": "T", "data": revision })
+}
+
+fn truncation(stream: &str, before: u64) -> Value {
+    let id = uuid::Uuid::new_v4();
+    json!({ "stream": format!("$${stream}"), "revision": 0, "id": id, "type": "$metadata", "data": { "$tb": before } })
+}
+
+fn lines(events: &[Value]) -> String {
+    events.iter().map(|event| format!("{event}\n")).collect()
+}
+
+fn import(node: &Node, events: &[Value], flags: &[&str]) -> CommandOutput {
+    let file = node.path("events");
+    fs::write(&file, lines(events)).expect("written");
+    node.run(&[&["import", "--file", &file], flags].concat())
+}
+
+fn import_piped(node: &Node, events: &[Value], flags: &[&str]) -> CommandOutput {
+    run_with_input(
+        &[
+            &["import", "--file", "-", "--server", &node.running.url()],
+            flags,
+        ]
+        .concat(),
+        &lines(events),
+    )
+}
+
+/// Returns the source revisions of the events that a stream shows.
+fn visible(node: &Node, stream: &str) -> Vec<u64> {
+    node.read(stream)
+        .iter()
+        .map(|event| event["data"].as_u64().expect("a revision"))
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn every_way_to_lose_events_needs_consent() {
+    let old = Node::start();
+    let new = Node::start();
+    let streams = ["truncated", "limited", "deleted", "tombstoned", "expired"];
+    for stream in streams {
+        old.append(stream, &[1, 2, 3]).await;
+    }
+    old.run(&[
+        "stream",
+        "meta",
+        "set",
+        "truncated",
+        r#"{"$tb": 1}"#,
+        "--yes",
+    ])
+    .exits(0);
+    old.run(&[
+        "stream",
+        "meta",
+        "set",
+        "limited",
+        r#"{"$maxCount": 1}"#,
+        "--yes",
+    ])
+    .exits(0);
+    old.run(&[
+        "stream",
+        "meta",
+        "set",
+        "expired",
+        r#"{"$maxAge": 1}"#,
+        "--yes",
+    ])
+    .exits(0);
+    old.run(&["stream", "delete", "deleted", "--yes"]).exits(0);
+    old.run(&["stream", "tombstone", "tombstoned", "--yes"])
+        .exits(0);
+    crate::support::eventually("the events have expired", || {
+        old.read("expired").is_empty().then_some(())
+    });
+    old.run(&["scavenge", "start", "--wait"]).exits(0);
+
+    let source = old.running.url();
+    for stream in streams {
+        for mode in [&[][..], &["--append"], &["--allow-new-times"]] {
+            let rejected = new
+                .run(&[&["import", "--from", &source, "--prefix", stream], mode].concat())
+                .exits(4);
+            assert!(
+                rejected.err.contains(stream) && rejected.err.contains("Nothing was written"),
+                "{rejected:#?}"
+            );
+        }
+    }
+    assert_eq!(new.run(&["export"]).exits(0).out, "");
+
+    let allowed = new
+        .run(&["import", "--from", &source, "--allow-incomplete"])
+        .exits(0);
+    assert!(
+        allowed.err.contains("5 of the imported streams"),
+        "{allowed:#?}"
+    );
+}
+
+#[test]
+fn a_stream_may_continue_where_it_ends_in_the_target() {
+    let node = Node::start();
+    import(&node, &[event("a", 0), event("a", 1)], &[]).exits(0);
+    import(&node, &[truncation("a", 1), event("a", 2)], &["--append"]).exits(0);
+    import(&node, &[event("a", 4)], &["--append"]).exits(4);
+    import_piped(&node, &[event("a", 3), event("a", 5)], &["--append"]).exits(4);
+    assert_eq!(visible(&node, "a"), [1, 2, 3]);
+}
+
+#[test]
+fn a_truncation_hides_the_same_events_wherever_the_gap_is() {
+    let node = Node::start();
+    // The revisions before and after `$tb: 10` in the source.
+    let cases: [(&[u64], &[u64]); 5] = [
+        (&[], &[10, 11]),
+        (&[0, 1], &[10, 11]),
+        (&[2, 3], &[10, 11]),
+        (&[], &[8, 9, 10, 11]),
+        (&[8, 9, 10], &[11]),
+    ];
+    for (mode, flags) in [
+        &["--allow-incomplete"][..],
+        &["--allow-incomplete", "--append"],
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        for (case, (before, after)) in cases.into_iter().enumerate() {
+            let stream = format!("s-{mode}-{case}");
+            let mut events: Vec<Value> = before
+                .iter()
+                .map(|revision| event(&stream, *revision))
+                .collect();
+            events.push(truncation(&stream, 10));
+            events.extend(after.iter().map(|revision| event(&stream, *revision)));
+            import(&node, &events, flags).exits(0);
+            assert_eq!(visible(&node, &stream), [10, 11], "{stream}");
+        }
+    }
+
+    // Without a gap, a `$tb` can precede the events that it hides.
+    import_piped(
+        &node,
+        &[truncation("early", 1), event("early", 0), event("early", 1)],
+        &[],
+    )
+    .exits(0);
+    assert_eq!(visible(&node, "early"), [1]);
+
+    // Standard input does not show in time whether a gap follows.
+    import_piped(
+        &node,
+        &[truncation("piped", 10), event("piped", 9)],
+        &["--allow-incomplete"],
+    )
+    .exits(2);
+}
+
+#[test]
+fn an_imported_truncation_does_not_hide_the_events_that_were_there_before() {
+    let node = Node::start();
+    import(&node, &[event("a", 0), event("a", 1)], &[]).exits(0);
+    let rejected = import(
+        &node,
+        &[event("a", 0), event("a", 1), truncation("a", 1)],
+        &["--append"],
+    )
+    .exits(2);
+    assert!(rejected.err.contains("--rename"), "{rejected:#?}");
+    assert_eq!(visible(&node, "a"), [0, 1, 0, 1]);
+}
+
+#[test]
+fn a_truncation_is_rejected_unless_the_source_continues_the_stream() {
+    let node = Node::start();
+    // The revisions before the `$tb`, the `$tb`, and the revisions after it. The last `$tb` is a deletion.
+    let cases: [(&[u64], u64, &[u64]); 5] = [
+        (&[], 102, &[]),
+        (&[], 102, &[103]),
+        (&[], 1, &[0, 1]),
+        (&[5, 6, 7], 6, &[]),
+        (&[0], u64::MAX / 2, &[]),
+    ];
+    for (case, (earlier, before, later)) in cases.into_iter().enumerate() {
+        let stream = format!("s-{case}");
+        let existing = [100, 101, 102];
+        import(
+            &node,
+            &existing.map(|revision| event(&stream, revision)),
+            &["--allow-incomplete"],
+        )
+        .exits(0);
+
+        let mut events: Vec<Value> = earlier
+            .iter()
+            .map(|revision| event(&stream, *revision))
+            .collect();
+        events.push(truncation(&stream, before));
+        events.extend(later.iter().map(|revision| event(&stream, *revision)));
+        let state = node.path(&format!("state-{case}"));
+        let rejected = import(
+            &node,
+            &events,
+            &["--append", "--allow-incomplete", "--state", &state],
+        )
+        .exits(2);
+        assert!(rejected.err.contains("--rename"), "{rejected:#?}");
+
+        // The state remembers `--append`.
+        if !earlier.is_empty() {
+            import(
+                &node,
+                &events,
+                &["--resume", "--allow-incomplete", "--state", &state],
+            )
+            .exits(2);
+        }
+        assert_eq!(
+            visible(&node, &stream),
+            [&existing[..], earlier].concat(),
+            "{stream}"
+        );
+    }
+}
+
+#[test]
+fn a_truncation_does_not_count_the_revisions_of_later_gaps() {
+    let node = Node::start();
+    let cases: [(u64, &[u64]); 3] = [(2, &[0, 4]), (6, &[1, 3, 5, 6, 9]), (2, &[0, 1, 2, 7])];
+    for (case, (before, revisions)) in cases.into_iter().enumerate() {
+        let stream = format!("s-{case}");
+        let mut events = vec![truncation(&stream, before)];
+        events.extend(revisions.iter().map(|revision| event(&stream, *revision)));
+        import(&node, &events, &["--allow-incomplete"]).exits(0);
+        let expected: Vec<u64> = revisions
+            .iter()
+            .copied()
+            .filter(|revision| *revision >= before)
+            .collect();
+        assert_eq!(visible(&node, &stream), expected, "{stream}");
+    }
+}
+
+#[test]
+fn a_time_before_1970_is_reported_as_such() {
+    let node = Node::start();
+    for (created, reason) in [
+        ("1969-12-31T23:59:59Z", "before 1970"),
+        ("0001-01-01T00:00:00Z", "before 1970"),
+        ("1970-01-01T00:00:00+01:00", "before 1970"),
+        ("1969-02-30T00:00:00Z", "not an RFC 3339 time"),
+    ] {
+        let mut old = event("a", 0);
+        old["created"] = created.into();
+        let rejected = import(&node, &[old], &[]).exits(2);
+        assert!(rejected.err.contains(reason), "{rejected:#?}");
+    }
+}

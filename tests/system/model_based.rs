@@ -1,0 +1,359 @@
+//! A model-based test across features.
+//!
+//! A case is a random sequence of operations. It runs against a real node and against a small model, and
+//! every way of reading is compared after each step. A case that fails is shrunk to a short sequence.
+//! docs/internals/testing.md describes the environment variables and how to add an operation.
+//!
+//! | file | content |
+//! |---|---|
+//! | `operations` | the operations and their generators |
+//! | `world` | applies an operation to the node and to the model |
+//! | `checks` | the ways of reading |
+//! | `queries` | tags, queries and conditions, in the node and in the model |
+//! | `node` | the program under test |
+//! | `model`, `views`, `projections` | the model, which uses no code of the product |
+
+mod checks;
+mod model;
+mod node;
+mod operations;
+mod projections;
+mod queries;
+mod views;
+mod world;
+
+use std::cell::RefCell;
+use std::env;
+
+use proptest::test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner};
+
+use checks::Check;
+use operations::{Expect, Operation};
+use projections::Projection;
+use world::World;
+
+/// The cases and the seed of a run without environment variables, as in CI.
+const CASES: u32 = 8;
+const SEED: u64 = 1;
+
+/// The time after which shrinking stops and reports the shortest sequence so far.
+const SHRINK_MILLISECONDS_MAX: u32 = 300_000;
+
+/// A difference between node and model.
+#[derive(Clone, Debug)]
+struct Failure {
+    /// The number of operations that were applied, including the one that failed.
+    operations: usize,
+    message: String,
+}
+
+/// Returns the names of the operations and checks in `ANNALS_MODEL_WITHOUT`.
+fn left_out() -> Vec<String> {
+    let list = env::var("ANNALS_MODEL_WITHOUT").unwrap_or_default();
+    let names: Vec<String> = list
+        .split(',')
+        .filter(|name| !name.is_empty())
+        .map(str::to_owned)
+        .collect();
+    let mut known: Vec<String> = Check::ALL.map(Check::name).into();
+    known.extend(
+        operations::generators()
+            .into_iter()
+            .map(|(name, ..)| name.to_owned()),
+    );
+    for name in &names {
+        assert!(
+            known.contains(name),
+            "ANNALS_MODEL_WITHOUT: {name} is none of {known:?}"
+        );
+    }
+    names
+}
+
+/// Runs one case on a new node.
+fn run_case(operations: &[Operation]) -> Result<(), Failure> {
+    let left_out = left_out();
+    let checks: Vec<Check> = Check::ALL
+        .into_iter()
+        .filter(|check| !left_out.contains(&check.name()))
+        .collect();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build();
+    runtime.expect("a runtime").block_on(async {
+        let failure = |operations, what: &str, error: anyhow::Error| Failure {
+            operations,
+            message: format!("step {operations}, {what}: {error:#}"),
+        };
+        let mut world = World::new()
+            .await
+            .map_err(|error| failure(0, "the start", error))?;
+        for (step, operation) in (1..).zip(operations) {
+            world
+                .apply(operation)
+                .await
+                .map_err(|error| failure(step, &format!("{operation:?}"), error))?;
+            for check in &checks {
+                let checked = check.run(&mut world).await;
+                checked.map_err(|error| {
+                    failure(step, &format!("{check:?} after {operation:?}"), error)
+                })?;
+            }
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_node_agrees_with_the_model_after_any_sequence_of_operations() {
+    let cases = env::var("ANNALS_MODEL_CASES").map_or(CASES, |cases| {
+        cases.parse().expect("ANNALS_MODEL_CASES: a number")
+    });
+    let seed = match env::var("ANNALS_MODEL_SEED").as_deref() {
+        Ok("random") => uuid::Uuid::now_v7().as_u64_pair().1,
+        Ok(seed) => seed
+            .parse()
+            .expect("ANNALS_MODEL_SEED: a number, or random"),
+        Err(_) => SEED,
+    };
+    println!("ANNALS_MODEL_SEED={seed} ANNALS_MODEL_CASES={cases}");
+    let config = Config {
+        cases,
+        rng_seed: RngSeed::Fixed(seed),
+        failure_persistence: None,
+        max_shrink_time: SHRINK_MILLISECONDS_MAX,
+        max_shrink_iters: 10_000,
+        ..Config::default()
+    };
+
+    // A sequence that begins with one that has failed needs no node: it fails in the same way. That makes
+    // it free to shrink away everything after the failing step.
+    let failed: RefCell<Option<(Vec<Operation>, String)>> = RefCell::new(None);
+    let result = TestRunner::new(config).run(&operations::sequences(&left_out()), |operations| {
+        if let Some((prefix, message)) = &*failed.borrow()
+            && operations.starts_with(prefix)
+        {
+            return Err(TestCaseError::fail(message.clone()));
+        }
+        run_case(&operations).map_err(|failure| {
+            println!("{}\nshrinking", failure.message);
+            failed.replace(Some((
+                operations[..failure.operations].to_vec(),
+                failure.message.clone(),
+            )));
+            TestCaseError::fail(failure.message)
+        })
+    });
+    match result {
+        Ok(()) => {}
+        Err(TestError::Abort(reason)) => panic!("{reason}"),
+        Err(TestError::Fail(..)) => {
+            let (operations, message) = failed.into_inner().expect("a failure was recorded");
+            let lines: Vec<String> = operations
+                .iter()
+                .map(|operation| format!("    {operation:?},"))
+                .collect();
+            panic!(
+                "{message}\n\nthe shortest failing sequence of ANNALS_MODEL_SEED={seed}:\n{}",
+                lines.join("\n")
+            );
+        }
+    }
+}
+
+/// Sequences that failed once, or that few seeds generate. They run whatever the seed generates.
+mod regressions {
+    use super::Operation::{
+        Append, AppendIf, Backup, CreateProjection, Delete, EraseStream, ExportImport, LiftHold,
+        Link, PlaceHold, Redact, Restart, Restore, RestoreIntoAppend, RestoreToStep, Retry,
+        Scavenge, Snapshot, Tombstone, Truncate,
+    };
+    use super::queries::{Guard, QUERIES};
+    use super::{Expect, Operation, Projection, run_case};
+
+    const CART: &str = "cart-1";
+    const FOUR_EVENTS: Operation = Append {
+        stream: CART,
+        events: 4,
+        expect: Expect::Any,
+    };
+
+    #[track_caller]
+    fn assert_agrees(operations: &[Operation]) {
+        if let Err(failure) = run_case(operations) {
+            panic!("{}", failure.message);
+        }
+    }
+
+    #[test]
+    fn a_restore_does_not_cut_an_append() {
+        assert_agrees(&[FOUR_EVENTS, RestoreIntoAppend { back: 1 }]);
+    }
+
+    #[test]
+    fn the_furthest_snapshot_survives_a_slow_writer_a_scavenge_a_restore_and_an_import() {
+        assert_agrees(&[
+            FOUR_EVENTS,
+            Snapshot {
+                stream: CART,
+                back: 1,
+            },
+            Truncate {
+                stream: CART,
+                keep: 2,
+            },
+            Snapshot {
+                stream: CART,
+                back: 3,
+            },
+            Scavenge,
+            Restore,
+            ExportImport,
+        ]);
+    }
+
+    #[test]
+    fn a_restore_keeps_the_state_over_deleted_streams() {
+        assert_agrees(&[
+            CreateProjection(Projection::Invoices),
+            Delete { stream: "cart-2" },
+            Restore,
+            FOUR_EVENTS,
+        ]);
+    }
+
+    #[test]
+    fn a_link_belongs_to_the_partition_of_its_own_stream() {
+        assert_agrees(&[
+            CreateProjection(Projection::Lists),
+            Link {
+                list: "list-a",
+                target: CART,
+                back: 0,
+            },
+        ]);
+    }
+
+    #[test]
+    fn a_projection_does_not_wait_for_a_link_whose_target_appears_later() {
+        assert_agrees(&[
+            CreateProjection(Projection::Lists),
+            Link {
+                list: "list-a",
+                target: "notes",
+                back: 0,
+            },
+            Append {
+                stream: "notes",
+                events: 1,
+                expect: Expect::Any,
+            },
+        ]);
+    }
+
+    #[test]
+    fn a_category_reports_a_deletion_after_the_stream_was_recreated_and_scavenged() {
+        assert_agrees(&[Delete { stream: CART }, FOUR_EVENTS, Scavenge]);
+    }
+
+    #[test]
+    fn a_redaction_reaches_links_snapshots_and_emitted_events_and_survives_every_copy_of_the_log() {
+        let mut operations = Projection::ALL.map(CreateProjection).to_vec();
+        let redact = |back, rebuild| Redact {
+            stream: CART,
+            back,
+            rebuild,
+        };
+        operations.extend([
+            FOUR_EVENTS,
+            Link {
+                list: "list-a",
+                target: CART,
+                back: 1,
+            },
+            Snapshot {
+                stream: CART,
+                back: 0,
+            },
+            Backup,
+            redact(1, false),
+            Retry { back: 1 },
+            Snapshot {
+                stream: CART,
+                back: 0,
+            },
+            Restart { kill: true },
+            Restore,
+            redact(2, true),
+            RestoreToStep { back: 1 },
+            ExportImport,
+        ]);
+        assert_agrees(&operations);
+    }
+
+    #[test]
+    fn a_redaction_pauses_snapshots_in_a_log_that_has_only_imported_events() {
+        assert_agrees(&[
+            Redact {
+                stream: CART,
+                back: 0,
+                rebuild: false,
+            },
+            Snapshot {
+                stream: CART,
+                back: 0,
+            },
+        ]);
+    }
+
+    #[test]
+    fn erased_and_reclaimed_events_fail_conditions_in_every_copy_of_the_log() {
+        let conditional = |guard, back| AppendIf {
+            stream: "cart-2",
+            guard,
+            back,
+        };
+        let erase = EraseStream {
+            stream: CART,
+            tombstone: false,
+            rebuild: false,
+        };
+        assert_agrees(&[
+            FOUR_EVENTS,
+            erase,
+            conditional(Guard::Tag("by:3"), 2),
+            Scavenge,
+            Restore,
+            conditional(Guard::Query(QUERIES[2]), 9),
+            Restart { kill: true },
+            conditional(Guard::Query(QUERIES[2]), 9),
+            conditional(Guard::Tag("by:3"), 0),
+            ExportImport,
+            conditional(Guard::Query(QUERIES[0]), 0),
+        ]);
+    }
+
+    #[test]
+    fn a_hold_keeps_the_events_of_a_tombstoned_stream_until_it_is_lifted_and_they_are_erased() {
+        let erase = EraseStream {
+            stream: CART,
+            tombstone: false,
+            rebuild: false,
+        };
+        assert_agrees(&[
+            CreateProjection(Projection::Carts),
+            PlaceHold {
+                scope: "cart-",
+                immutable: false,
+            },
+            Tombstone { stream: CART },
+            erase.clone(),
+            Restore,
+            Scavenge,
+            LiftHold { back: 0 },
+            erase,
+            RestoreToStep { back: 1 },
+        ]);
+    }
+}

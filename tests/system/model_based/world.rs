@@ -1,0 +1,564 @@
+//! A node and its model side by side. Each operation is applied to both.
+//!
+//! # Invariants
+//! - Between two steps every projection has processed every event. So the order of the log and the events
+//!   that a projection saw do not depend on the speed of the machine.
+
+mod erasure;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use annals_client::{Cursor, Expected, Lifetime, Source, Subscription};
+use annals_proto::annals::v1::scavenge_reply::Phase;
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::model::{Draft, LINK, Model, Outcome, Part, SNAPSHOT_PREFIX, Subject};
+use super::node::{Node, event_id, eventually, outcome, run, until_caught_up};
+use super::operations::{CARTS, Expect, NOTES, Operation};
+use super::projections::{Folded, Projection};
+use super::queries;
+use crate::support::{CommandOutput, free_ports};
+
+/// The index that one subscription follows from step to step.
+pub(crate) const FOLLOWED_INDEX: &str = "$ce-cart";
+
+/// The end of an earlier step.
+pub(crate) struct Step {
+    /// The position of the newest event then.
+    pub(crate) tail: u64,
+    pub(crate) model: Model,
+}
+
+/// A subscription that stays open while the node runs.
+pub(crate) struct Follower {
+    pub(crate) subscription: Subscription,
+    /// The number of the last entry that it has received.
+    pub(crate) last: Option<u64>,
+}
+
+pub(crate) struct World {
+    pub(crate) follower: Option<Follower>,
+    pub(crate) node: Node,
+    pub(crate) model: Model,
+    /// The steps whose positions are valid on this node, oldest first.
+    pub(crate) steps: Vec<Step>,
+    /// Positions of events that are followed by another event of the same append.
+    inside_appends: Vec<u64>,
+    /// Accepted appends to one stream.
+    sent: Vec<Part>,
+    /// The storage with the backups of this cluster since its last scavenge.
+    backups: Option<PathBuf>,
+    /// The source of ids, amounts and names.
+    counter: u64,
+    /// Dropped last, after the node has ended.
+    directory: TempDir,
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("temporary paths are UTF-8")
+}
+
+/// Returns the item `back` places before the last one, or the first if there are fewer.
+fn from_the_end<T>(items: &[T], back: usize) -> Option<&T> {
+    items.get(items.len().saturating_sub(back + 1))
+}
+
+impl World {
+    /// Starts a node that has a few events from years ago, so that `$maxAge` has an effect without waiting.
+    pub(crate) async fn new() -> Result<World> {
+        let directory = tempfile::tempdir()?;
+        let node = Node::start(&directory.path().join("first"), free_ports(1)).await?;
+        let mut world = World {
+            follower: None,
+            node,
+            model: Model::default(),
+            steps: Vec::new(),
+            inside_appends: Vec::new(),
+            sent: Vec::new(),
+            backups: None,
+            counter: 0,
+            directory,
+        };
+        let mut lines = String::new();
+        for stream in [CARTS[0], CARTS[0], CARTS[1]] {
+            let draft = world.added(stream);
+            let id = event_id(&draft).to_string();
+            let created = "2020-01-01T00:00:00Z";
+            let line = json!({ "stream": stream, "id": id, "type": "Added", "data": draft.data, "metadata": draft.metadata, "created": created });
+            lines += &format!("{line}\n");
+            world.model.push(stream, draft);
+        }
+        for event in &mut world.model.log {
+            event.is_old = true;
+        }
+        let file = world.new_path("history");
+        fs::write(&file, lines)?;
+        world.node.command(&["import", "--file", text(&file)])?;
+        world.finish_step().await?;
+        Ok(world)
+    }
+
+    /// Applies an operation to the node and to the model, and waits for the projections.
+    pub(crate) async fn apply(&mut self, operation: &Operation) -> Result<()> {
+        match *operation {
+            Operation::Append {
+                stream,
+                events,
+                expect,
+            } => {
+                let part = self.part(stream, events, expect);
+                self.append(vec![part]).await?;
+            }
+            Operation::AppendMany {
+                streams: [first, second],
+                events,
+                expect,
+            } => {
+                let parts = vec![
+                    self.part(first, events, Expect::Any),
+                    self.part(second, events, expect),
+                ];
+                self.append(parts).await?;
+            }
+            Operation::AppendIf {
+                stream,
+                guard,
+                back,
+            } => {
+                let part = self.part(stream, 1, Expect::Any);
+                queries::append_if(self, part, guard, back).await?;
+            }
+            Operation::Retry { back } => {
+                if let Some(part) = from_the_end(&self.sent, back) {
+                    self.append(vec![Part {
+                        expected: None,
+                        ..part.clone()
+                    }])
+                    .await?;
+                }
+            }
+            Operation::Link { list, target, back } => {
+                let revision = self.model.next_revision(target).saturating_sub(back + 1);
+                let link = self.draft(LINK, format!("{revision}@{target}").into());
+                self.append(vec![Part {
+                    stream: list.to_owned(),
+                    expected: None,
+                    events: vec![link],
+                }])
+                .await?;
+            }
+            Operation::Truncate { stream, keep } => {
+                let before = self.model.next_revision(stream).saturating_sub(keep);
+                self.set_metadata(stream, json!({ "$tb": before })).await?;
+            }
+            Operation::Expire {
+                stream,
+                max_count,
+                max_age,
+            } => {
+                let mut metadata = json!({});
+                if let Some(count) = max_count {
+                    metadata["$maxCount"] = count.into();
+                }
+                if max_age {
+                    metadata["$maxAge"] = 86_400.into();
+                }
+                self.set_metadata(stream, metadata).await?;
+            }
+            Operation::Delete { stream } => {
+                let found = outcome(self.node.client.delete(stream, Expected::Any).await)?;
+                same_outcome(found, self.model.delete(stream))?;
+            }
+            Operation::Tombstone { stream } => {
+                let found = outcome(self.node.client.tombstone(stream, Expected::Any).await)?;
+                same_outcome(found, self.model.tombstone(stream))?;
+            }
+            Operation::Snapshot { stream, back } => self.snapshot(stream, back).await?,
+            Operation::RacingSnapshots { stream, back } => {
+                self.snapshot(stream, 0).await?;
+                self.snapshot(stream, back).await?;
+            }
+            Operation::CreateProjection(projection) => self.create_projection(projection).await?,
+            Operation::EditProjection(projection) => self.edit_projection(projection).await?,
+            Operation::RebuildProjection(projection) => self.rebuild_projection(projection)?,
+            Operation::Redact {
+                stream,
+                back,
+                rebuild,
+            } => {
+                let revision = self.model.next_revision(stream).saturating_sub(back + 1);
+                self.erase(stream, Subject::Event { revision }, rebuild)
+                    .await?;
+            }
+            Operation::EraseStream {
+                stream,
+                tombstone,
+                rebuild,
+            } => {
+                self.erase(stream, Subject::Stream { tombstone }, rebuild)
+                    .await?
+            }
+            Operation::PlaceHold { scope, immutable } => self.place_hold(scope, immutable).await?,
+            Operation::LiftHold { back } => self.lift_hold(back).await?,
+            Operation::Scavenge => self.scavenge().await?,
+            Operation::Backup => drop(self.backup()?),
+            Operation::Restore => self.restore().await?,
+            Operation::RestoreToStep { back } => self.restore_to_step(back).await?,
+            Operation::RestoreIntoAppend { back } => self.restore_into_append(back)?,
+            Operation::ExportImport => self.export_import().await?,
+            Operation::Restart { kill } => self.restart(kill).await?,
+        }
+        self.finish_step().await
+    }
+
+    /// Lets the projections of the model and of the node process the whole log.
+    async fn run_projections(&mut self) -> Result<()> {
+        self.model.run_projections();
+        let names: Vec<String> = self
+            .model
+            .projections
+            .keys()
+            .map(|projection| projection.name())
+            .collect();
+        if !names.is_empty() {
+            let names: Vec<&str> = names.iter().map(String::as_str).collect();
+            let tail = self.node.tail().await?;
+            self.node
+                .client
+                .projections()
+                .wait(&names, tail)
+                .await
+                .context("waiting for the projections")?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the projections have processed the whole log, and records the step.
+    async fn finish_step(&mut self) -> Result<()> {
+        self.run_projections().await?;
+        self.steps.push(Step {
+            tail: self.node.tail().await?,
+            model: self.model.clone(),
+        });
+
+        if self.follower.is_none() {
+            let source = Source::Stream {
+                name: FOLLOWED_INDEX.to_owned(),
+                from: Cursor::Start,
+                resolve_links: false,
+            };
+            let mut subscription = self.node.client.subscribe(source).await?;
+            let rows = until_caught_up(&mut subscription).await?;
+            let last = rows
+                .last()
+                .and_then(|row| row.event.as_ref())
+                .map(|entry| entry.revision);
+            self.follower = Some(Follower { subscription, last });
+        }
+        Ok(())
+    }
+
+    /// Returns a number that no earlier call has returned.
+    pub(crate) fn next_number(&mut self) -> u64 {
+        self.counter += 1;
+        self.counter
+    }
+
+    fn new_path(&mut self, name: &str) -> PathBuf {
+        let number = self.next_number();
+        self.directory.path().join(format!("{name}-{number}"))
+    }
+}
+
+fn same_outcome(found: Outcome, expected: Outcome) -> Result<()> {
+    ensure!(
+        found == expected,
+        "the write was {found:?} by the node, but {expected:?} by the model"
+    );
+    Ok(())
+}
+
+// Writes.
+impl World {
+    fn draft(&mut self, event_type: &str, data: Value) -> Draft {
+        Draft {
+            id: self.next_number(),
+            ..Draft::new(event_type, data)
+        }
+    }
+
+    /// An event with an amount that no other event has, and with the tags of that amount.
+    fn added(&mut self, stream: &str) -> Draft {
+        let mut draft = self.draft("Added", Value::Null);
+        draft.data = json!({ "amount": draft.id });
+        draft.metadata = json!({ "$tags": queries::tags_for(draft.id) });
+        if stream == NOTES {
+            draft.metadata["$correlationId"] = NOTES.into();
+        }
+        draft
+    }
+
+    fn part(&mut self, stream: &str, events: u64, expect: Expect) -> Part {
+        let next = self.model.next_revision(stream);
+        let expected = match expect {
+            Expect::Any => None,
+            Expect::Current => next.checked_sub(1),
+            Expect::Wrong => Some(next),
+        };
+        Part {
+            stream: stream.to_owned(),
+            expected,
+            events: (0..events).map(|_| self.added(stream)).collect(),
+        }
+    }
+
+    async fn append(&mut self, parts: Vec<Part>) -> Result<()> {
+        let result = self.node.append(&parts).await;
+        let last_position = result.as_ref().ok().copied();
+        let log_len = self.model.log.len();
+        same_outcome(outcome(result)?, self.model.append(&parts))?;
+
+        // Remember a new append for later retries and restores.
+        let Some(last_position) = last_position.filter(|_| self.model.log.len() > log_len) else {
+            return Ok(());
+        };
+        let events: u64 = parts.iter().map(|part| part.events.len() as u64).sum();
+        self.inside_appends
+            .extend(last_position + 1 - events..last_position);
+        if let [part] = &parts[..]
+            && !part.stream.starts_with(SNAPSHOT_PREFIX)
+        {
+            self.sent.push(part.clone());
+        }
+        Ok(())
+    }
+
+    async fn set_metadata(&mut self, stream: &str, metadata: Value) -> Result<()> {
+        let found = outcome(
+            self.node
+                .client
+                .set_metadata(stream, Expected::Any, metadata.to_string())
+                .await,
+        )?;
+        same_outcome(found, self.model.set_metadata(stream, metadata))
+    }
+
+    async fn snapshot(&mut self, stream: &str, back: u64) -> Result<()> {
+        let Some(last) = self.model.next_revision(stream).checked_sub(1) else {
+            return Ok(());
+        };
+        let mut snapshot = self.draft("State", Value::Null);
+        snapshot.data = json!({ "snapshot": snapshot.id });
+        snapshot.metadata = json!({ "$through": last.saturating_sub(back) });
+        let stream = format!("{SNAPSHOT_PREFIX}{stream}");
+        self.append(vec![Part {
+            stream,
+            expected: None,
+            events: vec![snapshot],
+        }])
+        .await
+    }
+}
+
+// Projections.
+impl World {
+    async fn create_projection(&mut self, projection: Projection) -> Result<()> {
+        if self.model.projections.contains_key(&projection) {
+            return Ok(());
+        }
+        let emit = projection == Projection::Invoices;
+        let lifetime = Lifetime::Continuous {
+            name: projection.name(),
+            emit,
+            track_emitted_streams: false,
+        };
+        self.node
+            .client
+            .projections()
+            .create(&lifetime, &projection.script(1))
+            .await?;
+        self.model.projections.insert(projection, Folded::new(1));
+        Ok(())
+    }
+
+    async fn edit_projection(&mut self, projection: Projection) -> Result<()> {
+        let Some(folded) = self.model.projections.get_mut(&projection) else {
+            return Ok(());
+        };
+        folded.factor += 1;
+        Ok(self
+            .node
+            .client
+            .projections()
+            .update(&projection.name(), &projection.script(folded.factor), None)
+            .await?)
+    }
+
+    fn rebuild_projection(&mut self, projection: Projection) -> Result<()> {
+        let Some(folded) = self.model.projections.get(&projection) else {
+            return Ok(());
+        };
+        let factor = folded.factor + 1;
+        let file = self.new_path("script");
+        fs::write(&file, projection.script(factor))?;
+        let name = projection.name();
+        let mut arguments = vec!["projection", "rebuild", &name, "--file", text(&file)];
+
+        // An older program under test switches without this flag, and does not know it.
+        if run(&["projection", "rebuild", "--help"])?
+            .out
+            .contains("--accept-incomplete")
+        {
+            arguments.push("--accept-incomplete");
+        }
+        self.node.command(&arguments)?;
+        self.model
+            .projections
+            .insert(projection, projection.recompute(&self.model, factor));
+        Ok(())
+    }
+}
+
+// Operating the node.
+impl World {
+    async fn scavenge(&mut self) -> Result<()> {
+        let cluster = self.node.client.cluster();
+        ensure!(
+            cluster.start_scavenge().await?.carried_out,
+            "the scavenge did not start"
+        );
+        eventually("the scavenge is complete", async || {
+            Ok((cluster.scavenge_status().await?.phase() == Phase::Completed).then_some(()))
+        })
+        .await?;
+        self.model.scavenge();
+
+        // Earlier backups still have the reclaimed events, so the next one is a full backup.
+        self.backups = None;
+        Ok(())
+    }
+
+    async fn restart(&mut self, kill: bool) -> Result<()> {
+        self.follower = None;
+        self.node.stop(if kill { "KILL" } else { "TERM" }).await?;
+        self.node = Node::start(&self.node.data, self.node.port).await?;
+        Ok(())
+    }
+
+    /// Continues with another cluster, whose data is in this directory or which is new.
+    async fn move_to(&mut self, data: &Path, port: u16) -> Result<()> {
+        self.follower = None;
+        self.backups = None;
+        self.node = Node::start(data, port).await?;
+        Ok(())
+    }
+
+    /// Takes a backup, incremental if possible. Returns its storage.
+    fn backup(&mut self) -> Result<PathBuf> {
+        if let Some(storage) = &self.backups {
+            self.node
+                .command(&["backup", "create", "--to", text(storage), "--incremental"])?;
+            return Ok(storage.clone());
+        }
+        let storage = self.new_path("backups");
+        self.node
+            .command(&["backup", "create", "--to", text(&storage)])?;
+        self.backups = Some(storage.clone());
+        Ok(storage)
+    }
+
+    /// Takes a backup and runs the restore command. Returns its output, and the directory and port for a node.
+    fn run_restore(&mut self, to_position: Option<u64>) -> Result<(CommandOutput, PathBuf, u16)> {
+        let storage = self.backup()?;
+        let data = self.new_path("restored");
+        let port = free_ports(1);
+        let address = format!("127.0.0.1:{port}");
+        let mut arguments = vec![
+            "backup",
+            "restore",
+            "--from",
+            text(&storage),
+            "--data",
+            text(&data),
+            "-o",
+            "json",
+        ];
+        arguments.extend(["--node-address", &address]);
+        let position = to_position.map(|position| position.to_string());
+        if let Some(position) = &position {
+            arguments.extend(["--to-position", position]);
+        }
+        Ok((run(&arguments)?, data, port))
+    }
+
+    /// A restore of everything changes nothing in the model.
+    async fn restore(&mut self) -> Result<()> {
+        let (ran, data, port) = self.run_restore(None)?;
+        ensure!(ran.code == 0, "the restore failed: {ran:#?}");
+        self.move_to(&data, port).await?;
+        self.wait_for_erasures().await
+    }
+
+    async fn restore_to_step(&mut self, back: usize) -> Result<()> {
+        self.steps
+            .truncate(self.steps.len().saturating_sub(back).max(1));
+        let step = self
+            .steps
+            .last()
+            .context("the first step is always there")?;
+        let tail = step.tail;
+        self.model = self.model.restored_to(&step.model);
+        self.inside_appends.retain(|position| *position < tail);
+
+        // With a single full backup there are no earlier states, so a recomputation begins with the first event.
+        self.backups = None;
+        let (ran, data, port) = self.run_restore(Some(tail))?;
+        ensure!(
+            ran.code == 0,
+            "the restore to position {tail} failed: {ran:#?}"
+        );
+
+        // A state must be as it was, unless the restore reports that it is computed again.
+        let recomputed = ran.json()["recomputed"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
+        for (projection, folded) in self.model.projections.clone() {
+            if recomputed.contains(&projection.name().into()) {
+                self.model
+                    .projections
+                    .insert(projection, projection.recompute(&self.model, folded.factor));
+            }
+        }
+        self.move_to(&data, port).await?;
+        self.wait_for_erasures().await
+    }
+
+    fn restore_into_append(&mut self, back: usize) -> Result<()> {
+        let Some(position) = from_the_end(&self.inside_appends, back).copied() else {
+            return Ok(());
+        };
+        let (ran, ..) = self.run_restore(Some(position))?;
+        ensure!(
+            ran.code != 0,
+            "a restore to position {position} cut an append in two: {ran:#?}"
+        );
+        Ok(())
+    }
+
+    async fn export_import(&mut self) -> Result<()> {
+        let file = self.new_path("export");
+        self.node.command(&["export", "--to", text(&file)])?;
+        let data = self.new_path("imported");
+        self.move_to(&data, free_ports(1)).await?;
+        self.node
+            .command(&["import", "--allow-incomplete", "--file", text(&file)])?;
+        self.model = self.model.exported_and_imported();
+        self.steps.clear();
+        self.inside_appends.clear();
+        Ok(())
+    }
+}

@@ -1,0 +1,186 @@
+//! Applies erasures and changes of legal holds to the node and to the model.
+//!
+//! A node may correct a state that merely could have received an erased event, so the model cannot
+//! predict every state. It checks that each one is among the correct results, and continues with it.
+
+use std::collections::BTreeSet;
+
+use annals_client::Kind;
+use annals_client::erasures::{self, EventReference, Report, Request, State};
+use anyhow::{Result, ensure};
+use uuid::Uuid;
+
+use super::{World, from_the_end, same_outcome};
+use crate::model_based::checks::parse_states;
+use crate::model_based::model::{Erasure, Hold, Outcome, Subject};
+use crate::model_based::node::{eventually, outcome};
+use crate::model_based::projections::Projection;
+
+const REASON: &str = "model";
+
+/// The kind of the rows of a report that are about the states of a projection.
+const PROJECTION_STATES: &str = "projection-states";
+
+impl World {
+    pub(super) async fn erase(
+        &mut self,
+        stream: &'static str,
+        subject: Subject,
+        rebuild: bool,
+    ) -> Result<()> {
+        let requested = match subject {
+            Subject::Event { revision } => {
+                let stream = stream.to_owned();
+                erasures::Subject::Events(vec![EventReference::Revision { stream, revision }])
+            }
+            Subject::Stream { tombstone } => {
+                let stream = stream.to_owned();
+                erasures::Subject::Stream { stream, tombstone }
+            }
+        };
+        let request = Request {
+            rebuild,
+            ..Request::new(requested, REASON)
+        };
+        let found = match self.node.client.erasures().start(&request).await {
+            Err(error) if error.kind() == Kind::NotFound => Outcome::Rejected,
+            result => outcome(result)?,
+        };
+
+        let erasure = Erasure { stream, subject };
+        let named = self.model.named_by(&erasure);
+        let id_at = |index: usize| self.model.log[index].draft.id;
+        let erased_ids: BTreeSet<u64> = named.into_iter().map(id_at).collect();
+        same_outcome(found, self.model.erase(erasure))?;
+        if found == Outcome::Rejected {
+            return Ok(());
+        }
+
+        let report = self.wait_for_erasure(request.id).await?;
+        self.run_projections().await?;
+        let projections: Vec<Projection> = self.model.projections.keys().copied().collect();
+        for projection in projections {
+            let is_manual = report.copies.iter().any(|copy| {
+                let is_of_projection =
+                    copy.kind == PROJECTION_STATES && copy.name == projection.name();
+                is_of_projection && copy.state == State::Manual
+            });
+            // The model keeps the states of a manual projection, so the checks assert that the node does.
+            if is_manual {
+                let is_correctable = rebuild || projection == Projection::Carts;
+                ensure!(!is_correctable, "{projection:?} is manual: {report:#?}");
+                continue;
+            }
+            let may_change = |partition: &str| match projection {
+                Projection::Carts => partition == stream,
+                // It can have received the event through a link in any partition.
+                Projection::Lists => true,
+                Projection::Invoices | Projection::Everything => rebuild,
+            };
+            self.adopt_states(projection, &erased_ids, may_change)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Checks the states of a projection that an erasure reports as done. Each must be folded again from
+    /// the remaining events, or be unchanged and never have received an erased one.
+    async fn adopt_states(
+        &mut self,
+        projection: Projection,
+        erased_ids: &BTreeSet<u64>,
+        may_change: impl Fn(&str) -> bool,
+    ) -> Result<()> {
+        let projections = self.node.client.projections();
+        let page = projections
+            .partitions(&projection.name(), "", None, 0)
+            .await?;
+        let found = parse_states(page.partitions)?;
+        let before = &self.model.projections[&projection];
+        let refolded = projection.recompute(&self.model, before.factor);
+
+        let mut after = before.clone();
+        for partition in before.states.keys().chain(refolded.states.keys()) {
+            let state = found.get(partition);
+            let sources = before.sources.get(partition);
+            let had_erased = sources.is_some_and(|ids| !ids.is_disjoint(erased_ids));
+            if !had_erased && state == before.states.get(partition) {
+                continue;
+            }
+            let expected = refolded.states.get(partition);
+            ensure!(
+                may_change(partition) && state == expected,
+                "partition {partition:?} of {projection:?} is reported done\n  node:     {state:?}\n  \
+                 before:   {:?}\n  refolded: {expected:?}",
+                before.states.get(partition)
+            );
+
+            match expected {
+                Some(state) => after.states.insert(partition.clone(), *state),
+                None => after.states.remove(partition),
+            };
+            let sources = refolded.sources.get(partition).cloned().unwrap_or_default();
+            after.sources.insert(partition.clone(), sources);
+        }
+        self.model.projections.insert(projection, after);
+        Ok(())
+    }
+
+    /// Waits until no copy of an erasure is pending.
+    async fn wait_for_erasure(&self, id: Uuid) -> Result<Report> {
+        let erasures = self.node.client.erasures();
+        eventually("the erasure has finished", async || {
+            let report = erasures.status(id).await?;
+            Ok((report.count(State::Pending) == 0).then_some(report))
+        })
+        .await
+    }
+
+    /// Waits for all erasures. A restored node runs the jobs of later ones again, and scrubs its files.
+    pub(super) async fn wait_for_erasures(&self) -> Result<()> {
+        let page = self.node.client.erasures().list(100, None).await?;
+        for report in page.erasures {
+            self.wait_for_erasure(report.id).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn place_hold(&mut self, scope: &'static str, immutable: bool) -> Result<()> {
+        let hold = Hold {
+            name: format!("hold-{}", self.next_number()),
+            scope,
+            immutable,
+        };
+        let scope = if hold.is_prefix() {
+            erasures::Scope::Prefix(scope.to_owned())
+        } else {
+            erasures::Scope::Stream(scope.to_owned())
+        };
+        let request = erasures::Hold {
+            name: hold.name.clone(),
+            scope,
+            reason: REASON.to_owned(),
+            immutable,
+        };
+        self.node.client.holds().place(&request).await?;
+        self.model.holds.push(hold);
+        self.forget_steps();
+        Ok(())
+    }
+
+    pub(super) async fn lift_hold(&mut self, back: usize) -> Result<()> {
+        let Some(lifted) = from_the_end(&self.model.holds, back).cloned() else {
+            return Ok(());
+        };
+        self.node.client.holds().lift(&lifted.name).await?;
+        self.model.holds.retain(|hold| *hold != lifted);
+        self.forget_steps();
+        Ok(())
+    }
+
+    /// Prevents a restore to an earlier step. The model lacks the rules by which a restore merges the
+    /// holds of that step with later ones.
+    fn forget_steps(&mut self) {
+        self.steps.clear();
+    }
+}

@@ -1,0 +1,661 @@
+//! `annals projection`: scripts on this machine and on a real node, and the scripts of the documentation.
+
+mod own_calls;
+mod sandbox;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use crate::support::{CommandOutput, Running, eventually, run, run_with_input};
+
+const COUNT: &str = "fromStream('s').when({\n  $init: () => ({ n: 0 }),\n  A: (s, e) => { s.n += e.data.by; },\n});\n";
+
+fn docs() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs")
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("text")
+}
+
+/// Folds the events of the documentation with one of its scripts. Returns the states by partition and
+/// the events that were emitted, in the form of the files beside the scripts.
+fn tried(script: &Path) -> Value {
+    let events = docs().join("projections/shop.ndjson");
+    let ran = run(&[
+        "projection",
+        "test",
+        text(script),
+        "--events",
+        text(&events),
+        "-o",
+        "json",
+    ])
+    .exits(0);
+    let mut states = serde_json::Map::new();
+    let mut emitted = Vec::new();
+    for line in ran.lines() {
+        if let Some(events) = line["emitted"].as_array() {
+            let shown = |event: &Value| json!({ "stream": event["stream"], "type": event["type"], "data": event["data"] });
+            emitted.extend(events.iter().map(shown));
+        } else {
+            states.insert(
+                line["partition"].as_str().expect("a partition").to_owned(),
+                line["state"].clone(),
+            );
+        }
+    }
+    let mut made = json!({ "states": states });
+    if !emitted.is_empty() {
+        made["emitted"] = emitted.into();
+    }
+    made
+}
+
+#[test]
+fn the_scripts_of_the_documentation_make_what_it_says() {
+    let page = fs::read_to_string(docs().join("concepts/projections.md")).expect("the page");
+    let files = fs::read_dir(docs().join("projections"))
+        .expect("the scripts")
+        .flatten();
+    let scripts: Vec<PathBuf> = files
+        .map(|file| file.path())
+        .filter(|path| path.extension().is_some_and(|end| end == "js"))
+        .collect();
+    assert_eq!(scripts.len(), 10);
+    for script in scripts {
+        let expected =
+            fs::read_to_string(script.with_extension("json")).expect("the expected states");
+        let shown = fs::read_to_string(&script).expect("a script");
+        let is_shown = page.contains(&format!("```js\n{shown}```\n\n```json\n{expected}```\n"));
+        assert!(
+            is_shown,
+            "docs/concepts/projections.md does not have {} as it is, with its .json below",
+            script.display()
+        );
+        let expected: Value = serde_json::from_str(&expected).expect("JSON");
+        assert_eq!(tried(&script), expected, "{}", script.display());
+    }
+}
+
+#[test]
+fn behaviour_111_a_server_makes_the_same_of_the_scripts_of_the_documentation() {
+    let node = Running::dev(1, &[]);
+    node.run(&[
+        "import",
+        "--file",
+        text(&docs().join("projections/shop.ndjson")),
+        "--no-verify",
+    ])
+    .exits(0);
+    let files = fs::read_dir(docs().join("projections"))
+        .expect("the scripts")
+        .flatten()
+        .map(|file| file.path());
+    let mut scripts: Vec<_> = files
+        .filter(|path| path.extension().is_some_and(|end| end == "js"))
+        .map(|path| (tried(&path), path))
+        .collect();
+    // Others would count what these emit.
+    scripts.sort_by_key(|(tried, _)| tried.get("emitted").is_some());
+    for (tried, script) in scripts {
+        let name = script
+            .file_stem()
+            .and_then(|name| name.to_str())
+            .expect("a name");
+        node.run(&[
+            "projection",
+            "create",
+            name,
+            "--file",
+            text(&script),
+            "--emit",
+        ])
+        .exits(0);
+        for command in ["partitions", "query"] {
+            let lines = node
+                .run(&["projection", command, name, "-o", "json"])
+                .exits(0)
+                .lines();
+            let states: Value = lines
+                .iter()
+                .map(|line| {
+                    (
+                        line["partition"].as_str().expect("a name"),
+                        line["state"].clone(),
+                    )
+                })
+                .collect();
+            assert_eq!(states, tried["states"], "{command} {name}");
+        }
+        let emitted = tried["emitted"].as_array().cloned().unwrap_or_default();
+        for stream in emitted.iter().filter_map(|event| event["stream"].as_str()) {
+            let written = node
+                .run(&["stream", "read", stream, "-o", "json"])
+                .exits(0)
+                .lines();
+            let due = emitted.iter().filter(|event| event["stream"] == stream);
+            assert!(
+                written
+                    .iter()
+                    .map(|event| &event["type"])
+                    .eq(due.map(|event| &event["type"])),
+                "{stream}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_script_is_tried_step_by_step() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let script = directory.path().join("count.js");
+    let events = directory.path().join("events");
+    fs::write(&script, COUNT).expect("written");
+    let lines = "{\"stream\":\"s\",\"type\":\"A\",\"data\":{\"by\":2}}\n{\"stream\":\"s\",\"type\":\"B\"}\n\
+                 {\"stream\":\"t\",\"type\":\"A\"}\n{\"stream\":\"s\",\"type\":\"A\",\"data\":{\"by\":3}}\n";
+    fs::write(&events, lines).expect("written");
+    let tested = run(&[
+        "projection",
+        "test",
+        text(&script),
+        "--events",
+        text(&events),
+    ])
+    .exits(0)
+    .out;
+    let expected = "0@s  A\n    state: {\"n\":2}\n1@s  B  (no handler)\n2@s  A\n    state: {\"n\":5}\n\n\
+                    3 events read, 2 folded\n\nPARTITION           STATE\n(whole projection)  {\"n\":5}\n";
+    assert_eq!(tested, expected);
+
+    // The last event has no data.
+    fs::write(&events, "{\"stream\":\"s\",\"type\":\"A\",\"data\":null}\n").expect("written");
+    let failed = run(&[
+        "projection",
+        "test",
+        text(&script),
+        "--events",
+        text(&events),
+    ])
+    .exits(1)
+    .err;
+    assert!(
+        failed.contains("A 0@s cannot be folded") && failed.contains("count.js:3:"),
+        "{failed}"
+    );
+    assert!(
+        failed.contains("3 |   A: (s, e) => { s.n += e.data.by; },"),
+        "{failed}"
+    );
+    fs::write(&events, "no event\n").expect("written");
+    run(&[
+        "projection",
+        "test",
+        text(&script),
+        "--events",
+        text(&events),
+    ])
+    .exits(2);
+}
+
+#[test]
+fn scripts_are_tried_in_the_time_zone_of_servers() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("hours.js");
+    fs::write(
+        &file,
+        "fromAll().when({ OrderPlaced: (s, e) => new Date(e.created).getHours() })",
+    )
+    .expect("written");
+    let mut annals = crate::support::annals();
+    annals
+        .env("TZ", "EST5")
+        .args(["projection", "test", text(&file), "-o", "json", "--events"]);
+    let ran = CommandOutput::from_output(
+        &annals
+            .arg(docs().join("projections/shop.ndjson"))
+            .output()
+            .expect("runs"),
+    )
+    .exits(0);
+    assert_eq!(ran.lines().last().expect("a state")["state"], 8);
+}
+
+#[test]
+fn events_are_read_from_a_server_as_the_script_selects_them() {
+    let node = Running::dev(1, &[]);
+    for (stream, event_type) in [
+        ("order-1", "A"),
+        ("other-1", "A"),
+        ("order-2", "B"),
+        ("order-1", "A"),
+    ] {
+        node.run(&[
+            "stream",
+            "append",
+            stream,
+            "--type",
+            event_type,
+            "--data",
+            "{\"by\":1}",
+        ])
+        .exits(0);
+    }
+    let tested = |script: &str, more: &[&str]| {
+        let server = node.url();
+        let command = ["projection", "test", "-", "-o", "json", "--server", &server];
+        let lines = run_with_input(&[&command, more].concat(), script)
+            .exits(0)
+            .lines();
+        let events = lines.iter().filter(|line| line.get("position").is_some());
+        let place = |line: &Value| {
+            format!(
+                "{}@{}",
+                line["revision"],
+                line["stream"].as_str().expect("a stream")
+            )
+        };
+        (
+            events.map(place).collect::<Vec<_>>(),
+            lines.last().expect("a state")["state"].clone(),
+        )
+    };
+    let handlers = ".when({ A: (s) => ({ n: (s.n ?? 0) + 1 }) })";
+    let all = tested(&format!("fromAll(){handlers}"), &[]);
+    assert_eq!(
+        all,
+        (
+            ["0@order-1", "0@other-1", "1@order-1"]
+                .map(str::to_owned)
+                .to_vec(),
+            json!({ "n": 3 })
+        )
+    );
+    let category = tested(&format!("fromCategory('order'){handlers}"), &[]);
+    assert_eq!(
+        category,
+        (
+            ["0@order-1", "0@order-2", "1@order-1"]
+                .map(str::to_owned)
+                .to_vec(),
+            json!({ "n": 2 })
+        )
+    );
+    assert_eq!(
+        tested(&format!("fromAll(){handlers}"), &["--stream", "order-1"]).1,
+        json!({ "n": 2 })
+    );
+    assert_eq!(
+        tested(&format!("fromAll(){handlers}"), &["--category", "other"]).1,
+        json!({ "n": 1 })
+    );
+    assert_eq!(
+        tested(&format!("fromAll(){handlers}"), &["--limit", "1"]).1,
+        json!({ "n": 1 })
+    );
+    assert_eq!(
+        tested("fromAll().when({ $any: (s, e) => e.eventType })", &[]).1,
+        json!("A")
+    );
+}
+
+#[test]
+fn a_dry_run_partitions_links_as_the_server_does() {
+    let node = Running::dev(1, &[]);
+    let directory = tempfile::tempdir().expect("a directory");
+    let script = directory.path().join("script.js");
+    let handlers = "{ A: (s, e) => [e.streamId, e.category, e.linkMetadata.$o] }";
+    fs::write(
+        &script,
+        format!("fromCategory('k').foreachStream().when({handlers})"),
+    )
+    .expect("written");
+
+    // The same events in the node and in a file.
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    runtime.block_on(async {
+        let client = annals_client::Client::from_connection_string(&node.url()).expect("valid");
+        for (stream, event_type, data) in [
+            ("src", "A", "{}"),
+            ("k-a", "$>", "0@src"),
+            ("k-b", "A", "{}"),
+        ] {
+            let event = annals_client::NewEvent::new(event_type, event_type == "A", data);
+            client
+                .append(stream, annals_client::Expected::Any, vec![event])
+                .await
+                .expect("appended");
+        }
+    });
+    let events = directory.path().join("events.ndjson");
+    fs::write(&events, node.run(&["export"]).exits(0).out).expect("written");
+
+    node.run(&["projection", "create", "p", "--file", text(&script)])
+        .exits(0);
+    let expected = json!({ "k-a": ["src", "k", "k-a"], "k-b": ["k-b", "k", "k-b"] });
+    let dry_run = ["projection", "test", text(&script)];
+    let from_file = [
+        "projection",
+        "test",
+        text(&script),
+        "--events",
+        text(&events),
+    ];
+    for command in [&["projection", "query", "p"][..], &dry_run, &from_file] {
+        let lines = node
+            .run(&[command, &["-o", "json"]].concat())
+            .exits(0)
+            .lines();
+        let states = lines.iter().filter(|line| line.get("state").is_some());
+        let states: Value = states
+            .map(|line| {
+                (
+                    line["partition"].as_str().expect("a name"),
+                    line["state"].clone(),
+                )
+            })
+            .collect();
+        assert_eq!(states, expected, "{command:?}");
+    }
+}
+
+/// A node with a script that counts events, as the projection `count`.
+struct Counting {
+    node: Running,
+    directory: tempfile::TempDir,
+}
+
+impl Counting {
+    fn begin() -> Counting {
+        let counting = Counting {
+            node: Running::dev(1, &[]),
+            directory: tempfile::tempdir().expect("a directory"),
+        };
+        counting.append(1);
+        let file = counting.script(COUNT);
+        let created = counting
+            .node
+            .run(&["projection", "create", "count", "--file", &file])
+            .exits(0)
+            .out;
+        assert_eq!(created, "projection count was created: Running\n");
+        counting
+    }
+
+    fn append(&self, by: u64) {
+        let data = json!({ "by": by }).to_string();
+        self.node
+            .run(&["stream", "append", "s", "--type", "A", "--data", &data])
+            .exits(0);
+    }
+
+    /// Writes a script to the only file, and returns its path.
+    fn script(&self, script: &str) -> String {
+        let file = self.directory.path().join("script.js");
+        fs::write(&file, script).expect("written");
+        text(&file).to_owned()
+    }
+
+    #[track_caller]
+    fn counts(&self, n: u64) {
+        let mut last = Value::Null;
+        let what = format!("the state has n = {n}");
+        eventually(&what, || {
+            last = self
+                .node
+                .run(&["projection", "state", "count", "-o", "json"])
+                .exits(0)
+                .json();
+            (last["n"] == n).then_some(())
+        });
+    }
+
+    fn status(&self) -> Value {
+        self.node
+            .run(&["projection", "show", "count", "-o", "json"])
+            .exits(0)
+            .json()
+    }
+}
+
+#[test]
+fn a_projection_is_created_read_changed_and_deleted() {
+    let counting = Counting::begin();
+    let projection = |words: &[&str]| counting.node.run(&[&["projection"], words].concat());
+    counting.counts(1);
+    counting.append(2);
+    counting.counts(3);
+    assert_eq!(projection(&["state", "count"]).exits(0).out, "{\"n\":3}\n");
+    assert_eq!(projection(&["result", "count"]).exits(0).out, "{\"n\":3}\n");
+    assert_eq!(
+        projection(&["state", "count", "--partition", "none"])
+            .exits(0)
+            .out,
+        "{}\n"
+    );
+    let again = projection(&["create", "count", "--file", &counting.script(COUNT)]).exits(4);
+    assert!(again.err.contains("exists"), "{}", again.err);
+
+    let shown = counting.status();
+    assert_eq!(
+        (&shown["status"], &shown["mode"]),
+        (&json!("Running"), &json!("Continuous"))
+    );
+    assert_eq!(shown["script"], COUNT);
+    assert!(projection(&["show", "count"]).exits(0).out.ends_with(COUNT));
+    let listed = projection(&["ls", "-o", "json"]).exits(0).lines();
+    assert_eq!(
+        listed.iter().map(|info| &info["name"]).collect::<Vec<_>>(),
+        ["count"]
+    );
+    assert!(
+        projection(&["ls", "--system"])
+            .exits(0)
+            .out
+            .contains("$by_category")
+    );
+
+    // What comes while it stands still is folded afterwards, once.
+    projection(&["disable", "count"]).exits(0);
+    assert_eq!(counting.status()["status"], "Stopped");
+    counting.append(4);
+    assert_eq!(projection(&["state", "count"]).exits(0).out, "{\"n\":3}\n");
+    projection(&["enable", "count"]).exits(0);
+    counting.counts(7);
+    projection(&["disable", "count", "--abort"]).exits(0);
+    assert!(
+        counting.status()["status"]
+            .as_str()
+            .is_some_and(|status| status.contains("Aborted"))
+    );
+    projection(&["enable", "count"]).exits(0);
+
+    // The new script goes on with the old state.
+    let minus = counting.script(&COUNT.replace("+=", "-="));
+    projection(&["edit", "count", "--file", &minus]).exits(0);
+    counting.append(1);
+    counting.counts(6);
+    projection(&["reset", "count"]).exits(2);
+    projection(&["reset", "count", "--yes"]).exits(0);
+    eventually("all is folded again, by the new script", || {
+        (projection(&["state", "count", "-o", "json"])
+            .exits(0)
+            .json()["n"]
+            == -8)
+            .then_some(())
+    });
+
+    projection(&["delete", "count", "--yes"]).exits(0);
+    projection(&["state", "count"]).exits(3);
+    assert!(projection(&["ls", "-o", "json"]).exits(0).out.is_empty());
+}
+
+#[test]
+fn a_script_with_an_error_is_rejected_and_shown() {
+    let counting = Counting::begin();
+    let node = &counting.node;
+    let wrong = counting.script("fromStream('s').when({\n  A: (s, e) => { s.n += ; },\n});\n");
+    for command in [["create", "wrong"], ["edit", "count"]] {
+        let rejected = node
+            .run(&["projection", command[0], command[1], "--file", &wrong])
+            .exits(1)
+            .err;
+        assert!(
+            rejected.contains("script.js:2:") && rejected.contains("s.n += ;"),
+            "{rejected}"
+        );
+    }
+    node.run(&["projection", "show", "wrong"]).exits(3);
+    counting.append(1);
+    counting.counts(2);
+}
+
+#[test]
+fn a_projection_that_fails_goes_on_with_the_same_event() {
+    let counting = Counting::begin();
+    let node = &counting.node;
+    node.run(&["stream", "append", "s", "--type", "A", "--data", "null"])
+        .exits(0);
+    eventually("it stands still", || {
+        (counting.status()["status"] == "Faulted").then_some(())
+    });
+    let reason = counting.status()["reason"]
+        .as_str()
+        .expect("a reason")
+        .to_owned();
+    assert!(
+        reason.contains("count") && reason.contains("(line 3"),
+        "{reason}"
+    );
+    counting.append(5);
+    counting.counts(1);
+    assert!(
+        node.run(&["projection", "state", "count"])
+            .err
+            .contains("this state is stale")
+    );
+    assert!(node.run(&["doctor"]).out.contains("ANN-3020"));
+    let again = node.run(&["projection", "enable", "count"]).exits(1).err;
+    assert!(again.contains("but it failed"), "{again}");
+    let patient = counting.script(&COUNT.replace("e.data.by", "e.data?.by ?? 10"));
+    node.run(&["projection", "edit", "count", "--file", &patient])
+        .exits(0);
+    counting.counts(16);
+}
+
+#[test]
+fn what_a_script_emits_has_to_be_allowed() {
+    let counting = Counting::begin();
+    let node = &counting.node;
+    let links = counting.script("fromStream('s').when({ A: (s, e) => { linkTo('links', e); } })");
+    let rejected = node
+        .run(&["projection", "create", "links", "--file", &links])
+        .exits(1)
+        .err;
+    assert!(
+        rejected.contains("'emit' is not allowed") && rejected.contains("--emit"),
+        "{rejected}"
+    );
+    node.run(&["projection", "edit", "links", "--file", &links, "--emit"])
+        .exits(0);
+    counting.append(2);
+    eventually("both links are there", || {
+        let links = node.run(&["stream", "read", "links", "-o", "json", "--resolve-links"]);
+        (links.code == 0 && links.lines().len() == 2 && links.lines()[1]["data"]["by"] == 2)
+            .then_some(())
+    });
+}
+
+#[test]
+fn behaviour_81_a_one_time_projection_ends_by_itself() {
+    let counting = Counting::begin();
+    let node = &counting.node;
+    let file = counting.script(COUNT);
+    let created = node
+        .run(&[
+            "projection",
+            "create",
+            "--one-time",
+            "--file",
+            &file,
+            "-o",
+            "json",
+        ])
+        .exits(0)
+        .json();
+    assert!(
+        created["status"]
+            .as_str()
+            .is_some_and(|status| status.contains("Completed")),
+        "{created}"
+    );
+    counting.append(2);
+    counting.counts(3);
+    let name = created["name"].as_str().expect("a name");
+    assert_eq!(
+        node.run(&["projection", "state", name]).exits(0).out,
+        "{\"n\":1}\n"
+    );
+}
+
+#[test]
+fn a_state_can_be_read_with_an_append_in_it() {
+    let node = Running::dev(1, &[]);
+    let append = |data: &str, event_type: &str| {
+        let ran = node.run(&[
+            "stream", "append", "s", "--type", event_type, "--data", data, "-o", "json",
+        ]);
+        ran.exits(0).json()["position"].to_string()
+    };
+    append(r#"{"by":1}"#, "A");
+    let create = [
+        "projection",
+        "create",
+        "count",
+        "--file",
+        "-",
+        "--server",
+        &node.url(),
+    ];
+    run_with_input(&create, COUNT).exits(0);
+    let state = |position: &str| {
+        node.run(&[
+            "projection",
+            "state",
+            "count",
+            "--at-least",
+            position,
+            "-o",
+            "json",
+        ])
+    };
+    for n in 2..30 {
+        let position = append(r#"{"by":1}"#, "A");
+        assert_eq!(state(&position).exits(0).json(), json!({ "n": n }));
+    }
+    // Nothing that it selects: it need not move.
+    let other = node
+        .run(&[
+            "stream", "append", "t", "--type", "A", "--data", "{}", "-o", "json",
+        ])
+        .exits(0)
+        .json();
+    assert_eq!(
+        state(&other["position"].to_string()).exits(0).json(),
+        json!({ "n": 29 })
+    );
+    // One that stands still says so, and does not let its reader wait.
+    let position = append("null", "A");
+    let rejected = state(&position).exits(4);
+    assert!(
+        rejected.err.contains("is faulted before position"),
+        "{}",
+        rejected.err
+    );
+    assert_eq!(
+        state(&other["position"].to_string()).exits(0).json(),
+        json!({ "n": 29 })
+    );
+}

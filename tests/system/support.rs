@@ -1,0 +1,203 @@
+//! Shared test support: runs the real binary, starts nodes and sends HTTP requests to them.
+//!
+//! [`launcher`] starts nodes and clusters. [`secure`] adds certificates and TLS. [`oidc`] mints tokens.
+//! [`raw`] writes HTTP/2 frames by hand.
+
+mod launcher;
+pub(crate) mod oidc;
+mod programs;
+pub(crate) mod raw;
+pub(crate) mod secure;
+
+use std::ffi::OsStr;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::{Command, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+pub(crate) use launcher::{
+    Running, Serve, address, dev_command, free_ports, signal, spawn_cluster, url, wait_listening,
+    wait_ready,
+};
+pub(crate) use programs::annals_path;
+
+/// The timeout of every wait. It is generous, because the machine may be busy.
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Returns a command for the binary of this build. See [`isolated_command`].
+pub(crate) fn annals() -> Command {
+    isolated_command(annals_path())
+}
+
+/// Returns a command that inherits neither standard input nor any `ANNALS_*` environment variable.
+pub(crate) fn isolated_command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("ANNALS_") {
+            command.env_remove(name);
+        }
+    }
+    command.stdin(Stdio::null());
+    command
+}
+
+/// Output and exit code of a command.
+#[derive(Debug)]
+pub(crate) struct CommandOutput {
+    pub(crate) code: i32,
+    pub(crate) out: String,
+    pub(crate) err: String,
+}
+
+impl CommandOutput {
+    pub(crate) fn from_output(output: &Output) -> CommandOutput {
+        CommandOutput {
+            code: output.status.code().unwrap_or(-1),
+            out: String::from_utf8_lossy(&output.stdout).into_owned(),
+            err: String::from_utf8_lossy(&output.stderr).into_owned(),
+        }
+    }
+
+    /// Asserts the exit code.
+    #[track_caller]
+    pub(crate) fn exits(self, code: i32) -> CommandOutput {
+        assert_eq!(self.code, code, "{self:#?}");
+        self
+    }
+
+    /// Parses each line as JSON.
+    pub(crate) fn lines(&self) -> Vec<Value> {
+        self.out
+            .lines()
+            .map(|line| serde_json::from_str(line).expect("a line of JSON"))
+            .collect()
+    }
+
+    /// Parses the only line as JSON.
+    pub(crate) fn json(&self) -> Value {
+        serde_json::from_str(&self.out).expect("JSON")
+    }
+}
+
+/// Runs the binary and waits until it exits.
+pub(crate) fn run(arguments: &[&str]) -> CommandOutput {
+    CommandOutput::from_output(&annals().args(arguments).output().expect("the binary runs"))
+}
+
+/// Returns the words of every command that has no subcommands, as listed by `--help`.
+pub(crate) fn commands() -> Vec<Vec<String>> {
+    let mut leaves = Vec::new();
+    collect_leaf_commands(&[], &mut leaves);
+    leaves
+}
+
+fn collect_leaf_commands(path: &[&str], leaves: &mut Vec<Vec<String>>) {
+    let help = run(&[path, &["--help"]].concat()).exits(0).out;
+    let commands = help
+        .lines()
+        .skip_while(|line| *line != "Commands:")
+        .skip(1)
+        .take_while(|line| line.starts_with("  "))
+        .filter_map(|line| {
+            line.split_whitespace()
+                .next()
+                .filter(|_| !line.starts_with("   "))
+        })
+        .filter(|name| *name != "help");
+    let commands: Vec<_> = commands.collect();
+    if commands.is_empty() {
+        leaves.push(path.iter().map(|part| (*part).to_owned()).collect());
+    }
+    for command in commands {
+        collect_leaf_commands(&[path, &[command]].concat(), leaves);
+    }
+}
+
+/// Runs the binary with `input` on its standard input.
+pub(crate) fn run_with_input(arguments: &[&str], input: &str) -> CommandOutput {
+    let mut child = annals()
+        .args(arguments)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the binary runs");
+    let mut stdin = child.stdin.take().expect("piped");
+    stdin
+        .write_all(input.as_bytes())
+        .expect("the input is written");
+    drop(stdin);
+    CommandOutput::from_output(&child.wait_with_output().expect("the process exits"))
+}
+
+/// Retries `attempt` until it returns a value. Panics after [`WAIT_TIMEOUT`].
+#[track_caller]
+pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    loop {
+        if let Some(value) = attempt() {
+            return value;
+        }
+        assert!(
+            Instant::now() < deadline,
+            "{what}: not within {WAIT_TIMEOUT:?}"
+        );
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// An HTTP/1.1 response.
+#[derive(Debug)]
+pub(crate) struct HttpResponse {
+    pub(crate) status: u16,
+    pub(crate) head: String,
+    pub(crate) body: String,
+}
+
+impl HttpResponse {
+    pub(crate) fn json(&self) -> Value {
+        serde_json::from_str(&self.body).expect("JSON")
+    }
+}
+
+/// Sends a request over HTTP/1.1. Returns `None` if there is no response.
+pub(crate) fn http(port: u16, method: &str, path: &str, headers: &[&str]) -> Option<HttpResponse> {
+    let stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).ok()?;
+    send_request(stream, method, path, headers)
+}
+
+/// Sends a request on an open connection.
+pub(crate) fn send_request(
+    mut stream: impl Read + Write,
+    method: &str,
+    path: &str,
+    headers: &[&str],
+) -> Option<HttpResponse> {
+    let headers: String = headers
+        .iter()
+        .map(|header| format!("{header}\r\n"))
+        .collect();
+    let request = format!(
+        "{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{headers}\r\n"
+    );
+    stream.write_all(request.as_bytes()).ok()?;
+    let mut text = Vec::new();
+    stream.read_to_end(&mut text).ok()?;
+    let text = String::from_utf8_lossy(&text).into_owned();
+    let (head, body) = text.split_once("\r\n\r\n")?;
+    let status = head.split_whitespace().nth(1)?.parse().ok()?;
+    Some(HttpResponse {
+        status,
+        head: head.to_owned(),
+        body: body.to_owned(),
+    })
+}
+
+/// Sends a GET request. Panics if there is no response.
+#[track_caller]
+pub(crate) fn get(port: u16, path: &str) -> HttpResponse {
+    http(port, "GET", path, &[]).expect("the node responds")
+}
