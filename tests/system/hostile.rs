@@ -43,7 +43,8 @@ use victim::Victim;
 /// An attack, with the name for reports.
 pub(crate) type Shape = (&'static str, fn(&Victim));
 
-/// One family at a time: the canary measures the node, not the other tests.
+/// One family at a time: the canary measures the node, not the other tests. This lock serves
+/// `cargo test`. Nextest runs each test in a process of its own, so its configuration has to do that.
 static TURN: Mutex<()> = Mutex::new(());
 
 fn withstands(family: &str, shapes: &[Shape]) {

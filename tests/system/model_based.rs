@@ -27,6 +27,7 @@ use std::env;
 
 use proptest::test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner};
 
+use crate::support::release_ports;
 use checks::Check;
 use operations::{Expect, Operation};
 use projections::Projection;
@@ -72,6 +73,8 @@ fn left_out() -> Vec<String> {
 
 /// Runs one case on a new node.
 fn run_case(operations: &[Operation]) -> Result<(), Failure> {
+    // The nodes of the previous case have been killed.
+    release_ports();
     let left_out = left_out();
     let checks: Vec<Check> = Check::ALL
         .into_iter()

@@ -5,6 +5,7 @@
 
 mod launcher;
 pub(crate) mod oidc;
+mod ports;
 mod programs;
 pub(crate) mod raw;
 pub(crate) mod secure;
@@ -18,9 +19,9 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 pub(crate) use launcher::{
-    Running, Serve, address, dev_command, free_ports, signal, spawn_cluster, url, wait_listening,
-    wait_ready,
+    Running, Serve, address, dev_command, signal, spawn_cluster, url, wait_listening, wait_ready,
 };
+pub(crate) use ports::{free_ports, release_ports};
 pub(crate) use programs::annals_path;
 
 /// The timeout of every wait. It is generous, because the machine may be busy.

@@ -11,37 +11,16 @@
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
-use std::net::TcpListener;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use super::secure::Identity;
-use super::{CommandOutput, annals, eventually, http, run};
+use super::{CommandOutput, annals, eventually, free_ports, http, run};
 
 /// How long a dropped process may take to shut down before it is killed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// Returns the first of `count` consecutive free ports, which no other test of this process gets.
-///
-/// The ports are below the ephemeral range, so an outgoing connection cannot take one of them before
-/// the node binds it.
-pub(crate) fn free_ports(count: u16) -> u16 {
-    const FIRST: u32 = 10_000;
-    const RANGE: u32 = 20_000;
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    let start = std::process::id().wrapping_mul(97);
-    for _ in 0..1_000 {
-        let taken = TAKEN.fetch_add(u32::from(count), Ordering::Relaxed);
-        let first = u16::try_from(FIRST + start.wrapping_add(taken) % RANGE).expect("below 2^16");
-        if (first..first + count).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
-            return first;
-        }
-    }
-    panic!("no {count} consecutive free ports");
-}
 
 /// Returns the loopback address with this port.
 pub(crate) fn address(port: u16) -> String {
