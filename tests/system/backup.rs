@@ -133,7 +133,7 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
     let before = run(&["cluster", "status", "-o", "json", "--server", &server])
         .exits(0)
         .json();
-    drop(old);
+    old.terminate();
 
     let port = free_ports(2);
     let restored = restore(&place, &data, port, &[]).exits(0).json();
@@ -424,7 +424,7 @@ fn a_backup_of_another_log_is_not_gone_on_from() {
         rejected.code == 3 && rejected.err.contains("take a full backup first"),
         "{rejected:?}"
     );
-    drop(first);
+    first.terminate();
     let nobody = run(&[
         "backup",
         "create",
@@ -479,7 +479,7 @@ fn a_backup_is_made_while_events_are_written_and_reclaimed() {
         let position = backup["through"].as_u64().expect("a position");
         assert_eq!(backup["hash"], hash(&server, position));
     }
-    drop(node);
+    node.terminate();
     let port = free_ports(1);
     restore(&place, &data, port, &[]).exits(0);
     let served = node_on(&data, port).start();

@@ -5,10 +5,8 @@ use crate::support::{annals, run};
 #[test]
 fn every_command_shows_two_examples() {
     let leaves = crate::support::commands();
-    assert!(leaves.len() >= 20, "{leaves:?}");
-    for leaf in leaves {
-        let path: Vec<&str> = leaf.iter().map(String::as_str).collect();
-        let help = run(&[path.as_slice(), &["--help"]].concat()).exits(0).out;
+    assert!(leaves.len() >= 20, "{:?}", leaves.keys());
+    for (path, help) in leaves {
         let examples = help
             .split_once("Examples:")
             .unwrap_or_else(|| panic!("{path:?} has no examples"))

@@ -186,10 +186,8 @@ const KEEP: &[&str] = &[
 
 #[test]
 fn every_command_is_known_to_destroy_or_to_keep() {
-    let all: BTreeSet<String> = crate::support::commands()
-        .iter()
-        .map(|words| words.join(" "))
-        .collect();
+    let commands = crate::support::commands();
+    let all: BTreeSet<String> = commands.keys().cloned().collect();
     let listed: BTreeSet<String> = KEEP
         .iter()
         .copied()
@@ -202,9 +200,7 @@ fn every_command_is_known_to_destroy_or_to_keep() {
         KEEP.len() + DESTROY.len(),
         "each is in one list"
     );
-    for command in &all {
-        let words: Vec<&str> = command.split(' ').collect();
-        let help = run(&[&words[..], &["--help"]].concat()).exits(0).out;
+    for (command, help) in &commands {
         let destroys = DESTROY.iter().find(|(name, ..)| name == command);
         let asks = help.contains("--yes");
         assert_eq!(

@@ -153,7 +153,7 @@ fn the_doctor_tells_a_node_that_is_well_from_one_that_is_gone() {
             "{check}: {findings:#?}"
         );
     }
-    drop(node);
+    node.terminate();
     let port = crate::support::free_ports(1);
     let ran = run(&["doctor", "--server", &url(port)]).exits(6);
     assert!(ran.out.starts_with("FAIL  server"), "{}", ran.out);

@@ -10,6 +10,7 @@ mod programs;
 pub(crate) mod raw;
 pub(crate) mod secure;
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -26,6 +27,10 @@ pub(crate) use programs::annals_path;
 
 /// The timeout of every wait. It is generous, because the machine may be busy.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The bounds of the pause between two attempts of [`eventually`].
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
 /// Returns a command for the binary of this build. See [`isolated_command`].
 pub(crate) fn annals() -> Command {
@@ -87,14 +92,14 @@ pub(crate) fn run(arguments: &[&str]) -> CommandOutput {
     CommandOutput::from_output(&annals().args(arguments).output().expect("the binary runs"))
 }
 
-/// Returns the words of every command that has no subcommands, as listed by `--help`.
-pub(crate) fn commands() -> Vec<Vec<String>> {
-    let mut leaves = Vec::new();
+/// Returns the help text of every command that has no subcommands, by names such as `stream read`.
+pub(crate) fn commands() -> BTreeMap<String, String> {
+    let mut leaves = BTreeMap::new();
     collect_leaf_commands(&[], &mut leaves);
     leaves
 }
 
-fn collect_leaf_commands(path: &[&str], leaves: &mut Vec<Vec<String>>) {
+fn collect_leaf_commands(path: &[&str], leaves: &mut BTreeMap<String, String>) {
     let help = run(&[path, &["--help"]].concat()).exits(0).out;
     let commands = help
         .lines()
@@ -109,7 +114,7 @@ fn collect_leaf_commands(path: &[&str], leaves: &mut Vec<Vec<String>>) {
         .filter(|name| *name != "help");
     let commands: Vec<_> = commands.collect();
     if commands.is_empty() {
-        leaves.push(path.iter().map(|part| (*part).to_owned()).collect());
+        leaves.insert(path.join(" "), help.clone());
     }
     for command in commands {
         collect_leaf_commands(&[path, &[command]].concat(), leaves);
@@ -136,16 +141,19 @@ pub(crate) fn run_with_input(arguments: &[&str], input: &str) -> CommandOutput {
 /// Retries `attempt` until it returns a value. Panics after [`WAIT_TIMEOUT`].
 #[track_caller]
 pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
+    let started = Instant::now();
     loop {
+        let attempt_started = Instant::now();
         if let Some(value) = attempt() {
             return value;
         }
-        assert!(
-            Instant::now() < deadline,
-            "{what}: not within {WAIT_TIMEOUT:?}"
-        );
-        std::thread::sleep(Duration::from_millis(50));
+        let waited = started.elapsed();
+        assert!(waited < WAIT_TIMEOUT, "{what}: not within {WAIT_TIMEOUT:?}");
+
+        // Notice a quick change quickly. Do not spend a core on a long wait, or on an attempt that
+        // starts a process.
+        let pause = attempt_started.elapsed().max(waited / 10);
+        std::thread::sleep(pause.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX));
     }
 }
 

@@ -9,18 +9,24 @@
 //! temporary directory, so that the node stops before its files are removed.
 
 use std::ffi::{OsStr, OsString};
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
 use super::secure::Identity;
 use super::{CommandOutput, annals, eventually, free_ports, http, run};
 
 /// How long a dropped process may take to shut down before it is killed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The pause between two checks whether a process has exited.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Returns the loopback address with this port.
 pub(crate) fn address(port: u16) -> String {
@@ -208,11 +214,9 @@ impl Serve {
             .envs(self.environment.clone())
             .stderr(self.log.open()?)
             .spawn()?;
-        Ok(Running {
-            child,
-            port: self.port,
-            kill_on_drop: self.kill_on_drop,
-        })
+        let mut running = Running::new(child, self.port);
+        running.kill_on_drop = self.kill_on_drop;
+        Ok(running)
     }
 }
 
@@ -243,6 +247,8 @@ pub(crate) struct Running {
     /// The port of the first node.
     pub(crate) port: u16,
     kill_on_drop: bool,
+    /// Contains the temporary directory of `annals dev`, which a killed process does not remove.
+    temporary: Option<TempDir>,
 }
 
 impl Running {
@@ -252,6 +258,7 @@ impl Running {
             child,
             port,
             kill_on_drop: false,
+            temporary: None,
         }
     }
 
@@ -263,11 +270,16 @@ impl Running {
 
     /// Like [`Running::dev`], on consecutive ports that start at `port`.
     pub(crate) fn dev_at(port: u16, nodes: u16, arguments: &[&str]) -> Running {
+        let temporary = tempfile::tempdir().expect("a directory");
         let child = dev_command(port, nodes)
             .args(arguments)
+            .env("TMPDIR", temporary.path())
             .spawn()
             .expect("the binary runs");
-        let running = Running::new(child, port);
+        let mut running = Running::new(child, port);
+        running.temporary = Some(temporary);
+        // Only a test that names the data directory can observe what a shutdown writes.
+        running.kill_on_drop = !arguments.contains(&"--data");
         for offset in 0..nodes {
             wait_ready(port + offset);
         }
@@ -318,26 +330,63 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Prefer a graceful shutdown, because a killed `annals dev` does not remove its temporary
-        // directory.
         if !self.kill_on_drop && self.is_alive() {
             signal(self.child.id(), "TERM");
             let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
             while self.is_alive() && Instant::now() < deadline {
-                std::thread::sleep(Duration::from_millis(20));
+                std::thread::sleep(EXIT_POLL_INTERVAL);
             }
+        }
+        // The nodes of `annals dev` would outlive it for the duration of their shutdown.
+        if self.temporary.is_some() && self.is_alive() {
+            kill_children(self.child.id());
         }
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
+/// Kills the children of a process, and waits until they no longer write to their files.
+fn kill_children(parent: u32) {
+    let mut children = Vec::new();
+    for thread in fs::read_dir(format!("/proc/{parent}/task"))
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        let list = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+        children.extend(
+            list.split_whitespace()
+                .filter_map(|pid| Pid::from_raw(pid.parse().ok()?)),
+        );
+    }
+    for child in &children {
+        // It may have exited already.
+        let _ = kill_process(*child, Signal::KILL);
+    }
+    let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
+    for child in children {
+        // A process that has exited no longer has a working directory, even before it is reaped.
+        let working_directory = format!("/proc/{}/cwd", child.as_raw_nonzero());
+        while fs::read_link(&working_directory).is_ok() && Instant::now() < deadline {
+            std::thread::sleep(EXIT_POLL_INTERVAL);
+        }
+    }
+}
+
 /// Sends a signal, such as `TERM` or `STOP`, to a process.
 pub(crate) fn signal(pid: u32, name: &str) {
-    let status = Command::new("kill")
-        .args([&format!("-{name}"), &pid.to_string()])
-        .status();
-    assert!(status.expect("kill is installed").success());
+    let signal = match name {
+        "CONT" => Signal::CONT,
+        "HUP" => Signal::HUP,
+        "INT" => Signal::INT,
+        "KILL" => Signal::KILL,
+        "STOP" => Signal::STOP,
+        "TERM" => Signal::TERM,
+        _ => panic!("unknown signal {name}"),
+    };
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    kill_process(pid.expect("a process id"), signal).expect("the process exists");
 }
 
 /// Waits until a node without TLS reports that it is ready.
