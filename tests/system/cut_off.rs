@@ -20,48 +20,39 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::support::{
-    Running, Serve, WAIT_TIMEOUT, eventually, free_ports, get, run, signal, spawn_cluster, url,
-    wait_ready,
+    TestCluster, WAIT_TIMEOUT, address, eventually, free_ports, get, run, url, wait_ready,
 };
 
 const STREAM: &str = "orders";
 const GROUP: &str = "billing";
 
 /// Three voters and a replica, identified by their ports, with one event and a consumer group.
-struct Cluster {
+struct Fixture {
+    nodes: TestCluster,
     voters: [u16; 3],
     replica: u16,
-    processes: Vec<Running>,
     runtime: Runtime,
-    _directory: tempfile::TempDir,
 }
 
-impl Cluster {
-    fn start() -> Cluster {
-        let first = free_ports(4);
+impl Fixture {
+    fn start() -> Fixture {
+        let mut nodes = TestCluster::new(3)
+            .insecure()
+            // Pings would end some of the calls too, but only after half a minute.
+            .options(&["keep_alive_interval_ms=600000"]);
+        let first = nodes.first();
         let voters = [first, first + 1, first + 2];
-        let replica = first + 3;
-        let directory = tempfile::tempdir().expect("a directory");
-
-        let node = |port: u16| {
-            Serve::new(port, directory.path().join(port.to_string()))
-                .insecure()
-                // Pings would end some of the calls too, but only after half a minute.
-                .set("keep_alive_interval_ms=600000")
-                .discard_log()
-                .kill_on_drop()
-        };
-        let mut processes = spawn_cluster(first..replica, node);
-        processes.push(node(replica).args(["--replica"]).join(voters).spawn());
-        let runtime = Runtime::new().expect("a runtime");
-        let cluster = Cluster {
+        let replica = free_ports(1);
+        nodes.add_node(
+            replica,
+            &["--replica", "--join", &voters.map(address).join(",")],
+        );
+        let cluster = Fixture {
+            nodes: nodes.start(),
             voters,
             replica,
-            processes,
-            runtime,
-            _directory: directory,
+            runtime: Runtime::new().expect("a runtime"),
         };
-        (first..=replica).for_each(wait_ready);
 
         let server = url(first);
         run(&[
@@ -88,14 +79,6 @@ impl Cluster {
                 .find(|port| state(*port) == "leader")?;
             Some((leader, followers.try_into().ok()?))
         })
-    }
-
-    fn signal(&self, ports: &[u16], name: &str) {
-        for process in &self.processes {
-            if ports.contains(&process.port) {
-                signal(process.child.id(), name);
-            }
-        }
     }
 
     fn channel(&self, port: u16) -> Channel {
@@ -318,17 +301,21 @@ fn event_source(port: u16) -> TcpStream {
 
 #[test]
 fn a_leader_without_a_quorum_and_its_replica_release_their_clients_and_recover() {
-    let cluster = Cluster::start();
+    let mut cluster = Fixture::start();
     let (leader, followers) = cluster.roles();
     let at_leader = cluster.long_calls(leader);
     let at_replica = cluster.long_calls(cluster.replica);
 
     // The replica continues to receive the leader's heartbeats.
-    cluster.signal(&followers, "STOP");
+    for port in followers {
+        cluster.nodes.pause(port);
+    }
     cluster.assert_cut_off(leader, at_leader);
     cluster.assert_cut_off(cluster.replica, at_replica);
 
-    cluster.signal(&followers, "CONT");
+    for port in followers {
+        cluster.nodes.resume(port);
+    }
     for port in [leader, cluster.replica] {
         wait_ready(port);
         eventually("subscriptions are accepted again", || {
@@ -342,25 +329,26 @@ fn a_leader_without_a_quorum_and_its_replica_release_their_clients_and_recover()
 
 #[test]
 fn a_follower_releases_the_consumers_of_a_lost_leader_and_all_clients_once_it_is_alone() {
-    let cluster = Cluster::start();
+    let mut cluster = Fixture::start();
     let (leader, [follower, _]) = cluster.roles();
 
     // The follower is in the majority, but it relays its consumer to the paused leader.
     let relayed = eventually("the group is served", || cluster.consume(follower).ok());
-    cluster.signal(&[leader], "STOP");
+    cluster.nodes.pause(leader);
     assert_eq!(cluster.end_of(Ok(relayed)), Code::Unavailable);
 
-    cluster.signal(&[leader], "CONT");
+    cluster.nodes.resume(leader);
     cluster.voters.into_iter().for_each(wait_ready);
     let (leader, [follower, other]) = cluster.roles();
     let calls = cluster.long_calls(follower);
-    cluster.signal(&[leader, other], "STOP");
+    cluster.nodes.pause(leader);
+    cluster.nodes.pause(other);
     cluster.assert_cut_off(follower, calls);
 }
 
 #[test]
 fn the_leader_drops_a_consumer_whose_relaying_node_is_cut_off() {
-    let cluster = Cluster::start();
+    let mut cluster = Fixture::start();
     let (leader, [follower, _]) = cluster.roles();
     let consumers = || {
         let info = run(&[
@@ -378,7 +366,7 @@ fn the_leader_drops_a_consumer_whose_relaying_node_is_cut_off() {
     let _relayed = eventually("the group is served", || cluster.consume(follower).ok());
     assert_eq!(consumers(), Some(1));
 
-    cluster.signal(&[follower], "STOP");
+    cluster.nodes.pause(follower);
     eventually("the consumer has left the group", || {
         (consumers() == Some(0)).then_some(())
     });

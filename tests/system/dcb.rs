@@ -8,10 +8,10 @@
 //! | `conformance` | concurrent writers, on one node and on three with faults |
 //! | `copies` | retries, and decisions after a scavenge, a catch-up and a restore |
 //! | `limits` | invalid requests, and expensive searches |
-//! | `api`, `cluster` | the client and the nodes |
+//! | `api`, `nodes` | the client and the nodes |
 
 mod api;
-mod cluster;
 mod conformance;
 mod copies;
 mod limits;
+mod nodes;

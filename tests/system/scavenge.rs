@@ -5,45 +5,14 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{Running, Serve, eventually, get, run, run_with_input, signal, url};
+use crate::support::{
+    Running, Serve, eventually, get, leader, pid, run, run_with_input, signal, url,
+};
 
 /// Returns the last scavenge as a node reports it.
 fn scavenge(port: u16) -> Option<Value> {
     let ran = run(&["scavenge", "status", "-o", "json", "--server", &url(port)]);
     (ran.code == 0).then(|| ran.json())
-}
-
-/// Returns the port of the leader, once all of these nodes agree.
-fn leader(ports: &[u16]) -> u16 {
-    eventually("a leader", || {
-        let mut found: Option<String> = None;
-        for port in ports {
-            let status = run(&["cluster", "status", "-o", "json", "--server", &url(*port)]);
-            let status = (status.code == 0).then(|| status.json())?;
-            let leader = status["leader"].as_u64()?;
-            let nodes = status["nodes"].as_array()?;
-            let address = nodes.iter().find(|node| node["id"] == leader)?["address"]
-                .as_str()?
-                .to_owned();
-            if found.as_ref().is_some_and(|found| *found != address) {
-                return None;
-            }
-            found = Some(address);
-        }
-        found?
-            .rsplit(':')
-            .next()?
-            .parse()
-            .ok()
-            .filter(|port| ports.contains(port))
-    })
-}
-
-fn pid(port: u16) -> u32 {
-    let pid = get(port, "/stats").json()["proc"]["id"]
-        .as_u64()
-        .expect("a pid");
-    u32::try_from(pid).expect("a pid")
 }
 
 fn metric(port: u16, name: &str) -> Option<f64> {

@@ -17,100 +17,47 @@ use futures::{StreamExt as _, stream};
 use tonic::Code;
 use uuid::Uuid;
 
-use crate::support::{Running, eventually, get, signal};
+use crate::support::TestCluster;
 
-/// Three nodes, as processes that can be paused.
-struct Cluster {
-    leader: Node,
-    followers: Vec<Node>,
-    running: Running,
+/// Starts three nodes with the settings of `annals dev`, and these options.
+fn start(options: &[&str]) -> TestCluster {
+    TestCluster::new(3)
+        .insecure()
+        .options(&["connector_worker=true"])
+        .options(options)
+        .start()
 }
 
-#[derive(Clone, Copy)]
-struct Node {
-    port: u16,
-    pid: u32,
-}
-
-impl Cluster {
-    fn start(options: &[&str]) -> Cluster {
-        let running = Running::dev(3, options);
-        let nodes: Vec<Node> = (running.port..running.port + 3).map(Node::at).collect();
-        let leader = eventually("a leader", || {
-            nodes.iter().copied().find(|node| node.is_leader())
-        });
-        let followers = nodes
-            .into_iter()
-            .filter(|node| node.port != leader.port)
-            .collect();
-        Cluster {
-            leader,
-            followers,
-            running,
-        }
-    }
-}
-
-impl Node {
-    fn at(port: u16) -> Node {
-        let pid = get(port, "/stats").json()["proc"]["id"]
-            .as_u64()
-            .expect("a pid");
-        Node {
-            port,
-            pid: u32::try_from(pid).expect("a pid"),
-        }
-    }
-
-    fn is_leader(self) -> bool {
-        get(self.port, "/info").json()["state"]
-            .as_str()
-            .is_some_and(|state| state.eq_ignore_ascii_case("leader"))
-    }
-}
-
-/// Nodes that are stopped by SIGSTOP until this is dropped.
-struct Paused(Vec<Node>);
-
-impl Paused {
-    fn new(nodes: &[Node]) -> Paused {
-        for node in nodes {
-            signal(node.pid, "STOP");
-        }
-        Paused(nodes.to_vec())
-    }
-}
-
-impl Drop for Paused {
-    fn drop(&mut self) {
-        for node in &self.0 {
-            signal(node.pid, "CONT");
-        }
-    }
+/// Returns the leader and the followers.
+fn roles(cluster: &TestCluster) -> (u16, Vec<u16>) {
+    let leader = cluster.leader();
+    let mut followers = cluster.ports();
+    followers.retain(|port| *port != leader);
+    (leader, followers)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_append_whose_deadline_expires_ends_with_deadline_exceeded() {
     // With a long election timeout the leader keeps its quorum for the whole test, and only waits.
-    let cluster = Cluster::start(&[
-        "--set",
-        "election_min_ms=20000",
-        "--set",
-        "election_max_ms=30000",
-    ]);
+    let mut cluster = start(&["election_min_ms=20000", "election_max_ms=30000"]);
+    let (leader, followers) = roles(&cluster);
     cluster
-        .running
-        .run(&["stream", "append", "warm-up", "--type", "T", "--data", "{}"])
+        .run(
+            cluster.first(),
+            &["stream", "append", "warm-up", "--type", "T", "--data", "{}"],
+        )
         .exits(0);
 
     // A plain HTTP/2 client has no timer of its own, so every status comes from the server.
-    let socket = tokio::net::TcpStream::connect(("127.0.0.1", cluster.leader.port))
+    let socket = tokio::net::TcpStream::connect(("127.0.0.1", leader))
         .await
         .expect("it listens");
     let (client, connection) = h2::client::handshake(socket).await.expect("HTTP/2");
     tokio::spawn(connection);
 
-    let _paused = Paused::new(&cluster.followers);
+    for port in &followers {
+        cluster.pause(*port);
+    }
     for attempt in 0..20 {
         let status = append_with_timeout(client.clone(), "5m").await;
         assert_eq!(status, Code::DeadlineExceeded, "attempt {attempt}");
@@ -119,17 +66,21 @@ async fn an_append_whose_deadline_expires_ends_with_deadline_exceeded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pipelined_appends_keep_their_order_while_the_leader_loses_and_regains_its_quorum() {
-    let cluster = Cluster::start(&[]);
-    let nodes = [cluster.leader, cluster.followers[0]];
-    let calls =
-        nodes.map(|node| tokio::spawn(pipeline(node.port, 1_200, Duration::from_millis(4))));
+    let mut cluster = start(&[]);
+    let (leader, followers) = roles(&cluster);
+    let nodes = [leader, followers[0]];
+    let calls = nodes.map(|port| tokio::spawn(pipeline(port, 1_200, Duration::from_millis(4))));
 
     // Each pause is longer than the leader's lease, so that it rejects appends, which are then retried.
     while !calls.iter().all(tokio::task::JoinHandle::is_finished) {
         tokio::time::sleep(Duration::from_millis(400)).await;
-        let paused = Paused::new(&cluster.followers);
+        for port in &followers {
+            cluster.pause(*port);
+        }
         tokio::time::sleep(Duration::from_millis(1_600)).await;
-        drop(paused);
+        for port in &followers {
+            cluster.resume(*port);
+        }
         tokio::time::sleep(Duration::from_millis(600)).await;
     }
     for call in calls {
@@ -141,9 +92,10 @@ async fn pipelined_appends_keep_their_order_while_the_leader_loses_and_regains_i
 #[tokio::test(flavor = "multi_thread")]
 async fn pipelined_appends_keep_their_order_in_a_new_cluster_and_when_forwarded() {
     const COUNT: usize = 400;
-    let cluster = Cluster::start(&[]);
-    let nodes = [cluster.leader, cluster.followers[0], cluster.followers[1]];
-    let calls = nodes.map(|node| tokio::spawn(pipeline(node.port, COUNT, Duration::ZERO)));
+    let cluster = start(&[]);
+    let (leader, followers) = roles(&cluster);
+    let nodes = [leader, followers[0], followers[1]];
+    let calls = nodes.map(|port| tokio::spawn(pipeline(port, COUNT, Duration::ZERO)));
     for call in calls {
         assert_in_order(&call.await.expect("no panic"));
     }

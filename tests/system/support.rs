@@ -1,8 +1,10 @@
 //! Shared test support: runs the real binary, starts nodes and sends HTTP requests to them.
 //!
-//! [`launcher`] starts nodes and clusters. [`secure`] adds certificates and TLS. [`oidc`] mints tokens.
+//! [`TestCluster`] runs a cluster, and [`launcher`] single processes.
+//! [`secure`] adds certificates and TLS. [`oidc`] mints tokens.
 //! [`raw`] writes HTTP/2 frames by hand.
 
+mod cluster;
 mod launcher;
 pub(crate) mod oidc;
 mod ports;
@@ -19,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+pub(crate) use cluster::TestCluster;
 pub(crate) use launcher::{
     Running, Serve, address, dev_command, signal, spawn_cluster, url, wait_listening, wait_ready,
 };
@@ -155,6 +158,50 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) 
         let pause = attempt_started.elapsed().max(waited / 10);
         std::thread::sleep(pause.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX));
     }
+}
+
+/// Returns the output of `annals cluster status` for a node without TLS and accounts, if it succeeds.
+pub(crate) fn status(port: u16) -> Option<Value> {
+    let output = run(&["cluster", "status", "-o", "json", "--server", &url(port)]);
+    (output.code == 0).then(|| output.json())
+}
+
+/// Returns the process id of a node that `annals dev` has started.
+pub(crate) fn pid(port: u16) -> u32 {
+    let pid = get(port, "/stats").json()["proc"]["id"].as_u64();
+    u32::try_from(pid.expect("a pid")).expect("a pid")
+}
+
+/// Like [`TestCluster::leader_among`], for nodes that `annals dev` has started.
+#[track_caller]
+pub(crate) fn leader(ports: &[u16]) -> u16 {
+    agreed_leader(ports, status)
+}
+
+/// Waits until these nodes agree that one of them leads, and returns its port. `status` returns the
+/// output of `annals cluster status` for a port.
+#[track_caller]
+fn agreed_leader(ports: &[u16], status: impl Fn(u16) -> Option<Value>) -> u16 {
+    eventually("a leader", || {
+        let leader = leader_port(&status(ports[0])?)?;
+        for port in &ports[1..] {
+            if leader_port(&status(*port)?)? != leader {
+                return None;
+            }
+        }
+        ports.contains(&leader).then_some(leader)
+    })
+}
+
+/// Returns the port of the leader in the output of `annals cluster status`.
+pub(crate) fn leader_port(status: &Value) -> Option<u16> {
+    let id = status["leader"].as_u64()?;
+    let leader = status["nodes"]
+        .as_array()?
+        .iter()
+        .find(|node| node["id"] == id)?;
+    let (_, port) = leader["address"].as_str()?.rsplit_once(':')?;
+    port.parse().ok()
 }
 
 /// An HTTP/1.1 response.

@@ -3,50 +3,10 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use serde_json::Value;
-
 use crate::support::{
-    CommandOutput, Running, Serve, annals, dev_command, eventually, free_ports, get, run, signal,
-    url, wait_listening, wait_ready,
+    CommandOutput, Running, Serve, TestCluster, address, annals, dev_command, eventually,
+    free_ports, get, leader, pid, run, signal, status, url, wait_listening, wait_ready,
 };
-
-fn status(port: u16) -> Option<Value> {
-    let ran = run(&["cluster", "status", "-o", "json", "--server", &url(port)]);
-    (ran.code == 0).then(|| ran.json())
-}
-
-/// Returns the port of the leader, once all of these nodes agree.
-fn leader(ports: &[u16]) -> u16 {
-    eventually("a leader", || {
-        let mut found = None;
-        for port in ports {
-            let status = status(*port)?;
-            let leader = status["leader"].as_u64()?;
-            let nodes = status["nodes"].as_array()?;
-            let address = nodes.iter().find(|node| node["id"] == leader)?["address"]
-                .as_str()?
-                .to_owned();
-            if found.as_ref().is_some_and(|found| *found != address) {
-                return None;
-            }
-            found = Some(address);
-        }
-        found?
-            .rsplit(':')
-            .next()?
-            .parse()
-            .ok()
-            .filter(|port| ports.contains(port))
-    })
-}
-
-/// Returns the process id of the node on this port, from its page `/stats`.
-fn pid(port: u16) -> u32 {
-    let pid = get(port, "/stats").json()["proc"]["id"]
-        .as_u64()
-        .expect("a pid");
-    u32::try_from(pid).expect("a pid")
-}
 
 fn discover(ports: &[u16]) -> String {
     let hosts: Vec<_> = ports
@@ -322,67 +282,28 @@ fn leadership_is_handed_over_and_nodes_come_and_go() {
     fourth.kill();
 }
 
-/// A node that was added to a cluster of three, as a process of its own.
-struct Fourth {
-    process: Running,
-    nodes: Running,
-    address: String,
-    port: u16,
-    directory: tempfile::TempDir,
-}
-
-impl Fourth {
-    fn start() -> Fourth {
-        let nodes = Running::dev(3, &[]);
-        let port = crate::support::free_ports(1);
-        let address = format!("127.0.0.1:{port}");
-        let directory = tempfile::tempdir().expect("a directory");
-        let data = directory.path().join("data");
-        let process = Self::serve(port, &data, &directory.path().join("first.log"));
-        wait_listening(port);
-        run(&["cluster", "add", &address, "--server", &url(nodes.port)]).exits(0);
-        crate::support::wait_ready(port);
-        Fourth {
-            process,
-            nodes,
-            address,
-            port,
-            directory,
-        }
-    }
-
-    fn serve(port: u16, data: &std::path::Path, log: &std::path::Path) -> Running {
-        Serve::new(port, data)
-            .insecure()
-            .log_to(log)
-            .kill_on_drop()
-            .spawn()
-    }
-
-    fn data(&self) -> std::path::PathBuf {
-        self.directory.path().join("data")
-    }
-
-    fn kill(&mut self) {
-        self.process.kill();
-    }
-
-    /// Starts it again. Returns the file with its log.
-    fn start_again(&mut self) -> std::path::PathBuf {
-        let log = self.directory.path().join("again.log");
-        self.process = Self::serve(self.port, &self.data(), &log);
-        log
-    }
+/// Starts three nodes, and adds a fourth one that can be restarted.
+fn three_and_a_fourth() -> (Running, TestCluster) {
+    let three = Running::dev(3, &[]);
+    let mut fourth = TestCluster::without_bootstrap(1).insecure();
+    let port = fourth.first();
+    fourth.spawn(port);
+    wait_listening(port);
+    three.run(&["cluster", "add", &address(port)]).exits(0);
+    fourth.wait_ready(port);
+    (three, fourth)
 }
 
 #[test]
 fn a_node_whose_disk_was_emptied_says_what_it_waits_for_and_the_way_back() {
-    let mut fourth = Fourth::start();
-    fourth.kill();
-    std::fs::remove_dir_all(fourth.data()).expect("removed");
-    let log = fourth.start_again();
+    let (three, mut fourth) = three_and_a_fourth();
+    let port = fourth.first();
+    fourth.kill(port);
+    std::fs::remove_dir_all(fourth.data(port)).expect("removed");
+    fourth.clear_log(port);
+    fourth.spawn(port);
     let said = eventually("it says that it is called", || {
-        let said = std::fs::read_to_string(&log).expect("readable");
+        let said = fourth.log(port);
         said.contains("a cluster addresses this node as its node 4")
             .then_some(said)
     });
@@ -390,47 +311,45 @@ fn a_node_whose_disk_was_emptied_says_what_it_waits_for_and_the_way_back() {
     assert!(
         said.contains(&format!(
             "annals cluster replace 4 --with {}",
-            fourth.address
+            address(port)
         )),
         "{said}"
     );
-    assert_eq!(get(fourth.port, "/readyz").status, 503);
-    assert_eq!(get(fourth.nodes.port, "/readyz").status, 200);
+    assert_eq!(get(port, "/readyz").status, 503);
+    assert_eq!(get(three.port, "/readyz").status, 200);
 }
 
 #[test]
 fn a_node_on_an_older_copy_of_its_disk_ends_with_the_reason_and_the_way_back() {
-    let mut fourth = Fourth::start();
-    let data = fourth.data();
-    let copy = fourth.directory.path().join("copy");
-    fourth.kill();
+    let (three, mut fourth) = three_and_a_fourth();
+    let port = fourth.first();
+    let data = fourth.data(port);
+    let copy = fourth.path("copy");
+    fourth.kill(port);
     let copied = std::process::Command::new("cp")
         .arg("-a")
         .args([&data, &copy])
         .status();
     assert!(copied.expect("cp runs").success());
-    let log = fourth.start_again();
-    crate::support::wait_ready(fourth.port);
-    drop(log);
-    append(&discover(&[fourth.nodes.port]), "s", "1").exits(0);
-    fourth.kill();
+    fourth.restart(port);
+    append(&discover(&[three.port]), "s", "1").exits(0);
+    fourth.kill(port);
 
     std::fs::remove_dir_all(&data).expect("removed");
     std::fs::rename(&copy, &data).expect("renamed");
     for _ in 0..2 {
-        let log = fourth.start_again();
-        let code = eventually("it ends", || {
-            fourth.process.child.try_wait().expect("our child")
-        });
+        fourth.clear_log(port);
+        fourth.spawn(port);
+        let code = fourth.wait_for_exit(port);
         assert_eq!(code.code(), Some(1), "by itself, and not as a crash");
-        let said = std::fs::read_to_string(&log).expect("readable");
+        let said = fourth.log(port);
         assert!(said.contains("outdated copy of its disk"), "{said}");
         assert!(
             said.contains("remove node 4 from the cluster and join it again as a new one"),
             "{said}"
         );
     }
-    append(&discover(&[fourth.nodes.port]), "s", "2").exits(0);
+    append(&discover(&[three.port]), "s", "2").exits(0);
 }
 
 #[test]

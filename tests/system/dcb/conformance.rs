@@ -12,7 +12,8 @@ use proptest::test_runner::{Config, RngSeed, TestRunner};
 use serde_json::{Value, json};
 
 use super::api::{Api, Event, Item, Outcome, append_if, event, probe};
-use super::cluster::Cluster;
+use super::nodes::{self, api_without};
+use crate::support::TestCluster;
 
 const WRITERS: usize = 20;
 
@@ -21,17 +22,17 @@ const LAG_EVENTS: usize = 1_200;
 
 #[test]
 fn the_properties_hold_on_one_node() {
-    Scene::new(Cluster::start(1, &[]), Fault::None).check_properties();
+    Scene::new(nodes::start(1, &[]), Fault::None).check_properties();
 }
 
 #[test]
 fn the_properties_hold_while_leaders_are_killed() {
-    Scene::new(Cluster::start(3, &[]), Fault::KillLeader).check_properties();
+    Scene::new(nodes::start(3, &[]), Fault::KillLeader).check_properties();
 }
 
 #[test]
 fn the_properties_hold_if_the_accepting_node_is_far_behind() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = nodes::start(3, &[]);
     let fault = Fault::Lag(cluster.follower());
     Scene::new(cluster, fault).check_properties();
 }
@@ -46,7 +47,7 @@ enum Fault {
 }
 
 struct Scene {
-    cluster: Mutex<Cluster>,
+    cluster: Mutex<TestCluster>,
     fault: Fault,
     readers: Api,
     writers: Api,
@@ -78,10 +79,12 @@ impl Load<'_> {
 }
 
 impl Scene {
-    fn new(cluster: Cluster, fault: Fault) -> Scene {
+    fn new(cluster: TestCluster, fault: Fault) -> Scene {
         let (readers, writers) = match fault {
-            Fault::None | Fault::KillLeader => (cluster.api(), cluster.api()),
-            Fault::Lag(port) => (cluster.api_without(port), Api::new(&[port])),
+            Fault::None | Fault::KillLeader => {
+                (Api::new(&cluster.ports()), Api::new(&cluster.ports()))
+            }
+            Fault::Lag(port) => (api_without(&cluster, port), Api::new(&[port])),
         };
         Scene {
             cluster: Mutex::new(cluster),
@@ -107,7 +110,9 @@ impl Scene {
                 cluster.restart(leader);
             }
             Fault::Lag(port) => {
-                cluster.while_paused(port, || self.readers.fill(LAG_EVENTS));
+                cluster.pause(port);
+                self.readers.fill(LAG_EVENTS);
+                cluster.resume(port);
             }
         }
     }

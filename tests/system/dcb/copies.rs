@@ -4,26 +4,26 @@ use annals_client::Expected;
 use annals_proto::annals::v1::scavenge_reply::Phase;
 
 use super::api::{Api, Item, Outcome, Pending, append_if, event, probe};
-use super::cluster::{Cluster, with_client};
-use crate::support::{Serve, address, eventually, free_ports, run, url};
+use super::nodes::{self, api_without, leader_status, with_client};
+use crate::support::{Serve, TestCluster, address, eventually, free_ports, run, url};
 
 /// With these settings, a few thousand events make the nodes purge their Raft logs.
 const SMALL_LOG: &[&str] = &["memtable_bytes=262144", "log_keep_entries=1"];
 
 #[test]
 fn an_append_that_is_sent_to_two_nodes_is_written_once() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = nodes::start(3, &[]);
     let mut positions = Vec::new();
     for round in 0..20 {
         // The event matches its own condition, so the later request must be recognised as a retry.
         let tag = format!("email:{round}");
         let query = [Item::new(&[], &[&tag])];
         let request = append_if(&[event("students", "Registered", &[&tag])], &query, None);
-        let ports = [cluster.ports[round % 3], cluster.ports[(round + 1) % 3]];
+        let ports = [cluster.ports()[round % 3], cluster.ports()[(round + 1) % 3]];
         let sent = ports.map(|port| Pending::send(port, "/api/append", &request));
         let outcomes = sent.map(|pending| match pending.and_then(Pending::decision) {
             Some(response) => response.outcome(),
-            None => cluster.api().append(&request),
+            None => Api::new(&cluster.ports()).append(&request),
         });
         let Outcome::Appended(position) = outcomes[0] else {
             panic!("{outcomes:?}");
@@ -33,10 +33,13 @@ fn an_append_that_is_sent_to_two_nodes_is_written_once() {
 
         // The same request with another id is no retry.
         let other = append_if(&[event("students", "Registered", &[&tag])], &query, None);
-        assert_eq!(cluster.api().append(&other), Outcome::Conflict(position));
+        assert_eq!(
+            Api::new(&cluster.ports()).append(&other),
+            Outcome::Conflict(position)
+        );
     }
 
-    let log = cluster.api().log_through(positions[positions.len() - 1]);
+    let log = Api::new(&cluster.ports()).log_through(positions[positions.len() - 1]);
     let found: Vec<u64> = log.iter().map(|event| event.position).collect();
     assert_eq!(found, positions);
 }
@@ -89,7 +92,7 @@ impl History {
 }
 
 /// Deletes a stream, and reclaims its events.
-fn delete_and_scavenge(cluster: &Cluster, stream: &str) {
+fn delete_and_scavenge(cluster: &TestCluster, stream: &str) {
     let leader = cluster.leader();
     with_client(leader, async |client| {
         client.delete(stream, Expected::Any).await.expect("deleted");
@@ -108,15 +111,15 @@ fn delete_and_scavenge(cluster: &Cluster, stream: &str) {
 #[test]
 fn conditions_are_decided_alike_after_a_scavenge_a_catch_up_and_a_restore() {
     // A cluster that is ready no longer needs all members to raise its version.
-    let mut cluster = Cluster::start(3, SMALL_LOG);
-    let status = cluster.status();
+    let mut cluster = nodes::start(3, SMALL_LOG);
+    let status = leader_status(&cluster);
     assert_eq!(status.cluster_version, status.cluster_version_max);
 
     // One node misses all tagged events.
     let absent = cluster.follower();
-    let others = cluster.api_without(absent);
+    let others = api_without(&cluster, absent);
     cluster.kill(absent);
-    let index_of_absent = cluster.status().last_log_index;
+    let index_of_absent = leader_status(&cluster).last_log_index;
     let history = History::write(&others);
     history.assert_is_decided_by(cluster.leader());
 
@@ -141,7 +144,7 @@ fn conditions_are_decided_alike_after_a_scavenge_a_catch_up_and_a_restore() {
     // The Raft log no longer has the events, so the node gets their stubs.
     eventually("the leader has purged its log", || {
         others.fill(500);
-        Some(cluster.status()).filter(|status| status.purged_index > index_of_absent + 1)
+        Some(leader_status(&cluster)).filter(|status| status.purged_index > index_of_absent + 1)
     });
     let end = others.write(&[probe()]);
     cluster.restart(absent);

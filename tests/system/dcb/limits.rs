@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::api::{Api, DISJOINT_TAGS, Item, Outcome, Pending, append_if, event, probe};
-use super::cluster::Cluster;
+use super::nodes::{self, api_without, leader_status};
 
 /// The events that a search goes through by default. The accepting node needs several steps for them.
 const SEARCHED_EVENTS: usize = 6_000;
@@ -38,8 +38,8 @@ fn with_items(count: usize) -> Value {
 
 #[test]
 fn a_request_at_a_limit_is_accepted_and_one_beyond_it_writes_nothing() {
-    let cluster = Cluster::start(1, &[]);
-    let api = cluster.api();
+    let cluster = nodes::start(1, &[]);
+    let api = Api::new(&cluster.ports());
     let long_tag = |bytes| with_tags(&["x".repeat(bytes)]);
     let cases = [
         (with_tags(&numbered("t", 32)), with_tags(&numbered("t", 33))),
@@ -71,44 +71,44 @@ fn a_request_at_a_limit_is_accepted_and_one_beyond_it_writes_nothing() {
 fn two_frequent_tags_that_never_occur_together_cause_no_election() {
     let large_size = std::env::var("ANNALS_DCB_EVENTS").ok();
     let large_size = large_size.map(|text| text.parse().expect("ANNALS_DCB_EVENTS: a number"));
-    let cluster = Cluster::start(3, &[]);
-    cluster.api().fill(large_size.unwrap_or(SEARCHED_EVENTS));
+    let cluster = nodes::start(3, &[]);
+    Api::new(&cluster.ports()).fill(large_size.unwrap_or(SEARCHED_EVENTS));
 
     // Every node searches at the same time, and an ordinary append is committed meanwhile.
-    let before = cluster.status();
+    let before = leader_status(&cluster);
     let mut searches = Vec::new();
-    for port in &cluster.ports {
+    for port in cluster.ports() {
         let request = append_if(&[probe()], &[Item::new(&[], &DISJOINT_TAGS)], None);
-        searches.push(Pending::send(*port, "/api/append", &request).expect("the node listens"));
+        searches.push(Pending::send(port, "/api/append", &request).expect("the node listens"));
     }
-    cluster.api().write(&[probe()]);
+    Api::new(&cluster.ports()).write(&[probe()]);
 
     for search in searches {
         let response = search.response().expect("a response");
         let has_given_up = large_size.is_some() && response.status == 503;
         assert!(response.status == 201 || has_given_up, "{response:?}");
     }
-    let after = cluster.status();
+    let after = leader_status(&cluster);
     assert_eq!((after.term, after.leader), (before.term, before.leader));
 }
 
 #[test]
 fn a_node_that_is_far_behind_finds_a_match_that_it_has_not_applied_yet() {
-    let cluster = Cluster::start(3, &[]);
+    let mut cluster = nodes::start(3, &[]);
     let lagging = cluster.follower();
-    let others = cluster.api_without(lagging);
+    let others = api_without(&cluster, lagging);
     let query = [Item::new(&[], &DISJOINT_TAGS)];
 
     // The only match is at the far end of a search that is too long for `apply`.
-    let (position, requests) = cluster.while_paused(lagging, || {
-        let position = others.write(&[event("both", "Both", &DISJOINT_TAGS)]);
-        others.fill(SEARCHED_EVENTS);
-        let send = |after| {
-            let request = append_if(&[probe()], &query, Some(after));
-            (Pending::send(lagging, "/api/append", &request), request)
-        };
-        (position, [send(0), send(position)])
-    });
+    cluster.pause(lagging);
+    let position = others.write(&[event("both", "Both", &DISJOINT_TAGS)]);
+    others.fill(SEARCHED_EVENTS);
+    let send = |after| {
+        let request = append_if(&[probe()], &query, Some(after));
+        (Pending::send(lagging, "/api/append", &request), request)
+    };
+    let requests = [send(0), send(position)];
+    cluster.resume(lagging);
 
     let outcomes = requests.map(
         |(pending, request)| match pending.and_then(Pending::decision) {

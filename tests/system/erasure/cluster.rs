@@ -2,20 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use annals_client::{Client, Error, ReadOptions, Recorded};
 use anyhow::{bail, ensure};
 use base64::Engine as _;
 use serde_json::Value;
-use tempfile::TempDir;
 
 use super::until;
-use crate::support::secure::Certs;
-use crate::support::{
-    CommandOutput, Running, Serve, eventually, free_ports, run, send_request, signal,
-};
+use crate::support::{CommandOutput, TestCluster, eventually, run, send_request};
 
 /// The password of every account.
 pub(crate) const PASSWORD: &str = "correct-horse-battery";
@@ -26,39 +21,28 @@ pub(crate) const EXIT_FOUND: i32 = 4;
 /// The last bytes of a complete SST file (`kBlockBasedTableMagicNumber` of RocksDB).
 const TABLE_MAGIC: [u8; 8] = 0x88e2_41b7_85f4_cff7_u64.to_le_bytes();
 
-/// The number of lines of each node's log that a failing test prints.
-const LOG_LINES_SHOWN: usize = 25;
-
-pub(crate) struct Cluster {
-    /// The running nodes, by port.
-    running: BTreeMap<u16, Running>,
-    /// The nodes that are cut off, by port.
-    paused: BTreeMap<u16, Running>,
+pub(crate) struct Fixture {
+    pub(crate) nodes: TestCluster,
     /// The administrator's connection to each node. A restart replaces it.
     clients: BTreeMap<u16, Client>,
-    pub(crate) ports: Range<u16>,
-    /// Options of the form `name=value`. A change takes effect when a node is started.
-    pub(crate) options: Vec<String>,
-    certs: Certs,
-    directory: TempDir,
 }
 
 // Processes.
-impl Cluster {
+impl Fixture {
     /// Starts a new cluster, and waits until the administrator can use every node.
-    pub(crate) async fn start(nodes: u16, options: &[&str]) -> Cluster {
-        let first = free_ports(nodes);
-        let mut cluster = Cluster {
-            running: BTreeMap::new(),
-            paused: BTreeMap::new(),
+    pub(crate) async fn start(count: u16, options: &[&str]) -> Fixture {
+        let nodes = TestCluster::new(count)
+            .tls("unused")
+            .admin_password(PASSWORD)
+            .options(options);
+        let mut cluster = Fixture {
+            nodes,
             clients: BTreeMap::new(),
-            ports: first..first + nodes,
-            options: options.iter().map(|option| (*option).to_owned()).collect(),
-            certs: Certs::new("127.0.0.1", "unused"),
-            directory: tempfile::tempdir().expect("a directory"),
         };
-        fs::write(cluster.path("password"), PASSWORD).expect("the file is written");
-        for port in cluster.ports.clone() {
+        for port in cluster.nodes.ports() {
+            cluster
+                .nodes
+                .add_argument(port, &format!("--node-name=node-{port}"));
             cluster.spawn(port);
         }
         cluster.wait_until_current().await;
@@ -67,78 +51,37 @@ impl Cluster {
 
     /// Starts a node without waiting for it.
     pub(crate) fn spawn(&mut self, port: u16) {
-        let mut serve = Serve::new(port, self.data(port))
-            .bootstrap(self.ports.clone())
-            .node_name(&format!("node-{port}"))
-            .tls(&self.certs.ca(), &self.certs.of("node-127.0.0.1"))
-            .admin_password_file(&self.path("password"))
-            .append_log_to(self.log_file(port))
-            .kill_on_drop();
-        for option in &self.options {
-            serve = serve.set(option);
-        }
-        let previous = self.running.insert(port, serve.spawn());
-        assert!(previous.is_none(), "node {port} was running");
+        self.nodes.spawn(port);
         self.clients.insert(port, self.connect(port, "admin"));
     }
 
-    /// Sends SIGKILL, so that a shutdown cannot remove what an erasure has left.
-    pub(crate) fn kill(&mut self, port: u16) {
-        self.running.remove(&port).expect("it is running").kill();
-    }
-
     /// Kills a node while it writes no SST file, because a search cannot decode an incomplete one.
-    /// RocksDB also compacts on an idle node.
+    /// RocksDB also compacts on an idle node. A shutdown could remove what an erasure has left.
     pub(crate) fn kill_for_search(&mut self, port: u16) {
-        let pid = self.running[&port].child.id();
-        let data = self.data(port);
+        let pid = self.nodes.pid(port);
+        let data = self.nodes.data(port);
         eventually("the node writes no SST file", || {
-            signal(pid, "STOP");
+            self.nodes.pause(port);
             eventually("the node is paused", || is_paused(pid).then_some(()));
             if has_incomplete_table(&data) {
-                signal(pid, "CONT");
+                self.nodes.resume(port);
                 return None;
             }
             Some(())
         });
-        self.kill(port);
-    }
-
-    /// Stops a node with SIGTERM, so that it need not apply any entry again when it starts.
-    pub(crate) fn terminate(&mut self, port: u16) {
-        let node = self.running.remove(&port).expect("it is running");
-        assert_eq!(node.terminate(), Some(0));
-    }
-
-    /// Pauses a node with SIGSTOP. Its connections stay open, as in a partition.
-    pub(crate) fn cut_off(&mut self, port: u16) {
-        let node = self.running.remove(&port).expect("it is running");
-        signal(node.child.id(), "STOP");
-        self.paused.insert(port, node);
-    }
-
-    /// Resumes a node that was cut off.
-    pub(crate) fn reconnect(&mut self, port: u16) {
-        let node = self.paused.remove(&port).expect("it is cut off");
-        signal(node.child.id(), "CONT");
-        self.running.insert(port, node);
+        self.nodes.kill(port);
     }
 
     /// Kills all running nodes, so that their files can be searched.
     pub(crate) fn kill_all(&mut self) {
-        for port in self.running() {
+        for port in self.nodes.running() {
             self.kill_for_search(port);
         }
     }
 
-    /// Returns the ports of the running nodes.
-    pub(crate) fn running(&self) -> Vec<u16> {
-        self.running.keys().copied().collect()
-    }
-
     /// Waits until every running node has applied all that was acknowledged before this call.
     pub(crate) async fn wait_until_current(&self) {
-        for port in self.running() {
+        for port in self.nodes.running() {
             let client = self.client(port).linearizable();
             until("a linearizable read", async || {
                 let read = client.read(ReadOptions::stream("$rules")).await?;
@@ -151,7 +94,7 @@ impl Cluster {
     /// Waits for a leader, and returns its port.
     pub(crate) async fn leader(&self) -> u16 {
         until("a leader", async || {
-            for port in self.running() {
+            for port in self.nodes.running() {
                 if let Ok(status) = self.client(port).cluster().status().await
                     && status.leader == status.node
                 {
@@ -166,17 +109,20 @@ impl Cluster {
     /// Returns the port of a running node that does not lead.
     pub(crate) async fn follower(&self) -> u16 {
         let leader = self.leader().await;
-        let follower = self.running().into_iter().find(|port| *port != leader);
+        let follower = self
+            .nodes
+            .running()
+            .into_iter()
+            .find(|port| *port != leader);
         follower.expect("another node is running")
     }
 }
 
 // Requests.
-impl Cluster {
+impl Fixture {
     /// Returns a connection string with which this node serves the requests, even as a follower.
     fn url(&self, port: u16, login: &str) -> String {
-        let url = self.certs.url(port);
-        let url = url.replacen("://", &format!("://{login}:{PASSWORD}@"), 1);
+        let url = self.nodes.url_as(port, (login, PASSWORD));
         format!("{url}&nodePreference=follower")
     }
 
@@ -204,7 +150,7 @@ impl Cluster {
         let credentials =
             base64::engine::general_purpose::STANDARD.encode(format!("admin:{PASSWORD}"));
         let header = format!("authorization: Basic {credentials}");
-        let connection = self.certs.connect(port).expect("the node listens");
+        let connection = self.nodes.certs().connect(port).expect("the node listens");
         let response = send_request(connection, "GET", path, &[&header]).expect("a response");
         assert!(
             [200, 404, 410].contains(&response.status),
@@ -250,7 +196,7 @@ impl Cluster {
         let tail = tail.expect("a status").tail;
         until("the replicas are equal", async || {
             let mut replicas = Vec::new();
-            for port in self.running() {
+            for port in self.nodes.running() {
                 let cluster = self.client(port).cluster();
                 let reply = cluster.hash_with_views(Some(tail)).await?;
                 replicas.push((reply.hash, reply.projections));
@@ -264,36 +210,23 @@ impl Cluster {
 }
 
 // Files.
-impl Cluster {
-    /// Returns a path in the temporary directory of the test.
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
-    }
-
-    pub(crate) fn data(&self, port: u16) -> PathBuf {
-        self.path(&format!("data-{port}"))
-    }
-
-    fn log_file(&self, port: u16) -> PathBuf {
-        self.path(&format!("node-{port}.txt"))
-    }
-
+impl Fixture {
     /// Runs the search that decodes the files of a stopped node.
     pub(crate) fn search(&self, port: u16, marker: &str) -> CommandOutput {
-        let data = self.data(port);
+        let data = self.nodes.data(port);
         run(&["verify", "--data", utf8(&data), "--search", marker])
     }
 
     /// Asserts that neither the files nor the log of a stopped node have the marker, and that the files
     /// are intact.
     pub(crate) fn assert_files_clean(&self, port: u16, marker: &str) {
-        let data = self.data(port);
+        let data = self.nodes.data(port);
         let uncompressed = files_containing(&data, marker);
         assert!(uncompressed.is_empty(), "the marker is in {uncompressed:?}");
         self.search(port, marker).exits(0);
         run(&["verify", "--data", utf8(&data)]).exits(0);
 
-        let log = fs::read_to_string(self.log_file(port)).expect("the node has a log");
+        let log = self.nodes.log(port);
         let quoting: Vec<&str> = log.lines().filter(|line| line.contains(marker)).collect();
         assert!(quoting.is_empty(), "node {port} has logged {quoting:#?}");
     }
@@ -320,20 +253,6 @@ fn has_incomplete_table(directory: &Path) -> bool {
         let is_table = path.extension().is_some_and(|extension| extension == "sst");
         is_table && !fs::read(&path).expect("a file").ends_with(&TABLE_MAGIC)
     })
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        if !std::thread::panicking() {
-            return;
-        }
-        for port in self.ports.clone() {
-            let log = fs::read_to_string(self.log_file(port)).unwrap_or_default();
-            let lines: Vec<&str> = log.lines().collect();
-            let last = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
-            eprintln!("--- the end of the log of node {port}\n{}", last.join("\n"));
-        }
-    }
 }
 
 pub(crate) fn utf8(path: &Path) -> &str {

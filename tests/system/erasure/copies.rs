@@ -21,7 +21,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::cluster::Cluster;
+use super::cluster::Fixture;
 use super::erasures::{in_state, state_of_node};
 use super::until;
 use crate::support::WAIT_TIMEOUT;
@@ -145,7 +145,7 @@ pub(crate) async fn receive(consumer: &mut GroupConsumer) -> GroupMessage {
 // Making the copies.
 impl Copies {
     /// Writes the events of Ada and Bob, and waits until every node returns the marker from every copy.
-    pub(crate) async fn make(cluster: &Cluster) -> Copies {
+    pub(crate) async fn make(cluster: &Fixture) -> Copies {
         let client = cluster.admin().await;
         for (name, script) in [
             ("customers", CUSTOMERS),
@@ -176,8 +176,8 @@ impl Copies {
         copies
     }
 
-    async fn wait_until_in_every_response(&self, cluster: &Cluster) {
-        for port in cluster.running() {
+    async fn wait_until_in_every_response(&self, cluster: &Fixture) {
+        for port in cluster.nodes.running() {
             until("every copy has the marker", async || {
                 let mut responses = self.responses(cluster, port).await?;
                 responses.retain(|_, response| !response.contains(&self.marker));
@@ -221,7 +221,7 @@ async fn park(client: &Client, marker: &str) -> Group {
     group
 }
 
-async fn bobs_events(cluster: &Cluster) -> Vec<Recorded> {
+async fn bobs_events(cluster: &Fixture) -> Vec<Recorded> {
     let mut all = Vec::new();
     for stream in BOBS_STREAMS {
         let events = cluster.read(stream).await;
@@ -236,7 +236,7 @@ impl Copies {
     /// Returns the response of a node to each read that can reach a copy, by the name of the read.
     async fn responses(
         &self,
-        cluster: &Cluster,
+        cluster: &Fixture,
         port: u16,
     ) -> Result<BTreeMap<String, String>, Error> {
         let client = cluster.client(port);
@@ -354,7 +354,7 @@ async fn read(client: &Client, query: &Query) -> Result<String, Error> {
 impl Copies {
     /// Asserts that the report has every kind of copy as done, and leaves only the expected ones to
     /// the operator.
-    pub(crate) fn assert_reported_done(&self, cluster: &Cluster, report: &Erasure) {
+    pub(crate) fn assert_reported_done(&self, cluster: &Fixture, report: &Erasure) {
         let done = in_state(report, State::Done);
         for kind in [
             "events",
@@ -367,7 +367,7 @@ impl Copies {
             let is_done = done.iter().any(|copy| copy.kind == kind);
             assert!(is_done, "no row of {kind} is done: {report:#?}");
         }
-        for port in cluster.ports.clone() {
+        for port in cluster.nodes.ports() {
             assert_eq!(state_of_node(report, port), State::Done, "{report:#?}");
         }
         for copy in in_state(report, State::Manual) {
@@ -378,8 +378,8 @@ impl Copies {
     }
 
     /// Asserts that no running node returns the marker, and that nothing else has changed.
-    pub(crate) async fn assert_in_no_response(&self, cluster: &Cluster) {
-        for port in cluster.running() {
+    pub(crate) async fn assert_in_no_response(&self, cluster: &Fixture) {
+        for port in cluster.nodes.running() {
             // Only a failed read is repeated. The marker must be gone at the first attempt.
             let mut responses = until("the node responds", async || {
                 Ok(self.responses(cluster, port).await?)
@@ -403,15 +403,15 @@ impl Copies {
     }
 
     /// Kills all nodes, and asserts that their files and logs do not have the marker.
-    pub(crate) fn assert_in_no_file(&self, cluster: &mut Cluster) {
+    pub(crate) fn assert_in_no_file(&self, cluster: &mut Fixture) {
         cluster.kill_all();
-        for port in cluster.ports.clone() {
+        for port in cluster.nodes.ports() {
             cluster.assert_files_clean(port, &self.marker);
         }
     }
 
     /// Asserts all of the above, and that the replicas are equal.
-    pub(crate) async fn assert_erased(&self, cluster: &mut Cluster, report: &Erasure) {
+    pub(crate) async fn assert_erased(&self, cluster: &mut Fixture, report: &Erasure) {
         self.assert_reported_done(cluster, report);
         self.assert_in_no_response(cluster).await;
         cluster.assert_replicas_equal().await;

@@ -5,7 +5,7 @@ use annals_proto::annals::v1::erasure_copy::State;
 use anyhow::ensure;
 use serde_json::json;
 
-use super::cluster::{Cluster, EXIT_FOUND};
+use super::cluster::{EXIT_FOUND, Fixture};
 use super::copies::{ADA, Copies, append, event, new_marker};
 use super::erasures::{self, Erasures, state_of_node};
 use super::until;
@@ -16,10 +16,10 @@ const KILLS_MAX: usize = 12;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_node_that_is_down_stays_pending_and_erases_when_it_catches_up() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Fixture::start(3, &[]).await;
     let copies = Copies::make(&cluster).await;
     let absent = cluster.follower().await;
-    cluster.kill(absent);
+    cluster.nodes.kill(absent);
     let client = cluster.admin().await;
     let request = erasures::of_event(copies.position);
     let erasures = Erasures(client.clone());
@@ -35,7 +35,7 @@ async fn a_node_that_is_down_stays_pending_and_erases_when_it_catches_up() {
     assert_eq!(state_of_node(&report, absent), State::Pending);
 
     // No Raft log has the entries that the node lacks, so it needs a catch-up.
-    for port in cluster.running() {
+    for port in cluster.nodes.running() {
         let status = cluster.client(port).cluster().status().await;
         let purged = status.expect("a status").purged_index;
         assert!(
@@ -50,7 +50,7 @@ async fn a_node_that_is_down_stays_pending_and_erases_when_it_catches_up() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_member_that_is_removed_before_it_has_erased_is_reported_manual() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Fixture::start(3, &[]).await;
     let client = cluster.admin().await;
     let marker = new_marker();
     let position = append(&client, ADA, event("Noted", &json!({ "email": marker }))).await;
@@ -58,7 +58,7 @@ async fn a_member_that_is_removed_before_it_has_erased_is_reported_manual() {
     let removed = cluster.follower().await;
     let status = cluster.client(removed).cluster().status().await;
     let removed_id = status.expect("a status").node;
-    cluster.kill(removed);
+    cluster.nodes.kill(removed);
 
     let request = erasures::of_event(position);
     let erasures = Erasures(client.clone());
@@ -73,7 +73,7 @@ async fn a_member_that_is_removed_before_it_has_erased_is_reported_manual() {
     assert_eq!(manual.len(), 1, "{report:#?}");
     assert_eq!(state_of_node(&report, removed), State::Manual);
     cluster.search(removed, &marker).exits(EXIT_FOUND);
-    for port in cluster.running() {
+    for port in cluster.nodes.running() {
         assert_eq!(state_of_node(&report, port), State::Done);
         cluster.kill_for_search(port);
         cluster.assert_files_clean(port, &marker);
@@ -82,7 +82,7 @@ async fn a_member_that_is_removed_before_it_has_erased_is_reported_manual() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_node_that_was_removed_before_the_erasure_is_manual_until_it_is_forgotten() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Fixture::start(3, &[]).await;
     let client = cluster.admin().await;
     let marker = new_marker();
     let position = append(&client, ADA, event("Noted", &json!({ "email": marker }))).await;
@@ -122,15 +122,17 @@ async fn a_node_that_was_removed_before_the_erasure_is_manual_until_it_is_forgot
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_erasure_finishes_on_a_full_disk() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Fixture::start(3, &[]).await;
     let copies = Copies::make(&cluster).await;
 
     // A third of the reserve is used. Appends are rejected, and deletions are still accepted.
-    let disk = rustix::fs::statvfs(cluster.path("")).expect("the file system has statistics");
+    let disk = rustix::fs::statvfs(cluster.nodes.path("")).expect("the file system has statistics");
     let reserve = disk.f_bavail * disk.f_frsize / 2 * 3;
-    cluster.options = vec![format!("disk_reserve_bytes={reserve}")];
     cluster.kill_all();
-    for port in cluster.ports.clone() {
+    for port in cluster.nodes.ports() {
+        cluster
+            .nodes
+            .add_argument(port, &format!("--set=disk_reserve_bytes={reserve}"));
         cluster.spawn(port);
     }
     cluster.wait_until_current().await;
@@ -152,7 +154,7 @@ async fn an_erasure_finishes_on_a_full_disk() {
 }
 
 /// Subscribes to the events with which a job records its steps, after a position.
-async fn subscribe_to_steps(cluster: &Cluster, port: u16, after: u64) -> Subscription {
+async fn subscribe_to_steps(cluster: &Fixture, port: u16, after: u64) -> Subscription {
     let prefixes = ["$erasure-", "$redactions", "$scrubs"].map(str::to_owned);
     let source = Source::All {
         from: Cursor::At(after),
@@ -184,7 +186,7 @@ async fn next_step(subscription: &mut Subscription) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_job_finishes_although_the_leader_is_killed_at_each_step() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Fixture::start(3, &[]).await;
     let copies = Copies::make(&cluster).await;
     let request = erasures::of_stream(ADA);
     let mut leader = cluster.leader().await;
@@ -194,7 +196,7 @@ async fn the_job_finishes_although_the_leader_is_killed_at_each_step() {
     // The request is the first step. Each round kills the leader, and waits for the next step.
     let mut kills = 0;
     while kills < KILLS_MAX {
-        cluster.kill(leader);
+        cluster.nodes.kill(leader);
         cluster.spawn(leader);
         kills += 1;
         leader = cluster.leader().await;

@@ -5,7 +5,7 @@ use annals_proto::annals::v1::erasure_copy::State;
 use anyhow::ensure;
 use serde_json::json;
 
-use super::cluster::{Cluster, EXIT_FOUND, PASSWORD, files_containing, utf8};
+use super::cluster::{EXIT_FOUND, Fixture, PASSWORD, files_containing, utf8};
 use super::copies::{
     ADA, Copies, MARKED_REVISION, append, create_projection, event, join_new_group, new_marker,
     receive,
@@ -22,14 +22,14 @@ const SMALL_LOG: [&str; 2] = ["memtable_bytes=2097152", "log_keep_bytes=262144"]
 
 /// Appends until every node has flushed the marker and purged the segment that has it. That segment
 /// then waits for reuse with its bytes.
-async fn purge_first_segment(cluster: &Cluster) {
+async fn purge_first_segment(cluster: &Fixture) {
     let client = cluster.admin().await;
     let filler = || NewEvent::new("Filler", false, vec![b'x'; 1 << 19]);
     for _ in 0..2 * (SEGMENT_MIB + 1) {
         append(&client, "filler", filler()).await;
     }
     let status = client.cluster().status().await.expect("a status");
-    for port in cluster.running() {
+    for port in cluster.nodes.running() {
         until("the first segment is purged", async || {
             let purged = cluster.client(port).cluster().status().await?.purged_index;
             if purged < status.last_log_index {
@@ -66,21 +66,21 @@ async fn retry_append(client: &Client, copies: &Copies) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_redaction_reaches_every_copy() {
-    let mut cluster = Cluster::start(3, &SMALL_LOG).await;
+    let mut cluster = Fixture::start(3, &SMALL_LOG).await;
     let copies = Copies::make(&cluster).await;
     let marker = &copies.marker;
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
 
     // The marker reaches a backup, SST files and a segment that waits for reuse.
-    let backups = cluster.path("backups");
+    let backups = cluster.nodes.path("backups");
     let create = ["backup", "create", "--to", utf8(&backups)];
     cluster.command(leader, &create).exits(0);
     purge_first_segment(&cluster).await;
-    let segments = files_containing(&cluster.data(leader).join("log"), marker);
+    let segments = files_containing(&cluster.nodes.data(leader).join("log"), marker);
     assert!(!segments.is_empty(), "no purged segment has the marker");
     let follower = cluster.follower().await;
-    cluster.kill(follower);
+    cluster.nodes.kill(follower);
     let found = cluster.search(follower, marker).exits(EXIT_FOUND);
     assert!(format!("{found:?}").contains(".sst"), "{found:#?}");
     cluster.spawn(follower);
@@ -157,10 +157,10 @@ async fn a_redaction_reaches_every_copy() {
 /// With the default options and no further appends, nothing but the erasure flushes or purges.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_command_erases_a_stream_from_an_idle_cluster() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Fixture::start(3, &[]).await;
     let copies = Copies::make(&cluster).await;
-    for port in cluster.running() {
-        let segments = files_containing(&cluster.data(port).join("log"), &copies.marker);
+    for port in cluster.nodes.running() {
+        let segments = files_containing(&cluster.nodes.data(port).join("log"), &copies.marker);
         assert!(!segments.is_empty(), "the Raft log lacks the marker");
     }
     let leader = cluster.leader().await;
@@ -190,7 +190,7 @@ async fn the_command_erases_a_stream_from_an_idle_cluster() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_retry_of_the_append_does_not_bring_the_event_back() {
-    let mut cluster = Cluster::start(1, &[]).await;
+    let mut cluster = Fixture::start(1, &[]).await;
     let copies = Copies::make(&cluster).await;
     let request = erasures::of_event(copies.position);
     let erasures = Erasures(cluster.admin().await);
@@ -200,7 +200,7 @@ async fn a_retry_of_the_append_does_not_bring_the_event_back() {
 
     // After a restart, the node recognizes the retry by the stub.
     let port = cluster.leader().await;
-    cluster.kill(port);
+    cluster.nodes.kill(port);
     cluster.spawn(port);
     cluster.wait_until_current().await;
     retry_append(&cluster.admin().await, &copies).await;
@@ -214,7 +214,7 @@ async fn a_retry_of_the_append_does_not_bring_the_event_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_rejected_retry_makes_its_erasure_pending_until_every_node_has_scrubbed_again() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Fixture::start(3, &[]).await;
     let client = cluster.admin().await;
     let erasures = Erasures(client.clone());
     let marker = new_marker();
@@ -231,7 +231,7 @@ async fn a_rejected_retry_makes_its_erasure_pending_until_every_node_has_scrubbe
 
     // A node that is down cannot scrub, so the report stays pending however fast the others are.
     let absent = cluster.follower().await;
-    cluster.kill(absent);
+    cluster.nodes.kill(absent);
 
     // An ordinary conflict on a stream with a redaction needs no scrub.
     let conflicting = vec![event("Noted", &json!({}))];
@@ -255,7 +255,7 @@ async fn a_rejected_retry_makes_its_erasure_pending_until_every_node_has_scrubbe
     cluster.spawn(absent);
     erasures.wait(&request.id).await;
     cluster.kill_all();
-    for port in cluster.ports.clone() {
+    for port in cluster.nodes.ports() {
         cluster.assert_files_clean(port, &marker);
     }
 }
@@ -271,7 +271,7 @@ async fn a_stream_that_exceeds_one_batch_of_the_job_loses_the_copies_of_every_ba
     })";
 
     // The marker is in the first and in the last event, and in an emitted copy of each.
-    let mut cluster = Cluster::start(1, &[]).await;
+    let mut cluster = Fixture::start(1, &[]).await;
     let client = cluster.admin().await;
     create_projection(&client, "sender", COPIER).await;
     let marker = new_marker();
@@ -301,8 +301,8 @@ async fn a_stream_that_exceeds_one_batch_of_the_job_loses_the_copies_of_every_ba
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_retry_just_before_a_shutdown_is_scrubbed_after_the_restart() {
-    let mut cluster = Cluster::start(1, &[]).await;
-    let port = cluster.ports.start;
+    let mut cluster = Fixture::start(1, &[]).await;
+    let port = cluster.nodes.first();
     let client = cluster.admin().await;
     let erasures = Erasures(client.clone());
     let marker = new_marker();
@@ -315,7 +315,7 @@ async fn a_retry_just_before_a_shutdown_is_scrubbed_after_the_restart() {
     // The node waits for a second before it requests the scrub.
     let retried = client.append(ADA, Expected::NoStream, vec![marked]).await;
     retried.expect("a retry succeeds");
-    cluster.terminate(port);
+    assert_eq!(cluster.nodes.terminate(port), Some(0));
     cluster.spawn(port);
     cluster.wait_until_current().await;
 

@@ -8,7 +8,7 @@ use annals_proto::annals::v1::scavenge_reply::Phase;
 use anyhow::ensure;
 use serde_json::json;
 
-use super::cluster::{Cluster, PASSWORD};
+use super::cluster::{Fixture, PASSWORD};
 use super::copies::{ADA, MAILER, append, create_projection, event, new_marker};
 use super::erasures::{self, Erasures, assert_rejected, in_state};
 use super::until;
@@ -59,7 +59,7 @@ async fn scavenge(client: &Client) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn held_events_survive_until_the_hold_is_lifted() {
-    let mut cluster = Cluster::start(1, &[]).await;
+    let mut cluster = Fixture::start(1, &[]).await;
     let port = cluster.leader().await;
     let client = cluster.client(port);
     let erasures = Erasures(client.clone());
@@ -101,7 +101,7 @@ async fn held_events_survive_until_the_hold_is_lifted() {
     let mallory = Erasures(cluster.connect(port, "mallory"));
     assert_rejected(mallory.lift_hold(HOLD).await, ErrorCode::AccessDenied);
     cluster.assert_audited("holds:place", HOLD).await;
-    cluster.kill(port);
+    cluster.nodes.kill(port);
     cluster.spawn(port);
     cluster.wait_until_current().await;
     let client = cluster.admin().await;
@@ -120,7 +120,7 @@ async fn held_events_survive_until_the_hold_is_lifted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_hold_that_is_placed_during_a_scavenge_stops_it_for_its_streams() {
     // The scavenge needs five seconds for the events between the first stream and the last two.
-    let cluster = Cluster::start(1, &["scavenge_bytes_per_second=400000"]).await;
+    let cluster = Fixture::start(1, &["scavenge_bytes_per_second=400000"]).await;
     let client = cluster.admin().await;
     append(&client, "case-early", noted()).await;
     for _ in 0..4 {
@@ -149,7 +149,7 @@ async fn a_hold_that_is_placed_during_a_scavenge_stops_it_for_its_streams() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_immutable_hold_also_rejects_whatever_hides_events() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Fixture::start(1, &[]).await;
     let client = cluster.admin().await;
     append(&client, "ledger", noted()).await;
     let erasures = Erasures(client.clone());
@@ -180,7 +180,7 @@ async fn an_immutable_hold_also_rejects_whatever_hides_events() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_held_copy_is_reported_manual_and_a_retry_erases_it_once_the_hold_is_lifted() {
-    let mut cluster = Cluster::start(1, &[]).await;
+    let mut cluster = Fixture::start(1, &[]).await;
     let client = cluster.admin().await;
     create_projection(&client, "mailer", MAILER).await;
     let marker = new_marker();

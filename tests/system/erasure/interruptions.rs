@@ -5,7 +5,7 @@ use std::time::Duration;
 use annals_proto::annals::v1::erasure_copy::State;
 use serde_json::json;
 
-use super::cluster::Cluster;
+use super::cluster::Fixture;
 use super::copies::{ADA, Copies, append, event, new_marker};
 use super::erasures::{self, Erasures, state_of_node};
 
@@ -14,10 +14,10 @@ const PATIENCE: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_follower_that_is_cut_off_stays_pending_and_erases_when_it_returns() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Fixture::start(3, &[]).await;
     let copies = Copies::make(&cluster).await;
     let absent = cluster.follower().await;
-    cluster.cut_off(absent);
+    cluster.nodes.pause(absent);
 
     // The other nodes must purge their logs without waiting for it.
     let request = erasures::of_event(copies.position);
@@ -26,7 +26,7 @@ async fn a_follower_that_is_cut_off_stays_pending_and_erases_when_it_returns() {
     let report = erasures.wait_until_pending(&request.id, 1).await;
     assert_eq!(state_of_node(&report, absent), State::Pending);
 
-    cluster.reconnect(absent);
+    cluster.nodes.resume(absent);
     let report = erasures.wait(&request.id).await;
     cluster.wait_until_current().await;
     copies.assert_erased(&mut cluster, &report).await;
@@ -34,15 +34,15 @@ async fn a_follower_that_is_cut_off_stays_pending_and_erases_when_it_returns() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_leader_that_is_cut_off_confirms_no_erasure_and_erases_when_it_returns() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Fixture::start(3, &[]).await;
     let copies = Copies::make(&cluster).await;
     let old_leader = cluster.leader().await;
-    let mut followers = cluster.running();
+    let mut followers = cluster.nodes.running();
     followers.retain(|port| *port != old_leader);
 
     // The leader has no majority, and the client gives up.
     for port in &followers {
-        cluster.cut_off(*port);
+        cluster.nodes.pause(*port);
     }
     let request = erasures::of_stream(ADA);
     let isolated = Erasures(cluster.client(old_leader));
@@ -50,9 +50,9 @@ async fn a_leader_that_is_cut_off_confirms_no_erasure_and_erases_when_it_returns
     assert!(!matches!(started, Ok(Ok(_))), "{started:?}");
 
     // The others elect a leader, to which the client repeats its request.
-    cluster.cut_off(old_leader);
+    cluster.nodes.pause(old_leader);
     for port in &followers {
-        cluster.reconnect(*port);
+        cluster.nodes.resume(*port);
     }
     cluster.wait_until_current().await;
     let erasures = Erasures(cluster.admin().await);
@@ -60,7 +60,7 @@ async fn a_leader_that_is_cut_off_confirms_no_erasure_and_erases_when_it_returns
     let report = erasures.wait_until_pending(&request.id, 1).await;
     assert_eq!(state_of_node(&report, old_leader), State::Pending);
 
-    cluster.reconnect(old_leader);
+    cluster.nodes.resume(old_leader);
     let report = erasures.wait(&request.id).await;
     cluster.wait_until_current().await;
     assert_eq!(cluster.read("$erasures").await.len(), 1);
@@ -71,7 +71,7 @@ async fn a_leader_that_is_cut_off_confirms_no_erasure_and_erases_when_it_returns
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_cancelled_request_erases_everything_or_nothing() {
     const DELAYS_MS: [u64; 7] = [0, 1, 2, 3, 5, 10, 50];
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Fixture::start(3, &[]).await;
     let client = cluster.admin().await;
     let erasures = Erasures(client.clone());
     let marker = new_marker();
@@ -102,7 +102,7 @@ async fn a_cancelled_request_erases_everything_or_nothing() {
 
     assert_eq!(cluster.read("$erasures").await.len(), DELAYS_MS.len());
     cluster.kill_all();
-    for port in cluster.ports.clone() {
+    for port in cluster.nodes.ports() {
         cluster.assert_files_clean(port, &marker);
     }
 }

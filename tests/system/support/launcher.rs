@@ -3,7 +3,7 @@
 //! - [`Running::dev`] runs `annals dev`, which is enough for most tests.
 //! - [`Serve`] builds an `annals serve` process, for tests that control a node's settings or its
 //!   lifetime. To restart a node, stop it and spawn it again with the same port and data directory.
-//! - [`spawn_cluster`] spawns several of those as the initial members of one cluster.
+//! - [`super::TestCluster`] owns several of those, with their ports and files.
 //!
 //! A process is stopped when its [`Running`] is dropped. In a struct, declare that field before the
 //! temporary directory, so that the node stops before its files are removed.
@@ -34,7 +34,7 @@ pub(crate) fn address(port: u16) -> String {
 }
 
 /// Returns the loopback addresses with these ports, separated by commas.
-fn address_list(ports: impl IntoIterator<Item = u16>) -> String {
+pub(super) fn address_list(ports: impl IntoIterator<Item = u16>) -> String {
     let addresses: Vec<String> = ports.into_iter().map(address).collect();
     addresses.join(",")
 }
