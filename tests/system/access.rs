@@ -17,52 +17,41 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 use crate::support::{
-    CommandOutput, Running, Serve, eventually, free_ports, http, run, run_with_input,
-    spawn_cluster, wait_ready,
+    CommandOutput, Running, Serve, TestCluster, eventually, free_ports, http, run, run_with_input,
+    wait_ready,
 };
 
 const ADMIN: (&str, &str) = ("admin", "first-password");
 
-/// Nodes with authentication.
-struct Nodes {
-    processes: Vec<Running>,
+/// Nodes with authentication, and the commands that the tests run as different accounts.
+struct Fixture {
+    cluster: TestCluster,
+    /// The node to which commands go.
     first: u16,
-    directory: tempfile::TempDir,
 }
 
-impl Nodes {
+impl Fixture {
     /// Starts `count` nodes of one cluster, with or without a given administrator's password.
-    fn start(count: u16, given: bool) -> Nodes {
-        let directory = tempfile::tempdir().expect("a directory");
-        let password = directory.path().join("password");
-        fs::write(&password, format!("{}\n", ADMIN.1)).expect("written");
-        let first = free_ports(count);
-        let processes = spawn_cluster(first..first + count, |port| {
-            let data = directory.path().join(port.to_string());
-            let node = Serve::new(port, data).kill_on_drop();
-            if given {
-                node.admin_password_file(&password)
-            } else {
-                node
-            }
-        });
-        (first..first + count).for_each(wait_ready);
-        Nodes {
-            processes,
-            first,
-            directory,
+    fn start(count: u16, given: bool) -> Fixture {
+        let mut cluster = TestCluster::new(count);
+        if given {
+            cluster = cluster.admin_password(&format!("{}\n", ADMIN.1));
+        }
+        Fixture::of(cluster.start())
+    }
+
+    fn of(cluster: TestCluster) -> Fixture {
+        Fixture {
+            first: cluster.first(),
+            cluster,
         }
     }
 
-    fn data(&self, port: u16) -> std::path::PathBuf {
-        self.directory.path().join(port.to_string())
-    }
-
     fn url(&self, port: u16, who: Option<(&str, &str)>) -> String {
-        let credentials = who
-            .map(|(login, password)| format!("{login}:{password}@"))
-            .unwrap_or_default();
-        format!("kurrentdb://{credentials}127.0.0.1:{port}?tls=false")
+        match who {
+            Some(credentials) => self.cluster.url_as(port, credentials),
+            None => self.cluster.url(port),
+        }
     }
 
     fn run(&self, who: Option<(&str, &str)>, arguments: &[&str]) -> CommandOutput {
@@ -118,7 +107,7 @@ impl Nodes {
 
 #[test]
 fn without_credentials_nothing_is_told_and_with_wrong_ones_neither() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     nodes.admin(&["stream", "append", "s-1", "--type", "T", "--data", "{}"]);
     for arguments in [
         &["stream", "read", "s-1"][..],
@@ -168,8 +157,8 @@ fn without_credentials_nothing_is_told_and_with_wrong_ones_neither() {
 
 #[test]
 fn the_first_administrators_password_is_drawn_and_left_for_the_operator() {
-    let nodes = Nodes::start(1, false);
-    let file = nodes.data(nodes.first).join("admin-password");
+    let nodes = Fixture::start(1, false);
+    let file = nodes.cluster.data(nodes.first).join("admin-password");
     let password = eventually("there is a password", || fs::read_to_string(&file).ok());
     let who = Some(("admin", password.trim()));
     eventually("it is the administrator's", || {
@@ -219,7 +208,7 @@ fn a_password_file_that_holds_none_stops_the_start() {
 
 #[test]
 fn accounts_have_the_permissions_that_the_lists_give_them() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     let ann = ("ann", "anns");
     let bob = ("bob", "bobs");
     nodes.create(
@@ -396,7 +385,7 @@ fn orders(read: &CommandOutput) -> Vec<String> {
 /// shows the events that its account may read.
 #[test]
 fn an_index_shows_to_each_account_what_it_may_read() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     let ann = ("ann", "anns");
     let bob = ("bob", "bobs");
     nodes.create(ann.0, ann.1, &[]);
@@ -491,7 +480,7 @@ fn an_index_shows_to_each_account_what_it_may_read() {
 
 #[test]
 fn an_account_that_is_disabled_or_has_another_password_is_nobody_also_in_running_calls() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     let ann = ("ann", "anns");
     nodes.create(ann.0, ann.1, &[]);
     nodes.append(ann, "s").exits(0);
@@ -566,7 +555,7 @@ fn an_account_that_is_disabled_or_has_another_password_is_nobody_also_in_running
 
 #[test]
 fn accounts_and_permissions_hold_on_every_node_and_outlive_the_leader() {
-    let mut nodes = Nodes::start(3, true);
+    let mut nodes = Fixture::start(3, true);
     let ann = ("ann", "anns");
     let bob = ("bob", "bobs");
     nodes.create(ann.0, ann.1, &[]);
@@ -609,11 +598,7 @@ fn accounts_and_permissions_hold_on_every_node_and_outlive_the_leader() {
     let leader: u16 = leader
         .and_then(|address| address.rsplit(':').next()?.parse().ok())
         .expect("a leader");
-    let at = ports
-        .iter()
-        .position(|port| *port == leader)
-        .expect("one of ours");
-    nodes.processes[at].kill();
+    nodes.cluster.kill(leader);
     let left: Vec<u16> = ports
         .iter()
         .copied()
@@ -634,7 +619,7 @@ fn accounts_and_permissions_hold_on_every_node_and_outlive_the_leader() {
 
 #[test]
 fn a_consumer_needs_its_permission_on_every_node() {
-    let nodes = Nodes::start(3, true);
+    let nodes = Fixture::start(3, true);
     let ann = ("ann", "anns-password");
     nodes.create(ann.0, ann.1, &[]);
     let group = ["$ce-order", "a::b"];

@@ -10,7 +10,7 @@ mod writes;
 use std::fs;
 
 use annals_client::{Query, Recorded};
-use nodes::{ADMIN, ANN, Account, BOB, Nodes, OLGA, read, read_resolved, text};
+use nodes::{ADMIN, ANN, Account, BOB, Fixture, OLGA, read, read_resolved, text};
 use serde_json::{Value, json};
 use writes::{FORGED, write_on_every_path};
 
@@ -57,10 +57,10 @@ fn assert_authors(log: &[Recorded]) {
 
 #[tokio::test]
 async fn every_write_through_a_follower_records_its_author_on_all_nodes() {
-    let nodes = Nodes::start(3, &[]);
-    write_on_every_path(&nodes, nodes.follower()).await;
+    let nodes = Fixture::start(3, &[]);
+    write_on_every_path(&nodes, nodes.cluster.follower()).await;
 
-    for port in nodes.ports() {
+    for port in nodes.cluster.ports() {
         assert_authors(&read(&ADMIN.client(port), Query::default()).await);
     }
     nodes.run(ADMIN, &["cluster", "hash"]);
@@ -68,15 +68,15 @@ async fn every_write_through_a_follower_records_its_author_on_all_nodes() {
 
 #[tokio::test]
 async fn authors_survive_a_restore_and_a_catch_up() {
-    let nodes = Nodes::start(1, &[]);
-    write_on_every_path(&nodes, nodes.first).await;
-    let original = read(&ADMIN.client(nodes.first), Query::default()).await;
+    let nodes = Fixture::start(1, &[]);
+    write_on_every_path(&nodes, nodes.cluster.first()).await;
+    let original = read(&ADMIN.client(nodes.cluster.first()), Query::default()).await;
     assert_authors(&original);
-    let backups = nodes.path("backups");
+    let backups = nodes.cluster.path("backups");
     nodes.run(ADMIN, &["backup", "create", "--to", text(&backups)]);
 
     let restored_port = free_ports(2);
-    let data = nodes.path("restored");
+    let data = nodes.cluster.path("restored");
     let restore = ["backup", "restore", "--from", text(&backups)];
     let node_address = address(restored_port);
     let target = ["--data", text(&data), "--node-address", &node_address];
@@ -85,7 +85,7 @@ async fn authors_survive_a_restore_and_a_catch_up() {
 
     // The Raft log of a restored cluster has none of these events, so a new node gets their records.
     let joined_port = restored_port + 1;
-    let joining = Serve::new(joined_port, nodes.path("joined")).join([restored_port]);
+    let joining = Serve::new(joined_port, nodes.cluster.path("joined")).join([restored_port]);
     let _joined = joining.kill_on_drop().spawn();
     wait_ready(joined_port);
 
@@ -97,7 +97,7 @@ async fn authors_survive_a_restore_and_a_catch_up() {
 
 #[tokio::test]
 async fn the_command_line_and_the_http_api_return_the_author() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Fixture::start(1, &[]);
     nodes.append(ANN, "order-1");
     nodes.append(BOB, "order-1");
     let authors = |events: &[Value]| -> Vec<Value> {
@@ -139,7 +139,7 @@ async fn the_command_line_and_the_http_api_return_the_author() {
         ("/api/streams/order-1", &["ann", "bob"][..]),
         ("/api/events?createdBy=ann", &["ann"]),
     ] {
-        let page = ANN.http(nodes.first, path, "").json();
+        let page = ANN.http(nodes.cluster.first(), path, "").json();
         let events = page["events"].as_array().expect("a list");
         assert_eq!(authors(events), expected, "{path}");
     }
@@ -150,8 +150,8 @@ async fn projections_see_the_author() {
     const SCRIPT: &str = "fromCategory('order').when({ T: (s, e) => ({ by: e.createdBy }) })";
     const INLINE: &str =
         r#"{"inline": {"category": "order", "on": {"T": {"by": {"set": "/createdBy"}}}}}"#;
-    let nodes = Nodes::start(1, &[]);
-    let server = ADMIN.url(nodes.first);
+    let nodes = Fixture::start(1, &[]);
+    let server = ADMIN.url(nodes.cluster.first());
     nodes.append(ANN, "order-1");
 
     // The first event is folded from history, and the second one when it is appended.
@@ -172,7 +172,7 @@ async fn projections_see_the_author() {
     }
 
     // A test run gets the authors from the server or from an export.
-    let export = nodes.path("export.ndjson");
+    let export = nodes.cluster.path("export.ndjson");
     fs::write(&export, nodes.run(ADMIN, &["export"]).out).expect("written");
     for source in [["--server", &server], ["--events", text(&export)]] {
         let test = [&["projection", "test", "-"][..], &source].concat();
@@ -184,7 +184,7 @@ async fn projections_see_the_author() {
 
 #[tokio::test]
 async fn the_author_is_visible_only_together_with_the_content() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Fixture::start(1, &[]);
     nodes.append(ANN, "secret-1");
     let link = ["stream", "append", "links", "--type", "$>", "--binary"];
     nodes.run(OLGA, &[&link[..], &["--data", "0@secret-1"]].concat());
@@ -199,8 +199,8 @@ async fn the_author_is_visible_only_together_with_the_content() {
     };
 
     // A link and its target each have their own author.
-    let ann = ANN.client(nodes.first);
-    let bob = BOB.client(nodes.first);
+    let ann = ANN.client(nodes.cluster.first());
+    let bob = BOB.client(nodes.cluster.first());
     for (client, target_author) in [(&ann, Some("ann")), (&bob, None)] {
         let resolved = read_resolved(client, of_stream("links", true)).await;
         let link = resolved[0].link.as_ref().expect("a link");
@@ -222,13 +222,13 @@ async fn the_author_is_visible_only_together_with_the_content() {
     // A reader of the log gets the events of accounts without their content.
     let log = read(&bob, Query::default()).await;
     assert_eq!(authors_in(&log, "$user-ann"), [None]);
-    let log = read(&ADMIN.client(nodes.first), Query::default()).await;
+    let log = read(&ADMIN.client(nodes.cluster.first()), Query::default()).await;
     assert_eq!(authors_in(&log, "$user-ann"), [Some("admin")]);
 }
 
 #[tokio::test]
 async fn a_stub_has_no_author() {
-    let mut nodes = Nodes::start(1, &[]);
+    let mut nodes = Fixture::start(1, &[]);
     nodes.append(ANN, "order-1");
     nodes.append(BOB, "order-1");
     let keep_last = ["stream", "meta", "set", "order-1", r#"{"$maxCount":1}"#];

@@ -10,7 +10,7 @@ mod table;
 use std::collections::BTreeSet;
 
 use callers::Response;
-use cluster::TestNode;
+use cluster::Fixture;
 use table::{Protocol, Row};
 
 /// The letters of the callers in the table, and their login names.
@@ -105,14 +105,14 @@ fn the_matrix_holds_under_closed_defaults() {
 
 #[test]
 fn the_matrix_holds_under_an_open_default_policy() {
-    let mut node = TestNode::start(Some("$admins"));
+    let mut node = Fixture::start(Some("$admins"));
     node.open_by_default_policy();
     check_node(1, node);
 }
 
 #[test]
 fn a_node_certificate_is_an_administrator_only_on_request() {
-    let mut node = TestNode::start(None);
+    let mut node = Fixture::start(None);
     let mut differences = Vec::new();
     for row in table::rows() {
         // A node has no account of its own, and may call the node-to-node services in any case.
@@ -139,7 +139,7 @@ fn a_node_certificate_is_an_administrator_only_on_request() {
 
 #[test]
 fn an_external_identity_has_the_permissions_of_an_account_in_its_groups() {
-    let mut node = TestNode::start(None);
+    let mut node = Fixture::start(None);
     node.add_provider();
     let mut differences = Vec::new();
     for row in table::rows() {
@@ -172,10 +172,10 @@ fn an_external_identity_has_the_permissions_of_an_account_in_its_groups() {
 
 /// Runs all rows on a node whose `$settings` give every permission to `grantee`, and compares one column.
 fn check(column: usize, grantee: Option<&str>) {
-    check_node(column, TestNode::start(grantee));
+    check_node(column, Fixture::start(grantee));
 }
 
-fn check_node(column: usize, mut node: TestNode) {
+fn check_node(column: usize, mut node: Fixture) {
     let mut differences = Vec::new();
     for row in table::rows() {
         // Shown if the test fails or hangs.

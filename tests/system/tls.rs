@@ -15,7 +15,9 @@ use tonic::{Code, Request, Status};
 use uuid::Uuid;
 
 use crate::support::secure::{self, Certs, Forged, Identity};
-use crate::support::{Running, Serve, annals, eventually, free_ports, http, run, signal};
+use crate::support::{
+    Serve, TestCluster, address, annals, eventually, free_ports, http, run, signal,
+};
 
 const NODE: &str = "node-127.0.0.1";
 
@@ -399,131 +401,45 @@ fn a_node_says_which_file_is_wrong_and_why() {
     assert!(said.contains("`tls_cert` and `tls_key`"), "{said}");
 }
 
-/// Three nodes over mutual TLS.
-struct Three {
-    certs: Certs,
-    place: TempDir,
-    ports: [u16; 3],
-    nodes: Vec<Running>,
-    more: &'static [&'static str],
+/// Starts three nodes over mutual TLS. Authentication is disabled, unless `options` enable it.
+fn start_three(options: &[&str]) -> TestCluster {
+    TestCluster::new(3)
+        .tls("admin")
+        .options(&["authentication=false"])
+        .options(options)
+        .start()
 }
 
-impl Drop for Three {
-    /// Kills the nodes: nothing of them is needed any more.
-    fn drop(&mut self) {
-        for node in &mut self.nodes {
-            let _ = node.child.kill();
-        }
-    }
-}
-
-impl Three {
-    fn start() -> Three {
-        Self::start_with(&[])
-    }
-
-    fn start_with(more: &'static [&'static str]) -> Three {
-        let first = free_ports(3);
-        let certs = Certs::new("127.0.0.1", "admin");
-        let place = directory();
-        let mut three = Three {
-            certs,
-            place,
-            ports: [first, first + 1, first + 2],
-            nodes: Vec::new(),
-            more,
-        };
-        for n in 0..3 {
-            let node = three.serve(n);
-            three.nodes.push(node);
-        }
-        for port in three.ports {
-            three.certs.wait_ready(port);
-        }
-        three
-    }
-
-    fn serve(&self, n: usize) -> Running {
-        let data = self.place.path().join(format!("data-{n}"));
-        let log = self.place.path().join(format!("log-{n}"));
-        let identity = self.certs.of(NODE);
-        secure::serve(&self.certs.ca(), &identity, self.ports[n], &data, &log)
-            .bootstrap(self.ports)
-            .args(self.more)
-            .spawn()
-    }
-
-    /// Returns a connection string that finds the leader.
-    fn everywhere(&self) -> String {
-        let hosts = self.ports.map(|port| format!("127.0.0.1:{port}")).join(",");
-        let ca = self.certs.ca();
-        format!(
-            "kurrentdb+discover://{hosts}?tls=true&tlsCaFile={}&maxDiscoverAttempts=100",
-            ca.display()
-        )
-    }
-
-    fn status(&self, port: u16) -> Option<serde_json::Value> {
-        let ran = run(&[
-            "cluster",
-            "status",
-            "-o",
-            "json",
-            "--server",
-            &self.certs.url(port),
-        ]);
-        (ran.code == 0).then(|| ran.json())
-    }
-
-    /// Returns the index of the leader in the ports, once all of `among` agree.
-    fn leader(&self, among: &[usize]) -> usize {
-        eventually("a leader", || {
-            let mut found = among.iter().map(|n| {
-                let status = self.status(self.ports[*n])?;
-                let node = status["nodes"]
-                    .as_array()?
-                    .iter()
-                    .find(|node| node["id"] == status["leader"])?
-                    .clone();
-                let port: u16 = node["address"].as_str()?.rsplit(':').next()?.parse().ok()?;
-                self.ports.iter().position(|each| *each == port)
-            });
-            let first = found.next()??;
-            found
-                .all(|other| other == Some(first))
-                .then_some(first)
-                .filter(|first| among.contains(first))
-        })
-    }
+/// Returns a connection string that finds the leader.
+fn discovery_url(cluster: &TestCluster) -> String {
+    let hosts: Vec<String> = cluster.ports().into_iter().map(address).collect();
+    format!(
+        "kurrentdb+discover://{}?tls=true&tlsCaFile={}&maxDiscoverAttempts=100",
+        hosts.join(","),
+        cluster.certs().ca().display()
+    )
 }
 
 #[test]
 fn three_nodes_work_over_mutual_tls_and_replace_their_leader() {
-    let mut three = Three::start();
-    let leader = three.leader(&[0, 1, 2]);
-    for port in three.ports {
+    let mut three = start_three(&[]);
+    let leader = three.leader_among(&three.ports());
+    for port in three.ports() {
         // A follower forwards if the client does not require the leader.
-        append(
-            &format!("{}&nodePreference=follower", three.certs.url(port)),
-            "s",
-        )
-        .exits(0);
-        append(&three.certs.url(port), "s").exits(0);
+        append(&format!("{}&nodePreference=follower", three.url(port)), "s").exits(0);
+        append(&three.url(port), "s").exits(0);
     }
-    let follower = three.certs.url(three.ports[(leader + 1) % 3]) + "&nodePreference=follower";
+    let follower = three.url(three.follower()) + "&nodePreference=follower";
     run(&["psub", "create", "s", "g", "--server", &follower]).exits(0);
     run(&["psub", "info", "s", "g", "--server", &follower]).exits(0);
 
-    three.nodes[leader].child.kill().expect("our child");
-    three.nodes[leader].child.wait().expect("our child");
-    let rest: Vec<usize> = (0..3).filter(|n| *n != leader).collect();
-    three.leader(&rest);
-    let everywhere = three.everywhere();
+    three.kill(leader);
+    three.leader_among(&three.running());
+    let everywhere = discovery_url(&three);
     eventually("an append without the old leader", || {
         (append(&everywhere, "s").code == 0).then_some(())
     });
-    three.nodes[leader] = three.serve(leader);
-    three.certs.wait_ready(three.ports[leader]);
+    three.restart(leader);
     let hash = eventually("the returned node to catch up", || {
         let ran = run(&["cluster", "hash", "-o", "json", "--server", &everywhere]);
         (ran.code == 0)
@@ -532,9 +448,7 @@ fn three_nodes_work_over_mutual_tls_and_replace_their_leader() {
     });
     assert_eq!(hash["equal"], true);
     // No node may run with --insecure.
-    for n in 0..3 {
-        assert!(!text(&three.place.path().join(format!("log-{n}"))).contains("INSECURE"));
-    }
+    assert!(!three.logs().contains("INSECURE"));
 }
 
 /// Returns a client for a node's coordination service that uses this certificate.
@@ -580,9 +494,9 @@ fn signed(to: &pb::ProbeReply, from: &pb::ProbeReply) -> Request<pb::GreetReques
 
 #[test]
 fn only_nodes_may_call_what_nodes_say_to_each_other() {
-    let three = Three::start();
-    let certs = &three.certs;
-    let port = three.ports[0];
+    let three = start_three(&[]);
+    let certs = three.certs();
+    let port = three.first();
     let foreign = Certs::new("127.0.0.1", "admin");
     let forge = |name, uri: &str, expired| {
         certs.forge(
@@ -631,7 +545,7 @@ fn only_nodes_may_call_what_nodes_say_to_each_other() {
             .expect("a node of this cluster");
 
         // A node may only speak for itself.
-        let from = probe(&certs.url_as(three.ports[1], &certs.of(NODE)))
+        let from = probe(&certs.url_as(three.ports()[1], &certs.of(NODE)))
             .await
             .expect("a node of this cluster");
         let elsewhere = forge("elsewhere", "annals://annals/node/elsewhere.example", false);
@@ -898,9 +812,9 @@ fn a_users_certificate_is_what_its_account_may_do() {
 
 #[test]
 fn a_user_of_a_follower_is_the_same_at_the_leader() {
-    let three = Three::start_with(&["--set", "authentication=true"]);
-    for port in three.ports {
-        let admin = three.certs.url_as(port, &three.certs.of("user-admin"));
+    let three = start_three(&["authentication=true"]);
+    for port in three.ports() {
+        let admin = three.certs().url_as(port, &three.certs().of("user-admin"));
         eventually("the administrator makes a group through any node", || {
             run(&[
                 "psub",
@@ -914,7 +828,7 @@ fn a_user_of_a_follower_is_the_same_at_the_leader() {
             .eq(&0)
             .then_some(())
         });
-        let nobody = run(&["psub", "ls", "--server", &three.certs.url(port)]);
+        let nobody = run(&["psub", "ls", "--server", &three.url(port)]);
         assert!(
             nobody.code != 0 && nobody.err.contains("credentials"),
             "{nobody:?}"
@@ -924,61 +838,59 @@ fn a_user_of_a_follower_is_the_same_at_the_leader() {
 
 #[test]
 fn a_cluster_gets_a_new_ca_and_keeps_its_leader() {
-    let mut three = Three::start();
-    let leader = three.leader(&[0, 1, 2]);
-    let term = three.status(three.ports[0]).expect("answers")["term"].clone();
+    let mut three = start_three(&[]);
+    three.leader_among(&three.ports());
+    let term = three.status(three.first()).expect("answers")["term"].clone();
     let next = Certs::new("127.0.0.1", "admin");
-    let taken = |three: &Three, times: f64| {
-        for port in three.ports {
+    let taken = |three: &TestCluster, times: f64| {
+        for port in three.ports() {
             eventually("the new files are in use", || {
                 metric(
-                    &three.certs,
+                    three.certs(),
                     port,
                     "annals_tls_reloads_total{result=\"ok\"}",
                 )
                 .filter(|n| *n >= times)
             });
         }
-        append(&three.everywhere(), "s").exits(0);
+        append(&discovery_url(three), "s").exits(0);
     };
     fs::write(
-        three.certs.ca(),
-        text(&three.certs.ca()) + &text(&next.ca()),
+        three.certs().ca(),
+        text(&three.certs().ca()) + &text(&next.ca()),
     )
     .expect("written");
     taken(&three, 1.0);
-    exchange(&three.certs.of(NODE), &next.of(NODE));
+    exchange(&three.certs().of(NODE), &next.of(NODE));
     taken(&three, 2.0);
-    fs::copy(next.ca(), three.certs.ca()).expect("copied");
+    fs::copy(next.ca(), three.certs().ca()).expect("copied");
     taken(&three, 3.0);
     assert_eq!(
-        three.status(three.ports[0]).expect("answers")["term"],
+        three.status(three.first()).expect("answers")["term"],
         term,
         "nobody had a reason to vote"
     );
     // All connections of this node are opened again.
-    let follower = (leader + 1) % 3;
-    three.nodes[follower].child.kill().expect("our child");
-    three.nodes[follower].child.wait().expect("our child");
-    three.nodes[follower] = three.serve(follower);
-    three.certs.wait_ready(three.ports[follower]);
-    append(&three.certs.url(three.ports[follower]), "s").exits(0);
+    let follower = three.follower();
+    three.kill(follower);
+    three.restart(follower);
+    append(&three.url(follower), "s").exits(0);
 }
 
 #[test]
 fn a_node_certificate_is_an_administrator_through_every_node() {
-    let three = Three::start_with(&["--set", "authentication=true"]);
-    three.certs.make(&["--user", "eve"]).exits(0);
+    let three = start_three(&["authentication=true"]);
+    three.certs().make(&["--user", "eve"]).exits(0);
     let named_like_a_node = Forged {
         common_name: "$node",
         ..Forged::default()
     };
-    let impostor = three.certs.forge("impostor", &named_like_a_node);
-    for port in three.ports {
+    let impostor = three.certs().forge("impostor", &named_like_a_node);
+    for port in three.ports() {
         // Without a preference for the leader, a follower forwards appends and relays group calls.
         let url_as =
-            |identity: &Identity| three.certs.url_as(port, identity) + "&nodePreference=random";
-        let node = url_as(&three.certs.of(NODE));
+            |identity: &Identity| three.certs().url_as(port, identity) + "&nodePreference=random";
+        let node = url_as(&three.certs().of(NODE));
         let group = format!("group-{port}");
         append(&node, "s").exits(0);
         eventually("the node creates a group", || {
@@ -988,8 +900,8 @@ fn a_node_certificate_is_an_administrator_through_every_node() {
 
         // The leader sees a node certificate on the relayed calls of these callers too.
         for other in [
-            three.certs.url(port) + "&nodePreference=random",
-            url_as(&three.certs.of("user-eve")),
+            three.url(port) + "&nodePreference=random",
+            url_as(&three.certs().of("user-eve")),
             url_as(&impostor),
             node.replace("://", "://admin:wrong@"),
         ] {
@@ -1001,7 +913,7 @@ fn a_node_certificate_is_an_administrator_through_every_node() {
         }
     }
 
-    let node = three.certs.url_as(three.ports[0], &three.certs.of(NODE));
+    let node = three.certs().url_as(three.first(), &three.certs().of(NODE));
     run(&["stream", "delete", "s", "--yes", "--server", &node]).exits(0);
     eventually("the audit trail names the node", || {
         let entries = run(&["stream", "read", "$audit", "-o", "json", "--server", &node]).lines();

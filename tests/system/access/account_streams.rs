@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 
 /// Creates a service account, and returns its key.
-fn create_service(nodes: &Nodes, login: &str, group: &str) -> String {
+fn create_service(nodes: &Fixture, login: &str, group: &str) -> String {
     nodes.admin(&["user", "create", login, "--service", "--group", group]);
     let created = nodes.admin(&["user", "key", "create", login, "-o", "json"]);
     let secret = &created.json()["secret"];
@@ -16,7 +16,7 @@ fn assert_rejected(ran: &CommandOutput, message: &str) {
     assert!(ran.code != 0 && ran.err.contains(message), "{ran:#?}");
 }
 
-fn is_listed(nodes: &Nodes, login: &str) -> bool {
+fn is_listed(nodes: &Fixture, login: &str) -> bool {
     let table = nodes.admin(&["user", "ls"]).out;
     let mut logins = table.lines().map(|row| row.split_whitespace().next());
     logins.any(|listed| listed == Some(login))
@@ -24,7 +24,7 @@ fn is_listed(nodes: &Nodes, login: &str) -> bool {
 
 #[test]
 fn metadata_and_deletions_neither_hide_nor_revive_an_account() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     let live = create_service(&nodes, "live", "shop");
     let deleted = create_service(&nodes, "deleted", "shop");
     nodes.admin(&["user", "delete", "deleted", "--yes"]);
@@ -50,7 +50,7 @@ fn metadata_and_deletions_neither_hide_nor_revive_an_account() {
 
 #[test]
 fn accounts_survive_imported_retention_and_a_scavenge() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     let key = create_service(&nodes, "shop", "orders");
     nodes.append(("shop", &key), "s").exits(0);
 
@@ -65,7 +65,7 @@ fn accounts_survive_imported_retention_and_a_scavenge() {
     let renamed = exported
         .replace(r#""$$a""#, r#""$$$user-shop""#)
         .replace(r#""$$b""#, r#""$$$users""#);
-    let file = nodes.directory.path().join("metadata.ndjson");
+    let file = nodes.cluster.path("metadata.ndjson");
     fs::write(&file, renamed).expect("written");
     let file = file.to_str().expect("UTF-8");
     nodes.admin(&["import", "--system", "--allow-new-times", "--file", file]);
@@ -81,7 +81,7 @@ fn accounts_survive_imported_retention_and_a_scavenge() {
 
 #[test]
 fn an_appended_account_is_listed_and_another_event_does_not_occupy_a_login() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     let account = json!({
         "loginName": "eve", "fullName": "", "groups": [], "disabled": false, "hash": "",
     });
@@ -102,7 +102,7 @@ fn an_appended_account_is_listed_and_another_event_does_not_occupy_a_login() {
 
 #[test]
 fn a_key_redacts_no_account_and_changes_no_audit_entry() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     let key = create_service(&nodes, "root", "$admins");
     let root = ("root", key.as_str());
     let redact = |who: (&str, &str), event: &str| {

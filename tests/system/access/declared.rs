@@ -39,39 +39,30 @@ impl Files {
 
     /// Starts a cluster in which the first `with_file` of `count` nodes have the users file. The
     /// first node is the preferred leader.
-    fn start(&self, count: u16, with_file: u16) -> Nodes {
+    fn start(&self, count: u16, with_file: u16) -> Fixture {
         let mut names = vec![Some("users.toml"); with_file.into()];
         names.resize(count.into(), None);
         self.start_with(&names)
     }
 
     /// Starts a node for each entry of `names`, which is the name of its users file.
-    fn start_with(&self, names: &[Option<&str>]) -> Nodes {
+    fn start_with(&self, names: &[Option<&str>]) -> Fixture {
         let count = u16::try_from(names.len()).expect("a few");
-        let directory = tempfile::tempdir().expect("a directory");
-        let first = free_ports(count);
-        let processes = spawn_cluster(first..first + count, |port| {
-            let node = Serve::new(port, directory.path().join(port.to_string()))
-                .admin_password_file(Path::new(&self.path("admin")))
-                .set(&format!("node_priority={}", u8::from(port == first)))
-                .log_level("info,annals_access=trace,annals_log=trace")
-                .append_log_to(self.path("log"))
-                .kill_on_drop();
-            match names[usize::from(port - first)] {
-                Some(name) => node.set(&format!("users_file={}", self.path(name))),
-                None => node,
+        let mut cluster = TestCluster::new(count)
+            .options(&[&format!("admin_password_file={}", self.path("admin"))])
+            .log_level("info,annals_access=trace,annals_log=trace");
+        for (port, name) in cluster.ports().into_iter().zip(names) {
+            let priority = u8::from(port == cluster.first());
+            cluster.add_argument(port, &format!("--set=node_priority={priority}"));
+            if let Some(name) = name {
+                cluster.add_argument(port, &format!("--set=users_file={}", self.path(name)));
             }
-        });
-        (first..first + count).for_each(wait_ready);
-        Nodes {
-            processes,
-            first,
-            directory,
         }
+        Fixture::of(cluster.start())
     }
 }
 
-fn wait_for_gauge(nodes: &Nodes, line: &str) {
+fn wait_for_gauge(nodes: &Fixture, line: &str) {
     eventually(line, || {
         let metrics = get(nodes.first, "/metrics").body;
         metrics.lines().any(|found| found == line).then_some(())
@@ -79,14 +70,14 @@ fn wait_for_gauge(nodes: &Nodes, line: &str) {
 }
 
 /// Returns the number of changes that the users file has caused to the account `ann`.
-fn changes_of_ann(nodes: &Nodes) -> usize {
+fn changes_of_ann(nodes: &Fixture) -> usize {
     let entries = nodes.audited();
     let is_change =
         |entry: &&serde_json::Value| entry["who"] == "$users-file" && entry["on"] == "ann";
     entries.iter().filter(is_change).count()
 }
 
-fn wait_for_changes_of_ann(nodes: &Nodes, count: usize) {
+fn wait_for_changes_of_ann(nodes: &Fixture, count: usize) {
     eventually("the account has changed", || {
         (changes_of_ann(nodes) >= count).then_some(())
     });
@@ -143,7 +134,7 @@ fn declared_accounts_follow_their_files() {
     nodes.admin(&["user", "disable", "ann"]);
     assert_eq!(changes_of_ann(&nodes), 2);
 
-    let log = fs::read_to_string(files.path("log")).expect("a log");
+    let log = nodes.cluster.logs();
     assert!(log.contains("the users file is invalid"), "{log}");
     assert!(!log.contains("canary"), "{log}");
 }
@@ -186,7 +177,7 @@ fn a_leader_with_an_invalid_file_does_not_undo_a_revocation() {
 }
 
 /// Starts three nodes. The first leads and reads `users.toml`; the others read a copy, `late.toml`.
-fn start_with_late_copy(files: &Files) -> Nodes {
+fn start_with_late_copy(files: &Files) -> Fixture {
     fs::copy(files.path("users.toml"), files.path("late.toml")).expect("copied");
     let nodes = files.start_with(&[Some("users.toml"), Some("late.toml"), Some("late.toml")]);
     wait_for_changes_of_ann(&nodes, 1);
@@ -198,8 +189,8 @@ fn start_with_late_copy(files: &Files) -> Nodes {
 }
 
 /// Kills the first node, and waits until the new leader declines to change one account.
-fn fail_over_to_late_copy(nodes: &mut Nodes) {
-    drop(nodes.processes.remove(0));
+fn fail_over_to_late_copy(nodes: &mut Fixture) {
+    nodes.cluster.kill(nodes.first);
     let survivors = [nodes.first + 1, nodes.first + 2];
     let has_blocked_account = |port: &u16| {
         let metrics = get(*port, "/metrics").body;
@@ -263,7 +254,7 @@ fn a_sole_voter_never_accepts_a_password_that_was_revoked_while_it_was_stopped()
     let files = Files::new("");
     let mut nodes = files.start(1, 1);
     nodes.append(ANN, "s").exits(0);
-    nodes.processes.clear();
+    nodes.cluster.kill(nodes.first);
 
     // Accounts that come first in the file keep the leader busy.
     let mut text = String::new();
@@ -275,7 +266,7 @@ fn a_sole_voter_never_accepts_a_password_that_was_revoked_while_it_was_stopped()
     let rotated = ("ann", "canary-rotated");
     files.write("ann", rotated.1);
 
-    let _restarted = Serve::new(nodes.first, nodes.data(nodes.first))
+    let _restarted = Serve::new(nodes.first, nodes.cluster.data(nodes.first))
         .set(&format!("users_file={}", files.path("users.toml")))
         .kill_on_drop()
         .spawn();

@@ -6,8 +6,7 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig};
 
 use super::web::{any_file_contains, basic, exchange, sign_in, with_session};
 use super::*;
-use crate::support::secure::Certs;
-use crate::support::{WAIT_TIMEOUT, address, get, signal};
+use crate::support::{WAIT_TIMEOUT, address, get};
 
 /// A key that was created through the command line.
 struct Key {
@@ -25,7 +24,7 @@ impl Key {
         }
     }
 
-    fn create(nodes: &Nodes, login: &str, more: &[&str]) -> Key {
+    fn create(nodes: &Fixture, login: &str, more: &[&str]) -> Key {
         Key::of(&nodes.admin(&[&["user", "key", "create", login, "-o", "json"], more].concat()))
     }
 
@@ -35,86 +34,23 @@ impl Key {
     }
 }
 
-/// Three nodes with TLS and accounts.
-struct SecureCluster {
-    processes: Vec<Running>,
-    first: u16,
-    certs: Certs,
-    directory: tempfile::TempDir,
-}
-
-impl SecureCluster {
-    fn start() -> SecureCluster {
-        let certs = Certs::new("127.0.0.1", "ann");
-        let directory = tempfile::tempdir().expect("a directory");
-        let password = directory.path().join("password");
-        fs::write(&password, ADMIN.1).expect("written");
-        let first = free_ports(3);
-        let processes = spawn_cluster(first..first + 3, |port| {
-            Serve::new(port, directory.path().join(port.to_string()))
-                .tls(&certs.ca(), &certs.of("node-127.0.0.1"))
-                .admin_password_file(&password)
-                .log_level("info,annals_access=trace,annals_log=trace")
-                .append_log_to(directory.path().join("log"))
-                .kill_on_drop()
-        });
-        for port in first..first + 3 {
-            certs.wait_ready(port);
-        }
-        SecureCluster {
-            processes,
-            first,
-            certs,
-            directory,
-        }
-    }
-
-    fn url(&self, port: u16, (login, password): (&str, &str)) -> String {
-        let url = self
-            .certs
-            .url(port)
-            .replace("://", &format!("://{login}:{password}@"));
-        format!("{url}&nodePreference=leader")
-    }
-
-    /// Returns a client that uses only this node, whatever its role is.
-    async fn client_of(&self, port: u16, credentials: (&str, &str)) -> Client {
-        let ca = Certificate::from_pem(fs::read(self.certs.ca()).expect("a file"));
-        let endpoint = Channel::from_shared(format!("https://{}", address(port))).expect("a URL");
-        let endpoint = endpoint.tls_config(ClientTlsConfig::new().ca_certificate(ca));
-        let channel = endpoint
-            .expect("a valid CA")
-            .connect()
-            .await
-            .expect("connected");
-        let mut headers = tonic::metadata::MetadataMap::new();
-        let encoded = BASE64_STANDARD.encode(format!("{}:{}", credentials.0, credentials.1));
-        headers.insert(
-            "authorization",
-            format!("Basic {encoded}").parse().expect("ASCII"),
-        );
-        Client::on_channel(channel, headers)
-    }
-
-    fn admin(&self, port: u16, arguments: &[&str]) -> CommandOutput {
-        run(&[arguments, &["--server", &self.url(port, ADMIN)]].concat()).exits(0)
-    }
-
-    /// Returns the ports of the leader and of a follower.
-    fn leader_and_follower(&self) -> (u16, u16) {
-        let status = self
-            .admin(self.first, &["cluster", "status", "-o", "json"])
-            .json();
-        let members = status["nodes"].as_array().expect("a list");
-        let leader = members.iter().find(|node| node["id"] == status["leader"]);
-        let leader_address = &leader.expect("a leader")["address"];
-        let is_leader = |port: &u16| *leader_address == address(*port);
-        let ports = || self.first..self.first + 3;
-        (
-            ports().find(is_leader).expect("a leader"),
-            ports().find(|port| !is_leader(port)).expect("a follower"),
-        )
-    }
+/// Returns a client that uses only this node of a cluster with TLS, whatever its role is.
+async fn client_of(cluster: &TestCluster, port: u16, credentials: (&str, &str)) -> Client {
+    let ca = Certificate::from_pem(fs::read(cluster.certs().ca()).expect("a file"));
+    let endpoint = Channel::from_shared(format!("https://{}", address(port))).expect("a URL");
+    let endpoint = endpoint.tls_config(ClientTlsConfig::new().ca_certificate(ca));
+    let channel = endpoint
+        .expect("a valid CA")
+        .connect()
+        .await
+        .expect("connected");
+    let mut headers = tonic::metadata::MetadataMap::new();
+    let encoded = BASE64_STANDARD.encode(format!("{}:{}", credentials.0, credentials.1));
+    headers.insert(
+        "authorization",
+        format!("Basic {encoded}").parse().expect("ASCII"),
+    );
+    Client::on_channel(channel, headers)
 }
 
 fn client(url: &str) -> Client {
@@ -157,15 +93,24 @@ fn assert_rejected(ran: &CommandOutput, message: &str) {
 
 #[test]
 fn keys_rotate_through_a_follower_and_a_revoked_one_appends_nothing_even_if_the_follower_lags() {
-    let cluster = SecureCluster::start();
-    let (leader, follower) = cluster.leader_and_follower();
+    let mut cluster = TestCluster::new(3)
+        .tls("ann")
+        .admin_password(ADMIN.1)
+        .log_level("info,annals_access=trace,annals_log=trace")
+        .start();
+    let follower = cluster.follower();
+    let server = format!(
+        "{}&nodePreference=leader",
+        cluster.admin_url(cluster.leader())
+    );
+    let admin = |arguments: &[&str]| run(&[arguments, &["--server", &server]].concat()).exits(0);
     let runtime = Runtime::new().expect("a runtime");
     let create = ["user", "key", "create", "shop", "-o", "json"];
-    cluster.admin(leader, &["user", "create", "shop", "--service"]);
+    admin(&["user", "create", "shop", "--service"]);
 
     // A key works on the follower as soon as the leader has acknowledged it.
-    let old = Key::of(&cluster.admin(leader, &create));
-    let old_client = runtime.block_on(cluster.client_of(follower, ("shop", &old.secret)));
+    let old = Key::of(&admin(&create));
+    let old_client = runtime.block_on(client_of(&cluster, follower, ("shop", &old.secret)));
     runtime
         .block_on(append(&old_client, "s"))
         .expect("appended");
@@ -176,7 +121,9 @@ fn keys_rotate_through_a_follower_and_a_revoked_one_appends_nothing_even_if_the_
     );
 
     // A second key does not disturb the first.
-    let keys = runtime.block_on(cluster.client_of(follower, ADMIN)).keys();
+    let keys = runtime
+        .block_on(client_of(&cluster, follower, ADMIN))
+        .keys();
     let created = runtime
         .block_on(keys.create("shop", "", None))
         .expect("created");
@@ -184,7 +131,7 @@ fn keys_rotate_through_a_follower_and_a_revoked_one_appends_nothing_even_if_the_
         id: created.key.id,
         secret: created.secret,
     };
-    let new_client = runtime.block_on(cluster.client_of(follower, ("shop", &new.secret)));
+    let new_client = runtime.block_on(client_of(&cluster, follower, ("shop", &new.secret)));
     runtime
         .block_on(append(&old_client, "s"))
         .expect("appended");
@@ -195,14 +142,11 @@ fn keys_rotate_through_a_follower_and_a_revoked_one_appends_nothing_even_if_the_
     let mut new_subscription = runtime.block_on(subscribe(&new_client, "t"));
 
     // The follower is frozen during the revocation, and finds an append waiting when it resumes.
-    let pid = cluster.processes[usize::from(follower - cluster.first)]
-        .child
-        .id();
-    signal(pid, "STOP");
-    cluster.admin(leader, &["user", "key", "revoke", "shop", &old.id]);
+    cluster.pause(follower);
+    admin(&["user", "key", "revoke", "shop", &old.id]);
     let late = runtime.spawn(async move { append(&old_client, "late").await });
     std::thread::sleep(Duration::from_millis(100));
-    signal(pid, "CONT");
+    cluster.resume(follower);
     let late = runtime.block_on(late).expect("no panic");
     assert!(matches!(late, Err(Error::Unauthenticated)), "{late:?}");
 
@@ -221,20 +165,17 @@ fn keys_rotate_through_a_follower_and_a_revoked_one_appends_nothing_even_if_the_
     );
 
     // The audit trail names the keys. No file of any node has their secrets.
-    let log = cluster.admin(leader, &["all", "read", "-o", "json"]).out;
+    let log = admin(&["all", "read", "-o", "json"]).out;
     assert!(
         log.contains(&format!("removed the key {}", old.id)),
         "{log}"
     );
     assert!(!log.contains("\"late\""), "{log}");
-    assert!(any_file_contains(
-        cluster.directory.path(),
-        old.id.as_bytes()
-    ));
+    assert!(any_file_contains(&cluster.path(""), old.id.as_bytes()));
     for key in [old, new] {
         assert!(!log.contains(key.canary()));
         assert!(!any_file_contains(
-            cluster.directory.path(),
+            &cluster.path(""),
             key.canary().as_bytes()
         ));
     }
@@ -242,7 +183,7 @@ fn keys_rotate_through_a_follower_and_a_revoked_one_appends_nothing_even_if_the_
 
 #[test]
 fn a_key_is_rejected_after_its_expiry_and_the_metrics_warn_before() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     nodes.admin(&["user", "create", "shop", "--service"]);
     let brief = Key::create(&nodes, "shop", &["--expires", "1s"]);
     let soon = Key::create(&nodes, "shop", &["--expires", "13d"]);
@@ -273,11 +214,11 @@ fn a_key_is_rejected_after_its_expiry_and_the_metrics_warn_before() {
 
 #[test]
 fn the_key_of_an_administrator_creates_no_credentials() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     nodes.create("ann", "a-long-password", &[]);
     let key = Key::create(&nodes, "admin", &[]);
     let with_key = ("admin", key.secret.as_str());
-    let provider = nodes.directory.path().join("corp.toml");
+    let provider = nodes.cluster.path("corp.toml");
     let definition = "name = 'corp'\n[oidc]\nissuer = 'http://127.0.0.1:1'\naudience = 'annals'\n\
         [groups]\nall = ['$admins']\n";
     fs::write(&provider, definition).expect("written");
@@ -332,7 +273,7 @@ fn the_key_of_an_administrator_creates_no_credentials() {
 
 #[test]
 fn keys_follow_the_life_of_their_account() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     nodes.create("ann", "a-long-password", &[]);
     nodes.admin(&["user", "create", "shop", "--service"]);
     let key = Key::create(&nodes, "ann", &[]);
@@ -383,7 +324,7 @@ fn keys_follow_the_life_of_their_account() {
 
 #[test]
 fn concurrent_creations_lose_no_key_and_their_number_is_bounded() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     nodes.admin(&["user", "create", "shop", "--service"]);
     let runtime = Runtime::new().expect("a runtime");
     let keys = client(&nodes.url(nodes.first, Some(ADMIN))).keys();
@@ -401,7 +342,7 @@ fn concurrent_creations_lose_no_key_and_their_number_is_bounded() {
 
 #[test]
 fn the_console_shows_a_new_key_once_and_changes_of_keys_end_no_session() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     let session = sign_in(nodes.first, ADMIN);
     let cookie = format!("cookie: annals-token=t; __Host-annals-session={session}");
     let send = |path: &str, form: &str| {

@@ -22,7 +22,7 @@ use futures::StreamExt as _;
 use prost_reflect::DynamicMessage;
 use tokio::time::timeout;
 
-use super::{ADMIN, Nodes};
+use super::{ADMIN, Fixture};
 use crate::support::oidc::TestIssuer;
 use crate::support::{WAIT_TIMEOUT, eventually, run};
 
@@ -36,15 +36,15 @@ fn is_long_run() -> bool {
 
 /// Nodes with the provider `corp`.
 struct Site {
-    nodes: Nodes,
+    nodes: Fixture,
     issuer: Arc<TestIssuer>,
 }
 
 impl Site {
     fn start(count: u16) -> Site {
-        let nodes = Nodes::start(count, true);
+        let nodes = Fixture::start(count, true);
         let issuer = Arc::new(TestIssuer::start());
-        let file = nodes.directory.path().join("corp.toml");
+        let file = nodes.cluster.path("corp.toml");
         std::fs::write(&file, issuer.definition("corp", MAPPING)).expect("written");
         nodes.admin(&["provider", "apply", file.to_str().expect("UTF-8")]);
 
@@ -266,7 +266,7 @@ async fn idle_calls_end_when_their_token_expires_also_through_the_relay() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscription_waits_for_a_new_token_file_without_spinning() {
     let site = Site::start(1);
-    let file = site.nodes.directory.path().join("token");
+    let file = site.nodes.cluster.path("token");
     let (token, expires) = site.short_token();
     std::fs::write(&file, format!("{token}\n")).expect("written");
     let client = site.client(TokenSource::file(&file));

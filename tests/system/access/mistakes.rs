@@ -16,15 +16,15 @@ const DIRECTORY: &str = "name = 'dir'\n\
     'cn=sales,dc=example' = ['sellers']\n";
 
 /// Runs `annals policy apply` or `annals provider apply`.
-fn apply(nodes: &Nodes, command: &str, text: &str) -> CommandOutput {
-    let file = nodes.directory.path().join("applied");
+fn apply(nodes: &Fixture, command: &str, text: &str) -> CommandOutput {
+    let file = nodes.cluster.path("applied");
     fs::write(&file, text).expect("written");
     nodes.admin(&[command, "apply", file.to_str().expect("UTF-8")])
 }
 
 #[test]
 fn a_revocation_of_an_unknown_subject_warns_and_is_listed() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     let issuer = TestIssuer::start();
     apply(
         &nodes,
@@ -71,7 +71,7 @@ fn a_revocation_of_an_unknown_subject_warns_and_is_listed() {
 
 #[test]
 fn a_policy_warns_about_the_names_that_stand_for_nobody() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     apply(&nodes, "provider", DIRECTORY);
     nodes.admin(&[
         "user",
@@ -108,7 +108,7 @@ fn a_policy_warns_about_the_names_that_stand_for_nobody() {
 #[test]
 fn a_new_login_that_has_another_meaning_causes_a_warning() {
     const GROUP: &str = "also the name of a group";
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     let create = |login: &str, group: &str| {
         nodes
             .admin(&["user", "create", login, "--service", "--group", group])
@@ -129,7 +129,7 @@ fn a_new_login_that_has_another_meaning_causes_a_warning() {
 
 #[test]
 fn a_check_distinguishes_unmapped_groups_from_an_incomplete_question() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     apply(&nodes, "provider", DIRECTORY);
     let question = ["auth", "check", "dir:ann", "read", "order-1"];
     let check = |group: &str| {

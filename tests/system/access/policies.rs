@@ -4,47 +4,26 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::support::secure::{self, Certs};
-use crate::support::{
-    CommandOutput, Running, eventually, free_ports, run, run_with_input, signal, spawn_cluster,
-};
+use crate::support::secure::Certs;
+use crate::support::{CommandOutput, TestCluster, eventually, run, run_with_input};
 
 const PASSWORD: &str = "the-password-of-all";
 
 const GUIDE: &str = include_str!("../../../docs/guides/permissions.md");
 
-struct Cluster {
-    nodes: Vec<Running>,
-    certs: Certs,
-    _directory: tempfile::TempDir,
+/// A cluster whose accounts all have the same password.
+struct Fixture {
+    nodes: TestCluster,
 }
 
-impl Cluster {
+impl Fixture {
     /// Starts nodes, and creates accounts with one group each.
-    fn start(size: u16, accounts: &[(&str, &str)]) -> Cluster {
-        let certs = Certs::new("127.0.0.1", "admin");
-        let directory = tempfile::tempdir().expect("a directory");
-        let password = directory.path().join("password");
-        fs::write(&password, PASSWORD).expect("written");
-        let first = free_ports(size);
-        let identity = certs.of("node-127.0.0.1");
-        let nodes = spawn_cluster(first..first + size, |port| {
-            let data = directory.path().join(port.to_string());
-            let log = data.with_extension("log");
-            secure::serve(&certs.ca(), &identity, port, &data, &log)
-                .set("authentication=true")
-                .admin_password_file(&password)
-                .kill_on_drop()
-        });
-        for node in &nodes {
-            certs.wait_ready(node.port);
-        }
-
-        let cluster = Cluster {
-            nodes,
-            certs,
-            _directory: directory,
-        };
+    fn start(size: u16, accounts: &[(&str, &str)]) -> Fixture {
+        let nodes = TestCluster::new(size)
+            .tls("admin")
+            .admin_password(PASSWORD)
+            .start();
+        let cluster = Fixture { nodes };
         for (login, group) in accounts {
             let create = format!("user create {login} --group {group} --password-stdin");
             cluster.feed("admin", &create, PASSWORD).exits(0);
@@ -53,17 +32,16 @@ impl Cluster {
     }
 
     fn url(&self, port: u16, login: &str) -> String {
-        let credentials = format!("://{login}:{PASSWORD}@");
-        self.certs.url(port).replacen("://", &credentials, 1)
+        self.nodes.url_as(port, (login, PASSWORD))
     }
 
     /// Runs a command whose arguments are separated by spaces.
     fn run(&self, login: &str, command: &str) -> CommandOutput {
-        run_at(&self.url(self.nodes[0].port, login), command)
+        run_at(&self.url(self.nodes.first(), login), command)
     }
 
     fn feed(&self, login: &str, command: &str, input: &str) -> CommandOutput {
-        let server = self.url(self.nodes[0].port, login);
+        let server = self.url(self.nodes.first(), login);
         let mut arguments: Vec<&str> = command.split(' ').collect();
         arguments.extend(["--server", &server]);
         run_with_input(&arguments, input)
@@ -101,7 +79,7 @@ fn owned_by(login: &str) -> String {
 }
 
 /// Starts a node with the document and the accounts of the guide, and one order.
-fn cluster_of_the_guide() -> Cluster {
+fn cluster_of_the_guide() -> Fixture {
     let accounts = [
         ("shop", "orders"),
         ("billing", "billing-team"),
@@ -109,7 +87,7 @@ fn cluster_of_the_guide() -> Cluster {
         ("worker", "$connectors"),
         ("olga", "$ops"),
     ];
-    let cluster = Cluster::start(1, &accounts);
+    let cluster = Fixture::start(1, &accounts);
     let (_, rest) = GUIDE.split_once("```json\n").expect("an example");
     let (document, _) = rest.split_once("```").expect("the example ends");
     cluster.apply(document).exits(0);
@@ -218,7 +196,7 @@ fn the_example_of_the_guide_covers_consumer_groups_and_projections() {
 
 #[test]
 fn a_write_that_would_not_change_permissions_as_it_seems_to_is_rejected() {
-    let cluster = Cluster::start(1, &[("ann", "staff"), ("bob", "staff")]);
+    let cluster = Fixture::start(1, &[("ann", "staff"), ("bob", "staff")]);
     let old_acl = r#"stream meta set order-1 {"$acl":{"$w":"bob"}}"#;
     cluster.run("admin", old_acl).exits(0);
 
@@ -274,7 +252,7 @@ fn a_write_that_would_not_change_permissions_as_it_seems_to_is_rejected() {
 
 #[test]
 fn defaults_that_seem_stricter_than_the_default_policy_are_rejected() {
-    let cluster = Cluster::start(1, &[("ann", "staff"), ("bob", "staff")]);
+    let cluster = Fixture::start(1, &[("ann", "staff"), ("bob", "staff")]);
     let mut document: Value = serde_json::from_str(&owned_by("ann")).expect("JSON");
     document["defaultStreamRules"] = json!({"userStreams": "orders", "systemStreams": "orders"});
     cluster.apply(&document.to_string()).exits(0);
@@ -300,31 +278,22 @@ fn defaults_that_seem_stricter_than_the_default_policy_are_rejected() {
 
 #[test]
 fn no_append_through_a_lagging_follower_uses_a_replaced_rule() {
-    let cluster = Cluster::start(3, &[("ann", "staff"), ("bob", "staff")]);
-    let has_state = |node: &&Running, state: &str| {
-        let info: Value = cluster.certs.get(node.port, "/info").json();
-        info["state"] == state
-    };
-    let find = |state| {
-        eventually(state, || {
-            cluster.nodes.iter().find(|node| has_state(node, state))
-        })
-    };
+    let mut cluster = Fixture::start(3, &[("ann", "staff"), ("bob", "staff")]);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
 
     for round in 0..3 {
         // The follower knows the rule for Ann, and has an open connection from her.
         cluster.apply(&owned_by("ann")).exits(0);
-        let follower = find("follower");
-        let ann = runtime.block_on(connect(&cluster.certs, follower.port, "ann"));
+        let follower = cluster.nodes.follower();
+        let ann = runtime.block_on(connect(cluster.nodes.certs(), follower, "ann"));
         let event = || vec![annals_client::NewEvent::new("T", true, "{}")];
         let any = annals_client::Expected::Any;
         let before = runtime.block_on(ann.append("order-1", any, event()));
         assert_eq!(before.expect("she owns it").revision, Some(round));
 
         // The change is acknowledged without the follower.
-        let admin = cluster.url(find("leader").port, "admin");
-        signal(follower.child.id(), "STOP");
+        let admin = cluster.url(cluster.nodes.leader(), "admin");
+        cluster.nodes.pause(follower);
         let arguments = ["policy", "apply", "-", "--server", &admin];
         run_with_input(&arguments, &owned_by("bob")).exits(0);
 
@@ -334,7 +303,7 @@ fn no_append_through_a_lagging_follower_uses_a_replaced_rule() {
             let mut attempt = Box::pin(ann.append("order-1", any, late.clone()));
             let early = tokio::time::timeout(SEND_TIME, &mut attempt).await;
             assert!(early.is_err(), "a stopped node responded: {early:?}");
-            signal(follower.child.id(), "CONT");
+            cluster.nodes.resume(follower);
             let mut result = attempt.await;
             while result.as_ref().is_err_and(|error| error.is_retryable()) {
                 result = ann.append("order-1", any, late.clone()).await;

@@ -11,14 +11,14 @@ const MAPPINGS: &str = "[groups]\n\
 
 /// A node with the provider `corp`, and a stream `secret-1` that only the account `reports` may read.
 struct Company {
-    nodes: Nodes,
+    nodes: Fixture,
     issuer: TestIssuer,
 }
 
 impl Company {
     fn start() -> Company {
         let company = Company {
-            nodes: Nodes::start(1, true),
+            nodes: Fixture::start(1, true),
             issuer: TestIssuer::start(),
         };
         company.apply_provider("");
@@ -40,7 +40,7 @@ impl Company {
     }
 
     fn write(&self, name: &str, text: &str) -> String {
-        let path = self.nodes.directory.path().join(name);
+        let path = self.nodes.cluster.path(name);
         fs::write(&path, text).expect("written");
         path.display().to_string()
     }

@@ -14,7 +14,7 @@ use ring::hmac;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use self::cluster::{Cluster, as_password, bearer};
+use self::cluster::{Fixture, as_password, bearer};
 use crate::support::oidc::{TestIssuer, signing_input, unix_seconds};
 use crate::support::{Running, eventually};
 
@@ -27,8 +27,8 @@ const MAPPINGS: &str = "[groups]\nshop = ['orders']";
 const VECTORS: &str = include_str!("tokens/vectors.json");
 
 /// Starts a cluster with the provider `corp`.
-fn cluster_with_provider(nodes: u16) -> (Cluster, TestIssuer) {
-    let cluster = Cluster::start(nodes, &[]);
+fn cluster_with_provider(nodes: u16) -> (Fixture, TestIssuer) {
+    let cluster = Fixture::start(nodes, &[]);
     let issuer = TestIssuer::start();
     assert_eq!(cluster.apply(&issuer.definition("corp", MAPPINGS)), None);
     (cluster, issuer)
@@ -40,7 +40,7 @@ fn a_token_works_in_both_forms_on_every_node_and_is_the_author() {
     let claims = issuer.claims("ann", &["shop"], HOUR);
     let token = issuer.sign(&claims);
 
-    for port in cluster.ports() {
+    for port in cluster.nodes.ports() {
         for authorization in [bearer(&token), as_password(&token)] {
             let caller = cluster.who_am_i(port, &authorization).expect("accepted");
             assert_eq!(caller.name, "corp:ann");
@@ -57,10 +57,10 @@ fn a_token_works_in_both_forms_on_every_node_and_is_the_author() {
 fn an_import_omits_providers_and_revocations_and_warns_about_them() {
     let (source, issuer) = cluster_with_provider(1);
     let token = issuer.token("ann", &["shop"], HOUR);
-    let port = source.ports().start;
+    let port = source.first;
     assert_eq!(source.append(port, &bearer(&token), "order-1").status, 201);
     source.admin(&["user", "revoke", "corp:ann"]);
-    let file = source.path("export.ndjson").display().to_string();
+    let file = source.nodes.path("export.ndjson").display().to_string();
     source.admin(&["export", "--system", "--to", &file]);
 
     let target = Running::dev(1, &[]);
@@ -104,7 +104,7 @@ fn the_longest_token_fits_into_the_headers_of_grpc_and_http() {
 
 #[test]
 fn tokens_of_all_four_algorithms_are_verified() {
-    let cluster = Cluster::start(1, &[]);
+    let cluster = Fixture::start(1, &[]);
     let vectors: Value = serde_json::from_str(VECTORS).expect("JSON");
     cluster.write_secret("keys.json", &vectors["jwks"].to_string());
     let definition = format!(
@@ -202,7 +202,7 @@ fn invalid_tokens(issuer: &TestIssuer, other: &TestIssuer) -> Vec<(String, &'sta
 
 #[test]
 fn invalid_tokens_get_one_error_and_the_audit_trail_has_the_reasons() {
-    let cluster = Cluster::start(1, &[]);
+    let cluster = Fixture::start(1, &[]);
     let port = cluster.first;
     let issuer = TestIssuer::start();
     let other = TestIssuer::start();
@@ -241,7 +241,7 @@ fn invalid_tokens_get_one_error_and_the_audit_trail_has_the_reasons() {
         entries.retain(|entry| entry["act"] == "authenticate" && entry["who"] != "admin");
         (entries.len() >= 2 * invalid.len()).then_some(entries)
     });
-    let log = cluster.log();
+    let log = cluster.nodes.logs();
     for (entries, (token, reason)) in denials.chunks(2).zip(&invalid) {
         for entry in entries {
             let why = entry["why"].as_str().expect("a reason");
@@ -303,7 +303,7 @@ fn a_changed_mapping_applies_to_a_cached_token() {
 
 #[test]
 fn a_cached_token_expires_although_open_calls_have_a_grace_period() {
-    let cluster = Cluster::start(1, &[]);
+    let cluster = Fixture::start(1, &[]);
     let issuer = TestIssuer::start();
     let with_grace = format!("expiry_grace_seconds = 3600\n{MAPPINGS}");
     cluster.apply(&issuer.definition("corp", &with_grace));

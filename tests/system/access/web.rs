@@ -8,7 +8,7 @@ use std::path::Path;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 
-use super::{ADMIN, Nodes};
+use super::{ADMIN, Fixture};
 use crate::support::raw::{self, DATA, END_HEADERS, END_STREAM, HEADERS, Raw};
 use crate::support::{HttpResponse, Running, WAIT_TIMEOUT, eventually, get, http};
 
@@ -176,7 +176,7 @@ fn a_web_page_cannot_reach_a_node_without_tls_by_any_protocol() {
 
 #[test]
 fn only_callers_with_permission_see_names_in_metrics() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     nodes.create(ANN.0, ANN.1, &[]);
     nodes.create("prometheus", ANN.1, &["--group", "$monitoring"]);
     nodes.admin(&[
@@ -189,7 +189,7 @@ fn only_callers_with_permission_see_names_in_metrics() {
     nodes.append(ADMIN, "secret-stream").exits(0);
     nodes.admin(&["psub", "create", "secret-stream", "secret-group"]);
     nodes.admin(&["psub", "create", "open-stream", "open-group"]);
-    let script = nodes.directory.path().join("script.js");
+    let script = nodes.cluster.path("script.js");
     std::fs::write(&script, "fromStream('secret-stream').when({})").expect("written");
     nodes.admin(&[
         "projection",
@@ -302,7 +302,7 @@ pub(super) fn any_file_contains(directory: &Path, needle: &[u8]) -> bool {
 
 #[test]
 fn a_session_is_a_random_token_that_ends_on_all_nodes_at_sign_out() {
-    let mut nodes = Nodes::start(3, true);
+    let mut nodes = Fixture::start(3, true);
     nodes.create(ANN.0, ANN.1, &[]);
     let ports = [nodes.first, nodes.first + 1, nodes.first + 2];
     let token = eventually("the node has the account", || {
@@ -328,7 +328,7 @@ fn a_session_is_a_random_token_that_ends_on_all_nodes_at_sign_out() {
         });
         assert_eq!(with_session(port, &other_token, "/groups", ""), 200);
     }
-    let data = nodes.data(ports[0]);
+    let data = nodes.cluster.data(ports[0]);
     assert!(
         any_file_contains(&data, b"SessionStarted"),
         "the files can be searched"
@@ -338,8 +338,8 @@ fn a_session_is_a_random_token_that_ends_on_all_nodes_at_sign_out() {
     }
 
     // Without a quorum one can still sign in and out, but a session of the cluster cannot be ended.
-    for process in &mut nodes.processes[1..] {
-        process.kill();
+    for port in &ports[1..] {
+        nodes.cluster.kill(*port);
     }
     let local_token = sign_in(ports[0], ANN);
     assert_eq!(with_session(ports[0], &local_token, "/", ""), 200);
@@ -382,7 +382,7 @@ fn open_subscriptions(port: u16) -> f64 {
 
 #[test]
 fn an_account_that_reads_nothing_keeps_nobody_out_and_holds_nothing_once_it_is_disabled() {
-    let nodes = Nodes::start(1, true);
+    let nodes = Fixture::start(1, true);
     let port = nodes.first;
     nodes.create(ANN.0, ANN.1, &[]);
     let large = "x".repeat(15_000_000);

@@ -1,10 +1,8 @@
 //! A cluster with authentication, and its accounts.
 
-use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use annals_client::{Client, Item, Query, Recorded, Resolved};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -13,8 +11,8 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
 use crate::support::{
-    CommandOutput, HttpResponse, Running, Serve, WAIT_TIMEOUT, address, eventually, free_ports,
-    run, run_with_input, spawn_cluster, wait_ready,
+    CommandOutput, HttpResponse, TestCluster, WAIT_TIMEOUT, address, eventually, run,
+    run_with_input,
 };
 
 pub(crate) const ADMIN: Account = Account { login: "admin" };
@@ -78,40 +76,21 @@ impl Account {
     }
 }
 
-/// The nodes of one cluster, on consecutive ports.
-pub(crate) struct Nodes {
-    processes: Vec<Running>,
-    pub(crate) first: u16,
-    count: u16,
-    directory: tempfile::TempDir,
+/// A cluster that has all accounts.
+pub(crate) struct Fixture {
+    pub(crate) cluster: TestCluster,
 }
 
-impl Nodes {
+impl Fixture {
     /// Starts the nodes with these options, and creates all accounts.
-    pub(crate) fn start(count: u16, options: &[&str]) -> Nodes {
-        let directory = tempfile::tempdir().expect("a directory");
-        let password_file = directory.path().join("password");
-        fs::write(&password_file, PASSWORD).expect("written");
-        let first = free_ports(count);
-        let processes = spawn_cluster(first..first + count, |port| {
-            let data = directory.path().join(port.to_string());
-            let mut node = Serve::new(port, data).admin_password_file(&password_file);
-            for option in options {
-                node = node.set(option);
-            }
-            node.log_level("warn").kill_on_drop()
-        });
-        let nodes = Nodes {
-            processes,
-            first,
-            count,
-            directory,
-        };
-        for port in nodes.ports() {
-            wait_ready(port);
-        }
+    pub(crate) fn start(count: u16, options: &[&str]) -> Fixture {
+        let cluster = TestCluster::new(count)
+            .admin_password(PASSWORD)
+            .options(options)
+            .log_level("warn")
+            .start();
 
-        let server = ADMIN.url(first);
+        let server = ADMIN.url(cluster.first());
         eventually("the administrator exists", || {
             let listed = run(&["user", "ls", "--server", &server]);
             (listed.code == 0).then_some(())
@@ -121,32 +100,13 @@ impl Nodes {
             let arguments = [&create[..], groups, &["--server", &server]].concat();
             run_with_input(&arguments, PASSWORD).exits(0);
         }
-        nodes
-    }
-
-    pub(crate) fn ports(&self) -> Range<u16> {
-        self.first..self.first + self.count
-    }
-
-    /// Returns a path in the temporary directory.
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
-    }
-
-    /// Returns the port of a node that is not the leader.
-    pub(crate) fn follower(&self) -> u16 {
-        let status = self.run(ADMIN, &["cluster", "status", "-o", "json"]).json();
-        let members = status["nodes"].as_array().expect("a list");
-        let leader = members.iter().find(|node| node["id"] == status["leader"]);
-        let leader_address = &leader.expect("a leader")["address"];
-        let follower = self.ports().find(|port| *leader_address != address(*port));
-        follower.expect("there are several nodes")
+        Fixture { cluster }
     }
 
     /// Runs a command that must succeed.
     #[track_caller]
     pub(crate) fn run(&self, account: Account, arguments: &[&str]) -> CommandOutput {
-        run(&[arguments, &["--server", &account.url(self.first)]].concat()).exits(0)
+        run(&[arguments, &["--server", &account.url(self.cluster.first())]].concat()).exits(0)
     }
 
     /// Appends an event of type `T`.
@@ -158,12 +118,12 @@ impl Nodes {
 
     /// Stops the nodes and verifies their files. Returns the dump of each.
     pub(crate) fn stop_and_verify(&mut self) -> Vec<Vec<Value>> {
-        for process in self.processes.drain(..) {
-            assert_eq!(process.terminate(), Some(0));
+        for port in self.cluster.ports() {
+            assert_eq!(self.cluster.terminate(port), Some(0));
         }
         let mut dumps = Vec::new();
-        for port in self.ports() {
-            let data = self.path(&port.to_string());
+        for port in self.cluster.ports() {
+            let data = self.cluster.data(port);
             let verified = run(&["verify", "--data", text(&data), "--dump", "-"]).exits(0);
             dumps.push(verified.lines());
         }

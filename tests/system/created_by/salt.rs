@@ -6,7 +6,7 @@ use annals_client::{Client, Expected, NewEvent, Query};
 use annals_proto::annals::v1::RecordsRequest;
 use annals_proto::annals::v1::records_reply::Content;
 
-use super::nodes::{ADMIN, ANN, Nodes, read};
+use super::nodes::{ADMIN, ANN, Fixture, read};
 
 /// The number of streams that get the same event.
 const COPIES: usize = 4;
@@ -47,24 +47,24 @@ async fn checksums(port: u16, positions: &[u64]) -> BTreeSet<Vec<u8>> {
 
 #[tokio::test]
 async fn equal_events_have_the_same_checksum_by_default() {
-    let nodes = Nodes::start(1, &[]);
-    let (_, positions) = append_copies(&ANN.client(nodes.first)).await;
-    assert_eq!(checksums(nodes.first, &positions).await.len(), 1);
+    let nodes = Fixture::start(1, &[]);
+    let (_, positions) = append_copies(&ANN.client(nodes.cluster.first())).await;
+    assert_eq!(checksums(nodes.cluster.first(), &positions).await.len(), 1);
 }
 
 #[tokio::test]
 async fn salted_events_have_unrelated_checksums_that_all_nodes_agree_on() {
-    let mut nodes = Nodes::start(3, &["salt_events=true"]);
-    let client = ANN.client(nodes.follower());
+    let mut nodes = Fixture::start(3, &["salt_events=true"]);
+    let client = ANN.client(nodes.cluster.follower());
     let (event, positions) = append_copies(&client).await;
 
     // A retry gets another salt, and is still recognised.
     let retry = client.append("person-0", Expected::NoStream, vec![event.clone()]);
     assert_eq!(retry.await.expect("repeated").position, Some(positions[0]));
 
-    let expected = checksums(nodes.first, &positions).await;
+    let expected = checksums(nodes.cluster.first(), &positions).await;
     assert_eq!(expected.len(), COPIES);
-    for port in nodes.ports() {
+    for port in nodes.cluster.ports() {
         assert_eq!(checksums(port, &positions).await, expected, "on {port}");
 
         let query = Query {

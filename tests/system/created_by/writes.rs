@@ -19,7 +19,7 @@ use serde_json::json;
 use tonic::{Extensions, Request};
 use uuid::Uuid;
 
-use super::nodes::{ADMIN, ANN, BOB, Nodes, OLGA, channel};
+use super::nodes::{ADMIN, ANN, BOB, Fixture, OLGA, channel};
 use crate::support::{eventually, run, run_with_input};
 
 /// The author that the requests claim.
@@ -29,7 +29,7 @@ const COPIER: &str = "fromStream('append-1').when({ T: () => emit('emitted-1', '
     { createdBy: 'mallory', 'created-by': 'mallory' }) })";
 
 /// Sends the writes to the node on `port`. The command line may choose another node.
-pub(crate) async fn write_on_every_path(nodes: &Nodes, port: u16) {
+pub(crate) async fn write_on_every_path(nodes: &Fixture, port: u16) {
     append(port, "append-1").await;
     batch_append(port, "batch-1").await;
     append_with_v2(port, "session-1", "records-1").await;
@@ -134,7 +134,7 @@ async fn change_streams_of_another_account(port: u16) {
 }
 
 /// Imports an event, defines a projection and a group, and changes an account.
-fn administer(nodes: &Nodes, port: u16) {
+fn administer(nodes: &Fixture, port: u16) {
     let admin = ADMIN.url(port);
     let line =
         json!({ "stream": "imported-1", "id": Uuid::new_v4(), "type": "T", "createdBy": FORGED });

@@ -6,10 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::node::Node;
-use crate::support::{
-    CommandOutput, Running, Serve, eventually, free_ports, run, run_with_input, spawn_cluster,
-    wait_ready,
-};
+use crate::support::{CommandOutput, TestCluster, eventually, run, run_with_input};
 
 const PASSWORD: &str = "first-password";
 
@@ -26,33 +23,14 @@ fn days(read: CommandOutput) -> Vec<String> {
     read.exits(0).lines().iter().map(day).collect()
 }
 
-/// Starts a cluster of three nodes with accounts.
-fn serve_with_accounts(directory: &Path) -> Vec<Running> {
-    let password = directory.join("password");
-    fs::write(&password, PASSWORD).expect("written");
-    let first = free_ports(3);
-    let nodes = spawn_cluster(first..first + 3, |port| {
-        Serve::new(port, directory.join(port.to_string()))
-            .log_level("error")
-            .admin_password_file(&password)
-    });
-    for node in &nodes {
-        wait_ready(node.port);
-    }
-    nodes
-}
-
 #[test]
 fn the_events_of_the_server_do_not_cost_a_migration_its_times() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let path = |name: &str| directory.path().join(name).display().to_string();
-    let nodes = serve_with_accounts(directory.path());
-    let url = |password: &str| {
-        format!(
-            "kurrentdb://admin:{password}@127.0.0.1:{}?tls=false",
-            nodes[0].port
-        )
-    };
+    let cluster = TestCluster::new(3)
+        .log_level("error")
+        .admin_password(PASSWORD)
+        .start();
+    let path = |name: &str| cluster.path(name).display().to_string();
+    let url = |password: &str| cluster.url_as(cluster.first(), ("admin", password));
     let server = url(PASSWORD);
     let admin = |arguments: &[&str]| run(&[arguments, &["--server", &server]].concat());
     let with_input = |arguments: &[&str], input| {

@@ -12,8 +12,7 @@ use uuid::Uuid;
 use super::callers::{self, Response};
 use super::table::{self, Protocol, Recovery, Row};
 use crate::support::oidc::TestIssuer;
-use crate::support::secure::{self, Certs};
-use crate::support::{self, Running, eventually, free_ports};
+use crate::support::{CommandOutput, TestCluster, eventually};
 
 /// The password of every account.
 const PASSWORD: &str = "the-same-for-all";
@@ -25,12 +24,10 @@ pub(crate) const AS_NODE: &str = "$node";
 /// In place of a login: a node that presents its certificate on behalf of an anonymous client.
 pub(crate) const VIA_NODE: &str = "$via-node";
 
-pub(crate) struct TestNode {
-    running: Running,
+pub(crate) struct Fixture {
+    cluster: TestCluster,
     channel: Channel,
     runtime: tokio::runtime::Runtime,
-    certs: Certs,
-    directory: tempfile::TempDir,
     /// The objects and the abbreviations of `fixtures.txt`, by their placeholders.
     definitions: Vec<(String, String)>,
     /// The names of the objects that exist and that no allowed call has changed, by their placeholders.
@@ -41,18 +38,19 @@ pub(crate) struct TestNode {
     issuer: Option<TestIssuer>,
 }
 
-impl TestNode {
+impl Fixture {
     /// Starts a node. If there is a `grantee`, `$settings` gives it every permission on all streams.
-    pub(crate) fn start(grantee: Option<&str>) -> TestNode {
-        let certs = Certs::new("127.0.0.1", "admin");
-        let directory = tempfile::tempdir().expect("a directory");
-        fs::write(directory.path().join("password"), PASSWORD).expect("written");
+    pub(crate) fn start(grantee: Option<&str>) -> Fixture {
+        let cluster = TestCluster::new(1)
+            .tls("admin")
+            .admin_password(PASSWORD)
+            .start();
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()
             .expect("a runtime");
-        let (running, channel) = launch(&certs, &directory, &runtime, free_ports(1));
+        let channel = connect(&runtime, &cluster.url(cluster.first()));
 
         let fixtures = concat!(
             env!("CARGO_MANIFEST_DIR"),
@@ -67,12 +65,10 @@ impl TestNode {
             .map(|(name, text)| (name.trim().to_owned(), text.to_owned()))
             .collect();
         let objects = HashMap::new();
-        let mut node = TestNode {
-            running,
+        let mut node = Fixture {
+            cluster,
             channel,
             runtime,
-            certs,
-            directory,
             definitions,
             objects,
             sessions: HashMap::new(),
@@ -94,7 +90,7 @@ impl TestNode {
                 &settings,
             ]);
         }
-        let connector = node.directory.path().join("hook.toml");
+        let connector = node.cluster.path("hook.toml");
         let definition = "name = 'hook'
             source = { categories = ['hook'], from = 'start' }
             target = { kind = 'http', url = 'http://127.0.0.1:1', allow_private = true }";
@@ -111,7 +107,7 @@ impl TestNode {
             serde_json::json!({ "$r": all, "$w": all, "$d": all, "$mr": all, "$mw": all });
         document["defaultStreamRules"] =
             serde_json::json!({ "userStreams": "open", "systemStreams": "open" });
-        let file = self.directory.path().join("policies.json");
+        let file = self.cluster.path("policies.json");
         fs::write(&file, document.to_string()).expect("written");
         self.run(&["policy", "apply", file.to_str().expect("UTF-8")]);
     }
@@ -153,19 +149,14 @@ impl TestNode {
                 None => {}
                 Some(Recovery::Resume) => {
                     self.create("resume", "");
-                    self.certs.wait_ready(self.running.port);
+                    self.cluster.wait_ready(self.cluster.first());
                 }
                 Some(Recovery::SignIn) => self.sessions.clear(),
                 Some(Recovery::Restart) => {
-                    eventually("the node stops", || {
-                        self.running.child.try_wait().expect("our child")
-                    });
-                    (self.running, self.channel) = launch(
-                        &self.certs,
-                        &self.directory,
-                        &self.runtime,
-                        self.running.port,
-                    );
+                    let port = self.cluster.first();
+                    self.cluster.wait_for_exit(port);
+                    self.cluster.restart(port);
+                    self.channel = connect(&self.runtime, &self.cluster.url(port));
                 }
             }
         }
@@ -266,12 +257,8 @@ impl TestNode {
         }
     }
 
-    fn run(&self, arguments: &[&str]) -> crate::support::CommandOutput {
-        let url = self
-            .certs
-            .url(self.running.port)
-            .replace("://", &format!("://admin:{PASSWORD}@"));
-        crate::support::run(&[arguments, &["--server", &url]].concat()).exits(0)
+    fn run(&self, arguments: &[&str]) -> CommandOutput {
+        self.cluster.run(self.cluster.first(), arguments).exits(0)
     }
 
     fn rpc(&self, login: Option<&str>, method: &str, messages: &str, reads_all: bool) -> Response {
@@ -293,15 +280,19 @@ impl TestNode {
 
     /// Returns a new connection with the node certificate.
     fn node_channel(&self) -> Channel {
-        let url = self
-            .certs
-            .url_as(self.running.port, &self.certs.of("node-127.0.0.1"));
-        let client = Client::from_connection_string(&url).expect("valid");
-        self.runtime.block_on(client.channel()).expect("connected")
+        let certs = self.cluster.certs();
+        let url = certs.url_as(self.cluster.first(), &certs.of("node-127.0.0.1"));
+        connect(&self.runtime, &url)
     }
 
     fn http(&self, request_line: &str, headers: &[String], body: &str) -> Response {
-        callers::http(&self.certs, self.running.port, request_line, headers, body)
+        callers::http(
+            self.cluster.certs(),
+            self.cluster.first(),
+            request_line,
+            headers,
+            body,
+        )
     }
 
     fn post_form(&self, cookies: &str, path: &str, fields: &str) -> Response {
@@ -342,26 +333,7 @@ fn basic(login: &str) -> String {
     )
 }
 
-/// Starts the node's process. Returns it and a connection without a client certificate.
-fn launch(
-    certs: &Certs,
-    directory: &tempfile::TempDir,
-    runtime: &tokio::runtime::Runtime,
-    port: u16,
-) -> (Running, Channel) {
-    let path = |name| directory.path().join(name);
-    let identity = certs.of("node-127.0.0.1");
-    let running = secure::serve(&certs.ca(), &identity, port, &path("data"), &path("log"))
-        .bootstrap_alone()
-        .set("authentication=true")
-        .admin_password_file(&path("password"))
-        .spawn();
-    certs.wait_ready(port);
-    let connect = async {
-        Client::from_connection_string(&certs.url(port))
-            .expect("valid")
-            .channel()
-            .await
-    };
-    (running, runtime.block_on(connect).expect("connected"))
+fn connect(runtime: &tokio::runtime::Runtime, url: &str) -> Channel {
+    let client = Client::from_connection_string(url).expect("valid");
+    runtime.block_on(client.channel()).expect("connected")
 }

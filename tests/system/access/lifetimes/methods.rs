@@ -190,7 +190,7 @@ async fn every_streaming_method_ends_when_its_caller_is_revoked() {
 
     let site = Site::start(1);
     let nodes = &site.nodes;
-    let script = nodes.directory.path().join("totals.js");
+    let script = nodes.cluster.path("totals.js");
     let source = "options({columns:{n:'bigint'}});fromStream('order-1').when({T:()=>({n:1})})";
     std::fs::write(&script, source).expect("written");
     nodes.admin(&["stream", "append", "order-1", "--type", "T", "--data", "{}"]);

@@ -2,8 +2,6 @@
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::ops::Range;
-use std::path::PathBuf;
 
 use annals_client::Client;
 use annals_proto::annals::v1;
@@ -14,76 +12,66 @@ use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use crate::support::secure::{self, Certs};
-use crate::support::{
-    CommandOutput, HttpResponse, Running, Serve, eventually, free_ports, run, spawn_cluster,
-};
+use crate::support::{CommandOutput, HttpResponse, TestCluster, address, eventually};
 
 const PASSWORD: &str = "first-password";
 
-pub(super) struct Cluster {
-    processes: Vec<Running>,
+pub(super) struct Fixture {
+    pub(super) nodes: TestCluster,
     /// The port of the first node. Commands go there.
     pub(super) first: u16,
-    voters: u16,
-    options: Vec<String>,
     pub(super) runtime: Runtime,
-    certs: Certs,
-    directory: tempfile::TempDir,
 }
 
-impl Cluster {
-    pub(super) fn start(voters: u16, options: &[&str]) -> Cluster {
-        let mut cluster = Cluster {
-            processes: Vec::new(),
-            first: free_ports(voters),
-            voters,
-            options: options.iter().map(|option| (*option).to_owned()).collect(),
+impl Fixture {
+    pub(super) fn start(voters: u16, options: &[&str]) -> Fixture {
+        let nodes = TestCluster::new(voters)
+            .tls("admin")
+            .admin_password(PASSWORD);
+        let secrets = nodes.path("secrets");
+        fs::create_dir(&secrets).expect("created");
+        let nodes = nodes
+            .options(&[&format!("auth_secrets_dir={}", secrets.display())])
+            .options(options)
+            .start();
+        Fixture {
+            first: nodes.first(),
+            nodes,
             runtime: Runtime::new().expect("a runtime"),
-            certs: Certs::new("127.0.0.1", "admin"),
-            directory: tempfile::tempdir().expect("a directory"),
-        };
-        fs::write(cluster.path("password"), PASSWORD).expect("written");
-        fs::create_dir(cluster.path("secrets")).expect("created");
-        cluster.restart();
-        cluster
-    }
-
-    /// Kills all nodes, and starts the voters again.
-    pub(super) fn restart(&mut self) {
-        self.processes.clear();
-        self.processes = spawn_cluster(self.ports(), |port| self.serve(port));
-        for port in self.ports() {
-            self.certs.wait_ready(port);
         }
     }
 
-    /// Adds an empty replica that listens on `port`, and that the other nodes reach at `address`.
-    pub(super) fn add_replica(&mut self, port: u16, address: &str) {
-        let replica = self.serve(port).flag("--node-address", address);
-        let replica = replica.args(["--replica"]).join([self.first]);
-        self.processes.push(replica.spawn());
-        self.certs.wait_ready(port);
+    /// Kills all nodes, and starts them again.
+    pub(super) fn restart(&mut self) {
+        let ports = self.nodes.ports();
+        for port in &ports {
+            self.nodes.kill(*port);
+        }
+        self.nodes.restart_all(&ports);
     }
 
-    /// Returns the ports of the voters.
-    pub(super) fn ports(&self) -> Range<u16> {
-        self.first..self.first + self.voters
+    /// Adds an empty replica that listens on `port`, and that the other nodes reach at `node_address`.
+    pub(super) fn add_replica(&mut self, port: u16, node_address: &str) {
+        let seed = address(self.first);
+        self.nodes.add_node(
+            port,
+            &["--node-address", node_address, "--replica", "--join", &seed],
+        );
+        self.nodes.restart(port);
     }
 
     /// Creates or replaces a file in `auth_secrets_dir` atomically.
     pub(super) fn write_secret(&self, name: &str, content: &str) {
-        fs::write(self.path("next"), content).expect("written");
-        fs::rename(self.path("next"), self.path("secrets").join(name)).expect("renamed");
-    }
-
-    /// Returns the log of all nodes.
-    pub(super) fn log(&self) -> String {
-        fs::read_to_string(self.path("log")).expect("a log")
+        fs::write(self.nodes.path("next"), content).expect("written");
+        fs::rename(
+            self.nodes.path("next"),
+            self.nodes.path("secrets").join(name),
+        )
+        .expect("renamed");
     }
 
     pub(super) fn metrics(&self) -> String {
-        self.certs.get(self.first, "/metrics").body
+        self.nodes.certs().get(self.first, "/metrics").body
     }
 
     /// Runs a command as the administrator. It must succeed.
@@ -93,19 +81,19 @@ impl Cluster {
     }
 
     pub(super) fn try_admin(&self, arguments: &[&str]) -> CommandOutput {
-        run(&[arguments, &["--server", &self.admin_url()]].concat())
+        self.nodes.run(self.first, arguments)
     }
 
     /// Stores a provider, and returns its problem.
     pub(super) fn apply(&self, definition: &str) -> Option<String> {
-        let identities = self.admin_client().identities();
+        let identities = self.nodes.client(self.first).identities();
         let applied = self.runtime.block_on(identities.apply_provider(definition));
         applied.expect("a valid definition").problem
     }
 
     /// Makes the first node fetch the keys of its providers, and returns the first one's problem.
     pub(super) fn refresh(&self) -> Option<String> {
-        let identities = self.admin_client().identities();
+        let identities = self.nodes.client(self.first).identities();
         let providers = self.runtime.block_on(identities.providers());
         providers.expect("listed").remove(0).problem
     }
@@ -126,7 +114,7 @@ impl Cluster {
 
     /// Returns a new connection to a node.
     pub(super) fn channel(&self, port: u16) -> Channel {
-        let client = Client::from_connection_string(&self.certs.url(port)).expect("valid");
+        let client = Client::from_connection_string(&self.nodes.url(port)).expect("valid");
         self.runtime.block_on(client.channel()).expect("connected")
     }
 
@@ -153,7 +141,7 @@ impl Cluster {
              content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
             body.len()
         );
-        let mut connection = self.certs.connect(port).expect("the node listens");
+        let mut connection = self.nodes.certs().connect(port).expect("the node listens");
         connection.write_all(request.as_bytes()).expect("sent");
 
         // The node may close the connection without ending TLS first.
@@ -178,35 +166,6 @@ impl Cluster {
             let output = self.try_admin(&read);
             (output.code == 0).then(|| output.lines())
         })
-    }
-
-    fn serve(&self, port: u16) -> Serve {
-        let identity = self.certs.of("node-127.0.0.1");
-        let data = self.path(&port.to_string());
-        let mut node = secure::serve(&self.certs.ca(), &identity, port, &data, &self.path("log"))
-            .set("authentication=true")
-            .set(&format!(
-                "auth_secrets_dir={}",
-                self.path("secrets").display()
-            ))
-            .admin_password_file(&self.path("password"));
-        for option in &self.options {
-            node = node.set(option);
-        }
-        node.kill_on_drop()
-    }
-
-    fn admin_url(&self) -> String {
-        let url = self.certs.url(self.first);
-        url.replace("://", &format!("://admin:{PASSWORD}@"))
-    }
-
-    fn admin_client(&self) -> Client {
-        Client::from_connection_string(&self.admin_url()).expect("valid")
-    }
-
-    pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
     }
 }
 

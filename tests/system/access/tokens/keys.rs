@@ -10,7 +10,7 @@ use futures::{StreamExt as _, stream};
 use serde_json::json;
 use tonic::Code;
 
-use super::cluster::{Cluster, authorized, bearer, who_am_i};
+use super::cluster::{Fixture, authorized, bearer, who_am_i};
 use super::{HOUR, MAPPINGS, cluster_with_provider};
 use crate::support::oidc::{Behavior, FLOOD_BYTES, TestIssuer, signing_input};
 use crate::support::{WAIT_TIMEOUT, address, eventually, free_ports};
@@ -176,7 +176,7 @@ fn known_keys_work_while_the_provider_fails_and_after_a_restart() {
 fn a_token_of_kubernetes_works_through_a_file_that_is_replaced() {
     const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
     const SUBJECT: &str = "system:serviceaccount:shop:api";
-    let cluster = Cluster::start(1, &[]);
+    let cluster = Fixture::start(1, &[]);
     let signer = TestIssuer::start();
     let token_of = |subject: &str| {
         let mut claims = signer.claims(subject, &[], HOUR);
@@ -218,7 +218,7 @@ fn a_token_of_kubernetes_works_through_a_file_that_is_replaced() {
 
 #[test]
 fn the_token_for_fetching_keys_is_read_before_each_fetch() {
-    let cluster = Cluster::start(1, &[]);
+    let cluster = Fixture::start(1, &[]);
     let issuer = TestIssuer::start();
     cluster.write_secret("token", "first\n");
     let settings = format!("jwks_token_file = 'token'\n{MAPPINGS}");

@@ -7,7 +7,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tonic::Code;
 
-use super::cluster::{Cluster, bearer};
+use super::cluster::{Fixture, bearer};
 use super::{HOUR, MAPPINGS, cluster_with_provider};
 use crate::support::oidc::TestIssuer;
 use crate::support::{address, eventually, free_ports};
@@ -63,9 +63,9 @@ async fn relay(mut peer: TcpStream, port: u16, mut is_open: watch::Receiver<bool
 }
 
 /// Starts a leader, and a replica behind a gate. Returns the port of the replica.
-fn leader_and_replica() -> (Cluster, u16, Gate) {
+fn leader_and_replica() -> (Fixture, u16, Gate) {
     // The replica must not give up on its leader while the gate is closed.
-    let mut cluster = Cluster::start(1, &["election_min_ms=20000", "election_max_ms=21000"]);
+    let mut cluster = Fixture::start(1, &["election_min_ms=20000", "election_max_ms=21000"]);
     let replica = free_ports(1);
     let gate = cluster.runtime.block_on(Gate::in_front_of(replica));
     cluster.add_replica(replica, &gate.address);
@@ -73,7 +73,7 @@ fn leader_and_replica() -> (Cluster, u16, Gate) {
 }
 
 /// Checks that an identity cannot append through a node that has not applied the command that ends it.
-fn assert_no_append_through_lagging_node(end_ann: impl Fn(&Cluster, &TestIssuer)) {
+fn assert_no_append_through_lagging_node(end_ann: impl Fn(&Fixture, &TestIssuer)) {
     let (cluster, replica, gate) = leader_and_replica();
     let issuer = TestIssuer::start();
     let mappings = "[subjects]\nann = ['orders']\nbob = ['orders']";
