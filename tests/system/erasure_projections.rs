@@ -56,20 +56,20 @@ async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     }
 }
 
-struct Cluster {
+struct Fixture {
     nodes: Running,
     client: Client,
     projections: Projections,
 }
 
-impl Cluster {
-    fn start(nodes: u16) -> Cluster {
-        Cluster::of(Running::dev(nodes, &[]))
+impl Fixture {
+    fn start(nodes: u16) -> Fixture {
+        Fixture::of(Running::dev(nodes, &[]))
     }
 
-    fn of(nodes: Running) -> Cluster {
+    fn of(nodes: Running) -> Fixture {
         let client = Client::from_connection_string(&nodes.url()).expect("a valid address");
-        Cluster {
+        Fixture {
             nodes,
             projections: client.projections(),
             client,
@@ -183,7 +183,7 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_partition_is_folded_again_with_its_results_and_index() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     let options = "options({ columns: { second: 'text' }, indexes: [['second']] });";
     let script = and(&by_stream(), "s.second = s.seen[1];");
     let script = format!("{options}{script}.outputState()");
@@ -220,7 +220,7 @@ async fn a_partition_is_folded_again_with_its_results_and_index() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_busy_partition_is_corrected_without_losing_or_emitting_twice() {
-    let cluster = Cluster::start(3);
+    let cluster = Fixture::start(3);
     let emitting = and(&by_stream(), "emit('out', 'Seen', { v: e.data.v });");
     let names = ["p", "second", "third"];
     cluster.create("p", &emitting).await;
@@ -270,7 +270,7 @@ async fn a_busy_partition_is_corrected_without_losing_or_emitting_twice() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_erased_stream_loses_its_state_unless_the_script_handles_deletions() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     let handling = by_stream().replace("$init", "$deleted(s) { s.deleted = true; }, $init");
     let emitting = and(&by_stream(), "emit('out', 'Seen', s);");
     cluster.create("handling", &handling).await;
@@ -295,7 +295,7 @@ async fn an_erased_stream_loses_its_state_unless_the_script_handles_deletions() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_partition_that_lacks_truncated_events_is_flagged_as_incomplete() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     cluster.create("p", &by_stream()).await;
     let secret = cluster.fill(&["p"]).await;
     let truncated = cluster
@@ -317,7 +317,7 @@ async fn a_partition_that_lacks_truncated_events_is_flagged_as_incomplete() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn other_projections_are_manual_until_a_rebuild_is_allowed() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     let keyed = collecting("fromCategory('user').partitionBy(e => e.streamId)");
     let keyed = format!("{keyed}.outputState().outputTo('totals', 'total-{{0}}')");
     let shared = "fromCategory('user').foreachStream().when({ $init: () => ({}), \
@@ -360,7 +360,7 @@ async fn other_projections_are_manual_until_a_rebuild_is_allowed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_inline_projection_by_stream_is_corrected_and_attached_again() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     let inline = r#"{"inline": {"key": "/streamId", "on": {"A": {"n": {"add": 1}}}}}"#;
     cluster.create("p", inline).await;
     let secret = cluster.fill(&["p"]).await;
@@ -380,7 +380,7 @@ async fn an_inline_projection_by_stream_is_corrected_and_attached_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_event_is_followed_through_links_and_earlier_scripts() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     let teams = collecting("fromCategory('team').foreachStream()");
     cluster.create("teams", &teams).await;
     cluster
@@ -421,7 +421,7 @@ async fn an_event_is_followed_through_links_and_earlier_scripts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_failure_quotes_an_erased_event() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     let quotes_event = "if (e.data.v.includes('@')) throw new Error(e.data.v);";
     let quotes_state = "if (s.seen.length == 3) throw new Error(s.seen.join());";
     let whole = collecting("fromCategory('user')");
@@ -456,7 +456,7 @@ async fn no_failure_quotes_an_erased_event() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_rebuild_that_awaits_confirmation_is_corrected_too() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     cluster.create("p", &by_stream()).await;
     cluster.append("user-0", "gone").await;
     let deleted = cluster.client.delete("user-0", Expected::Any).await;
@@ -480,7 +480,7 @@ async fn a_rebuild_that_awaits_confirmation_is_corrected_too() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_results_of_deleted_projections_are_redacted() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     let whole = collecting("fromCategory('user')");
     cluster
         .create("streams", &format!("{}.outputState()", by_stream()))
@@ -515,7 +515,7 @@ async fn a_large_state_is_corrected_on_a_full_disk() {
             .bootstrap_alone()
             .set(&format!("disk_reserve_bytes={reserve}"))
             .spawn();
-        Cluster::of(node)
+        Fixture::of(node)
     };
     let cluster = start(1 << 20);
     wait_ready(port);

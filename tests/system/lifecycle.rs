@@ -1,8 +1,6 @@
 //! Clusters that bootstrap, grow, shrink and lose nodes. Each node is a separate process that
 //! discovers the others through seeds.
 
-use std::path::PathBuf;
-
 use annals_client::Client;
 use annals_proto::annals::internal::v1::JoinRequest;
 use annals_proto::annals::internal::v1::coordination_client::CoordinationClient;
@@ -10,32 +8,22 @@ use serde_json::Value;
 use tonic::Code;
 
 use crate::support::secure::{self, Certs, Forged};
-use crate::support::{CommandOutput, Running, Serve, eventually, free_ports, http, run, url};
+use crate::support::{
+    CommandOutput, Serve, TestCluster, address, eventually, free_ports, http, run, url,
+};
 
-/// A node, with a port and a directory that outlive its process.
-struct Place {
-    port: u16,
-    directory: PathBuf,
-    arguments: Vec<String>,
-    process: Option<Running>,
+/// Nodes without a list of initial members. Each is identified by the number in its name, `node-0`.
+struct Fixture {
+    cluster: TestCluster,
 }
 
-/// Several nodes with the same seeds.
-struct Nodes {
-    places: Vec<Place>,
-    _directory: tempfile::TempDir,
-}
-
-impl Nodes {
+impl Fixture {
     /// Prepares `count` nodes, all of them seeds of all, with `expect` as the number to wait for.
-    fn new(count: u16, expect: u16) -> Nodes {
+    fn new(count: u16, expect: u16) -> Fixture {
         let first = free_ports(count);
         let ports: Vec<u16> = (first..first + count).collect();
-        let seeds: Vec<String> = ports
-            .iter()
-            .map(|port| format!("127.0.0.1:{port}"))
-            .collect();
-        Nodes::with(&ports, |_| {
+        let seeds: Vec<String> = ports.iter().copied().map(address).collect();
+        Fixture::with(&ports, |_| {
             vec![
                 format!("--join={}", seeds.join(",")),
                 format!("--bootstrap-expect={expect}"),
@@ -43,36 +31,32 @@ impl Nodes {
         })
     }
 
-    fn with(ports: &[u16], arguments: impl Fn(usize) -> Vec<String>) -> Nodes {
-        let directory = tempfile::tempdir().expect("a directory");
-        let places = ports.iter().enumerate().map(|(place, port)| {
-            let mut own = arguments(place);
-            own.push(format!("--node-name=node-{place}"));
-            Place {
-                port: *port,
-                directory: directory.path().join(format!("node-{place}")),
-                arguments: own,
-                process: None,
-            }
-        });
-        Nodes {
-            places: places.collect(),
-            _directory: directory,
+    fn with(ports: &[u16], arguments: impl Fn(usize) -> Vec<String>) -> Fixture {
+        let cluster = TestCluster::without_bootstrap(0).insecure();
+        let mut nodes = Fixture { cluster };
+        for (place, port) in ports.iter().enumerate() {
+            nodes.add_at(*port, &arguments(place));
         }
+        nodes
     }
 
     /// Prepares another node with these arguments.
     fn add(&mut self, arguments: &[String]) -> usize {
-        let place = self.places.len();
-        let directory = self._directory.path().join(format!("node-{place}"));
-        let arguments = [arguments, &[format!("--node-name=node-{place}")]].concat();
-        self.places.push(Place {
-            port: free_ports(1),
-            directory,
-            arguments,
-            process: None,
-        });
+        self.add_at(free_ports(1), arguments)
+    }
+
+    fn add_at(&mut self, port: u16, arguments: &[String]) -> usize {
+        let place = self.cluster.ports().len();
+        self.cluster
+            .add_node(port, &[&format!("--node-name=node-{place}")]);
+        for argument in arguments {
+            self.cluster.add_argument(port, argument);
+        }
         place
+    }
+
+    fn port(&self, place: usize) -> u16 {
+        self.cluster.ports()[place]
     }
 
     /// Returns the flag with which later nodes join through this one.
@@ -82,12 +66,7 @@ impl Nodes {
 
     /// Asserts that an idle node uses less than a quarter of a processor.
     fn rests(&self, place: usize) {
-        let pid = self.places[place]
-            .process
-            .as_ref()
-            .expect("it runs")
-            .child
-            .id();
+        let pid = self.cluster.pid(self.port(place));
         let ticks = || -> u64 {
             let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).expect("it runs");
             let after_name = stat.rsplit_once(") ").expect("its name is in brackets").1;
@@ -109,54 +88,43 @@ impl Nodes {
     }
 
     fn address(&self, place: usize) -> String {
-        format!("127.0.0.1:{}", self.places[place].port)
+        address(self.port(place))
     }
 
     fn url(&self, place: usize) -> String {
-        url(self.places[place].port)
+        url(self.port(place))
     }
 
     fn start(&mut self, place: usize) {
-        let place = &mut self.places[place];
-        std::fs::create_dir_all(&place.directory).expect("made");
-        let process = Serve::new(place.port, place.directory.join("data"))
-            .insecure()
-            .args(&place.arguments)
-            .append_log_to(place.directory.join("log"))
-            .kill_on_drop()
-            .spawn();
-        place.process = Some(process);
+        self.cluster.spawn(self.port(place));
     }
 
     fn start_all(&mut self) {
-        (0..self.places.len()).for_each(|place| self.start(place));
+        (0..self.cluster.ports().len()).for_each(|place| self.start(place));
     }
 
     fn start_all_but(&mut self, late: usize) {
-        (0..self.places.len())
+        (0..self.cluster.ports().len())
             .filter(|place| *place != late)
             .for_each(|place| self.start(place));
     }
 
     fn kill(&mut self, place: usize) {
-        if let Some(mut process) = self.places[place].process.take() {
-            process.kill();
-        }
+        self.cluster.kill(self.port(place));
     }
 
     /// Stops a node as an orchestrator does. Returns the exit code.
     fn terminate(&mut self, place: usize) -> Option<i32> {
-        let process = self.places[place].process.take().expect("it runs");
-        process.terminate()
+        self.cluster.terminate(self.port(place))
     }
 
     fn wipe(&self, place: usize) {
-        std::fs::remove_dir_all(self.places[place].directory.join("data")).expect("removed");
+        std::fs::remove_dir_all(self.cluster.data(self.port(place))).expect("removed");
     }
 
     /// Returns the complete log of the node.
     fn said(&self, place: usize) -> String {
-        std::fs::read_to_string(self.places[place].directory.join("log")).unwrap_or_default()
+        self.cluster.log(self.port(place))
     }
 
     #[track_caller]
@@ -167,29 +135,18 @@ impl Nodes {
     }
 
     fn is_ready(&self, place: usize) -> bool {
-        http(self.places[place].port, "GET", "/readyz", &[])
-            .is_some_and(|answer| answer.status == 200)
+        self.cluster.is_ready(self.port(place))
     }
 
     #[track_caller]
     fn wait_ready(&self, places: impl IntoIterator<Item = usize>) {
         for place in places {
-            eventually(&format!("node-{place} is ready"), || {
-                self.is_ready(place).then_some(())
-            });
+            self.cluster.wait_ready(self.port(place));
         }
     }
 
     fn status(&self, place: usize) -> Option<Value> {
-        let ran = run(&[
-            "cluster",
-            "status",
-            "-o",
-            "json",
-            "--server",
-            &self.url(place),
-        ]);
-        (ran.code == 0).then(|| ran.json())
+        self.cluster.status(self.port(place))
     }
 
     /// Returns the members as one node sees them, each as `name role`, sorted.
@@ -299,25 +256,12 @@ impl Nodes {
     }
 }
 
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        for place in &mut self.places {
-            // Kill the node first, so that its log is complete.
-            drop(place.process.take());
-            if std::thread::panicking() {
-                let log = std::fs::read_to_string(place.directory.join("log")).unwrap_or_default();
-                eprintln!("--- {}:\n{log}", place.directory.display());
-            }
-        }
-    }
-}
-
 // -------------------------------------------------------------- beginning ----
 
 #[test]
 fn empty_nodes_start_one_cluster_in_any_order_also_when_one_is_late() {
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
-        let mut nodes = Nodes::new(3, 3);
+        let mut nodes = Fixture::new(3, 3);
         nodes.start(order[0]);
         nodes.start(order[1]);
         nodes.says(order[0], "2 of 3 empty nodes are here");
@@ -330,7 +274,7 @@ fn empty_nodes_start_one_cluster_in_any_order_also_when_one_is_late() {
 
 #[test]
 fn of_one_node_more_than_expected_the_last_joins_and_is_given_a_vote() {
-    let mut nodes = Nodes::new(4, 3);
+    let mut nodes = Fixture::new(4, 3);
     nodes.start_all();
     nodes.are_one_cluster(&[0, 1, 2, 3]);
     assert!(
@@ -346,10 +290,10 @@ fn of_one_node_more_than_expected_the_last_joins_and_is_given_a_vote() {
 fn nodes_that_are_killed_while_they_start_a_cluster_go_on_when_they_are_back() {
     // Whenever the node is killed, the outcome is one cluster of all.
     for pause in [0, 150, 300, 500] {
-        let mut nodes = Nodes::new(3, 3);
+        let mut nodes = Fixture::new(3, 3);
         nodes.start_all();
         eventually("they listen", || {
-            http(nodes.places[0].port, "GET", "/livez", &[]).map(|_| ())
+            http(nodes.port(0), "GET", "/livez", &[]).map(|_| ())
         });
         std::thread::sleep(std::time::Duration::from_millis(pause));
         for place in 0..3 {
@@ -366,7 +310,7 @@ fn nodes_that_are_killed_while_they_start_a_cluster_go_on_when_they_are_back() {
 fn nodes_that_expect_differing_numbers_say_so() {
     let first = free_ports(2);
     let seeds = format!("--join=127.0.0.1:{first},127.0.0.1:{}", first + 1);
-    let mut nodes = Nodes::with(&[first, first + 1], |place| {
+    let mut nodes = Fixture::with(&[first, first + 1], |place| {
         vec![seeds.clone(), format!("--bootstrap-expect={}", place + 2)]
     });
     nodes.start_all();
@@ -376,7 +320,7 @@ fn nodes_that_expect_differing_numbers_say_so() {
 
 #[test]
 fn a_node_that_is_alone_and_expects_nobody_else_is_a_cluster() {
-    let mut nodes = Nodes::with(&[free_ports(1)], |_| {
+    let mut nodes = Fixture::with(&[free_ports(1)], |_| {
         vec!["--bootstrap-expect=1".to_owned()]
     });
     nodes.start_all();
@@ -390,7 +334,7 @@ fn a_node_that_is_alone_and_expects_nobody_else_is_a_cluster() {
 
 #[test]
 fn a_node_whose_disk_is_gone_starts_nothing_and_takes_its_own_place_when_it_is_told_to() {
-    let mut nodes = Nodes::new(3, 3);
+    let mut nodes = Fixture::new(3, 3);
     nodes.start_all();
     nodes.are_one_cluster(&[0, 1, 2]);
     for data in 0..20 {
@@ -430,7 +374,7 @@ fn a_node_whose_disk_is_gone_starts_nothing_and_takes_its_own_place_when_it_is_t
 
 #[test]
 fn two_lost_disks_of_three_start_no_second_cluster() {
-    let mut nodes = Nodes::new(3, 3);
+    let mut nodes = Fixture::new(3, 3);
     nodes.start_all();
     nodes.are_one_cluster(&[0, 1, 2]);
     for place in [1, 2] {
@@ -450,7 +394,7 @@ fn two_lost_disks_of_three_start_no_second_cluster() {
 
 #[test]
 fn a_node_that_is_gone_is_replaced_by_another_at_another_address() {
-    let mut nodes = Nodes::new(3, 3);
+    let mut nodes = Fixture::new(3, 3);
     nodes.start_all();
     nodes.are_one_cluster(&[0, 1, 2]);
     nodes.append(0, "1").exits(0);
@@ -462,7 +406,7 @@ fn a_node_that_is_gone_is_replaced_by_another_at_another_address() {
         "cluster", "replace", "node-2", "--with", &address, "--yes", "--server", &server,
     ];
     eventually("it listens", || {
-        http(nodes.places[fourth].port, "GET", "/livez", &[]).map(|_| ())
+        http(nodes.port(fourth), "GET", "/livez", &[]).map(|_| ())
     });
     let rejected = run(&replace).exits(4);
     assert!(
@@ -485,7 +429,7 @@ fn a_node_that_is_gone_is_replaced_by_another_at_another_address() {
 
 #[test]
 fn a_cluster_grows_from_one_to_five_and_shrinks_to_three_while_it_takes_appends() {
-    let mut nodes = Nodes::with(&[free_ports(1)], |_| {
+    let mut nodes = Fixture::with(&[free_ports(1)], |_| {
         vec!["--bootstrap-expect=1".to_owned()]
     });
     nodes.start(0);
@@ -549,7 +493,7 @@ fn a_cluster_grows_from_one_to_five_and_shrinks_to_three_while_it_takes_appends(
 
 #[test]
 fn a_node_joins_although_its_seeds_come_later_and_the_leader_changes_and_it_is_killed() {
-    let mut nodes = Nodes::new(3, 3);
+    let mut nodes = Fixture::new(3, 3);
     let seeds = format!("--join={},{}", nodes.address(1), nodes.address(2));
     let late = nodes.add(&[seeds]);
     nodes.start(late);
@@ -578,22 +522,22 @@ fn a_node_joins_although_its_seeds_come_later_and_the_leader_changes_and_it_is_k
 
 #[test]
 fn several_nodes_that_join_at_once_are_all_added() {
-    let mut nodes = Nodes::with(&[free_ports(1)], |_| {
+    let mut nodes = Fixture::with(&[free_ports(1)], |_| {
         vec!["--bootstrap-expect=1".to_owned()]
     });
     nodes.start(0);
     // All nodes are seeds of all, as with DNS.
     let ports = free_ports(3);
-    let seeds: Vec<String> = [nodes.places[0].port, ports, ports + 1, ports + 2]
+    let seeds: Vec<String> = [nodes.port(0), ports, ports + 1, ports + 2]
         .iter()
         .map(|port| format!("127.0.0.1:{port}"))
         .collect();
     for offset in 0..3 {
-        let place = nodes.add(&[
+        let arguments = [
             format!("--join={}", seeds.join(",")),
             "--bootstrap-expect=1".to_owned(),
-        ]);
-        nodes.places[place].port = ports + offset;
+        ];
+        nodes.add_at(ports + offset, &arguments);
     }
     nodes.wait_ready([0]);
     nodes.start_all_but(0);
@@ -602,7 +546,7 @@ fn several_nodes_that_join_at_once_are_all_added() {
 
 #[test]
 fn a_removal_that_would_leave_nobody_to_decide_is_rejected_unless_it_is_forced_by_name() {
-    let mut nodes = Nodes::new(3, 3);
+    let mut nodes = Fixture::new(3, 3);
     nodes.start_all();
     nodes.are_one_cluster(&[0, 1, 2]);
     let leader = nodes.leader(0);
@@ -657,7 +601,7 @@ fn a_removal_that_would_leave_nobody_to_decide_is_rejected_unless_it_is_forced_b
 
 #[test]
 fn commands_say_what_is_missing_a_leader_or_the_new_node() {
-    let mut nodes = Nodes::new(3, 3);
+    let mut nodes = Fixture::new(3, 3);
     nodes.start_all();
     nodes.are_one_cluster(&[0, 1, 2]);
     // Not the leader, because a leader without the others keeps leading for itself.
@@ -700,7 +644,7 @@ fn commands_say_what_is_missing_a_leader_or_the_new_node() {
 
 #[test]
 fn a_replica_follows_for_good_and_may_leave_when_it_stops() {
-    let mut nodes = Nodes::with(&[free_ports(1)], |_| {
+    let mut nodes = Fixture::with(&[free_ports(1)], |_| {
         vec!["--bootstrap-expect=1".to_owned()]
     });
     nodes.start(0);
@@ -746,8 +690,8 @@ fn a_replica_follows_for_good_and_may_leave_when_it_stops() {
 }
 
 /// Returns a voter and a replica that leaves when it stops, both ready, with an event.
-fn with_a_replica() -> (Nodes, usize) {
-    let mut nodes = Nodes::with(&[free_ports(1)], |_| {
+fn with_a_replica() -> (Fixture, usize) {
+    let mut nodes = Fixture::with(&[free_ports(1)], |_| {
         vec!["--bootstrap-expect=1".to_owned()]
     });
     nodes.start(0);
@@ -767,7 +711,7 @@ fn with_a_replica() -> (Nodes, usize) {
 }
 
 /// Asserts that the replica is a member again, under another id, and has all events.
-fn is_back(nodes: &Nodes, replica: usize, former: u64) {
+fn is_back(nodes: &Fixture, replica: usize, former: u64) {
     nodes.wait_ready([replica]);
     nodes.wait_members(0, &["node-0 votes", "node-1 replica"]);
     assert!(
@@ -788,7 +732,7 @@ fn is_back(nodes: &Nodes, replica: usize, former: u64) {
     });
 }
 
-fn id_of(nodes: &Nodes, name: &str) -> u64 {
+fn id_of(nodes: &Fixture, name: &str) -> u64 {
     eventually("the node is known", || {
         let status = nodes.status(0)?;
         status["nodes"]
@@ -831,7 +775,7 @@ fn a_replica_whose_disk_is_lost_takes_its_former_place_back() {
 
 #[test]
 fn every_node_tells_names_lag_and_versions_of_all() {
-    let mut nodes = Nodes::new(3, 3);
+    let mut nodes = Fixture::new(3, 3);
     nodes.start_all();
     nodes.are_one_cluster(&[0, 1, 2]);
     nodes.append(0, "1").exits(0);
@@ -850,7 +794,7 @@ fn every_node_tells_names_lag_and_versions_of_all() {
 
 #[test]
 fn a_follower_with_an_open_stream_from_its_leader_stops_without_cutting_anything_off() {
-    let mut nodes = Nodes::new(3, 3);
+    let mut nodes = Fixture::new(3, 3);
     nodes.start_all();
     nodes.are_one_cluster(&[0, 1, 2]);
     nodes.append(0, "1").exits(0);
@@ -926,9 +870,9 @@ fn over_tls_a_node_joins_under_its_own_certificate_and_under_no_other() {
 
 /// Returns a cluster that node 0 has started alone, as `bootstrap` says, and that two nodes have
 /// joined. Node 0 has lost its disk and does not run.
-fn grown_cluster_whose_founder_lost_its_disk() -> Nodes {
+fn grown_cluster_whose_founder_lost_its_disk() -> Fixture {
     let port = free_ports(1);
-    let mut nodes = Nodes::with(&[port], |_| vec![format!("--bootstrap=127.0.0.1:{port}")]);
+    let mut nodes = Fixture::with(&[port], |_| vec![format!("--bootstrap=127.0.0.1:{port}")]);
     nodes.add(&[nodes.join(0)]);
     nodes.add(&[nodes.join(0)]);
     nodes.start_all();
@@ -953,9 +897,7 @@ fn a_node_that_started_a_second_cluster_stops_when_its_old_cluster_calls_and_can
     // One peer without a quorum is enough to stop it, and a restart does not bring it back.
     nodes.start(1);
     for _ in 0..2 {
-        let process = nodes.places[0].process.as_mut().expect("it was started");
-        let child = &mut process.child;
-        let exit = eventually("it stops", || child.try_wait().expect("our child"));
+        let exit = nodes.cluster.wait_for_exit(nodes.port(0));
         assert!(!exit.success());
         nodes.start(0);
     }
@@ -963,35 +905,23 @@ fn a_node_that_started_a_second_cluster_stops_when_its_old_cluster_calls_and_can
     nodes.says(0, "this node has started a second cluster");
 
     // Its events can be exported at another address, where no cluster calls it.
-    let marker = nodes.places[0].directory.join("data/outdated");
-    std::fs::remove_file(marker).expect("the directory was marked");
-    let own_port = std::mem::replace(&mut nodes.places[0].port, free_ports(1));
-    let arguments = std::mem::take(&mut nodes.places[0].arguments);
-    nodes.start(0);
-    nodes.wait_ready([0]);
-    let events = run(&[
-        "stream",
-        "read",
-        "s",
-        "-o",
-        "json",
-        "--server",
-        &nodes.url(0),
-    ])
-    .exits(0)
-    .lines();
+    let data = nodes.cluster.data(nodes.port(0));
+    std::fs::remove_file(data.join("outdated")).expect("the directory was marked");
+    let mut moved = Serve::new(free_ports(1), &data).insecure().start();
+    let events = moved
+        .run(&["stream", "read", "s", "-o", "json"])
+        .exits(0)
+        .lines();
     assert_eq!(events.len(), 1);
-    nodes.kill(0);
-    nodes.places[0].port = own_port;
-    nodes.places[0].arguments = arguments;
+    moved.kill();
 
     // With its peers running, the empty node waits to be replaced, also at a loopback address.
     nodes.start(2);
     nodes.wait_ready([1, 2]);
     nodes.wipe(0);
-    nodes.places[0]
-        .arguments
-        .push("--set=bootstrap_wait_heartbeats=20".to_owned());
+    nodes
+        .cluster
+        .add_argument(nodes.port(0), "--set=bootstrap_wait_heartbeats=20");
     nodes.start(0);
     nodes.says(0, "this node will not form another cluster");
     assert!(!nodes.is_ready(0));

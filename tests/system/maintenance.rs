@@ -12,45 +12,30 @@ use serde_json::Value;
 
 use crate::support::secure::{self, Certs};
 use crate::support::{
-    CommandOutput, Running, Serve, eventually, free_ports, get, run, url, wait_listening,
-    wait_ready,
+    CommandOutput, Running, Serve, TestCluster, address, eventually, free_ports, get, run, url,
+    wait_listening, wait_ready,
 };
 
-/// A cluster of voters, each a process that can be stopped and started alone.
+/// A cluster whose nodes are identified by their ids, as in the output of the commands.
 struct Voters {
-    first: u16,
-    size: u16,
-    processes: Vec<Option<Running>>,
-    directory: tempfile::TempDir,
+    cluster: TestCluster,
 }
 
 impl Voters {
     fn start(size: u16) -> Voters {
-        let first = free_ports(size);
-        let directory = tempfile::tempdir().expect("a directory");
-        let mut voters = Voters {
-            first,
-            size,
-            processes: (0..size).map(|_| None).collect(),
-            directory,
-        };
-        for node in 1..=u64::from(size) {
-            voters.begin(node);
+        Voters {
+            cluster: TestCluster::new(size).insecure().start(),
         }
-        for node in 1..=u64::from(size) {
-            wait_ready(voters.port(node));
-        }
-        voters
     }
 
     /// Returns the port of a node. Ids follow the sorted addresses, which these ports keep in
     /// order.
     fn port(&self, node: u64) -> u16 {
-        self.first + u16::try_from(node).expect("small") - 1
+        self.cluster.first() + u16::try_from(node).expect("small") - 1
     }
 
     fn address(&self, node: u64) -> String {
-        format!("127.0.0.1:{}", self.port(node))
+        address(self.port(node))
     }
 
     fn url(&self, node: u64) -> String {
@@ -58,38 +43,29 @@ impl Voters {
     }
 
     fn data(&self, node: u64) -> PathBuf {
-        self.directory.path().join(format!("node-{node}"))
+        self.cluster.data(self.port(node))
     }
 
-    fn log(&self, node: u64) -> PathBuf {
-        self.directory.path().join(format!("node-{node}.log"))
+    /// Returns the log of a node since its last start.
+    fn log(&self, node: u64) -> String {
+        self.cluster.log(self.port(node))
     }
 
-    fn begin(&mut self, node: u64) {
-        let process = Serve::new(self.port(node), self.data(node))
-            .insecure()
-            .bootstrap(self.first..self.first + self.size)
-            .log_to(self.log(node))
-            .kill_on_drop()
-            .spawn();
-        self.processes[node as usize - 1] = Some(process);
+    fn spawn(&mut self, node: u64) {
+        self.cluster.clear_log(self.port(node));
+        self.cluster.spawn(self.port(node));
     }
 
-    fn end(&mut self, node: u64, how: &str) -> Option<i32> {
-        let process = self.processes[node as usize - 1].take().expect("it runs");
-        process.stop(how)
+    fn kill(&mut self, node: u64) {
+        self.cluster.kill(self.port(node));
+    }
+
+    fn terminate(&mut self, node: u64) -> Option<i32> {
+        self.cluster.terminate(self.port(node))
     }
 
     fn status(&self, asked: u64) -> Option<Value> {
-        let ran = run(&[
-            "cluster",
-            "status",
-            "-o",
-            "json",
-            "--server",
-            &self.url(asked),
-        ]);
-        (ran.code == 0).then(|| ran.json())
+        self.cluster.status(self.port(asked))
     }
 
     fn leader(&self, asked: u64) -> u64 {
@@ -121,7 +97,7 @@ impl Voters {
     }
 
     fn others(&self, node: u64) -> Vec<u64> {
-        (1..=u64::from(self.size))
+        (1..=self.cluster.ports().len() as u64)
             .filter(|other| *other != node)
             .collect()
     }
@@ -133,7 +109,7 @@ fn a_hash_from_one_node_of_three_is_not_a_comparison() {
     let leader = voters.leader(1);
     voters.append(leader, "1").exits(0);
     for other in voters.others(leader) {
-        voters.end(other, "KILL");
+        voters.kill(other);
     }
     let ran = run(&["cluster", "hash", "--server", &voters.url(leader)]).exits(5);
     assert!(ran.err.contains("nothing was compared"), "{ran:?}");
@@ -323,7 +299,7 @@ fn restarts_wait_for_each_other_and_for_voters_that_are_down() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("runs");
-    assert_eq!(voters.end(first, "TERM"), Some(0));
+    assert_eq!(voters.terminate(first), Some(0));
     assert_eq!(
         get(voters.port(second), "/readyz").status,
         200,
@@ -333,7 +309,7 @@ fn restarts_wait_for_each_other_and_for_voters_that_are_down() {
         eventually("it is known who has the lease", || voters.holder(third)),
         first
     );
-    voters.begin(first);
+    voters.spawn(first);
     wait_ready(voters.port(first));
     let ran = CommandOutput::from_output(&waiting.wait_with_output().expect("it ends")).exits(0);
     let steps: Vec<_> = ran
@@ -360,7 +336,7 @@ fn restarts_wait_for_each_other_and_for_voters_that_are_down() {
         voters.holder(third).is_none().then_some(())
     });
 
-    voters.end(third, "KILL");
+    voters.kill(third);
     let leader = voters.leader(first);
     eventually("it is noticed", || {
         let status = voters.status(leader)?;
@@ -375,7 +351,7 @@ fn restarts_wait_for_each_other_and_for_voters_that_are_down() {
         "{}",
         rejected.err
     );
-    voters.begin(third);
+    voters.spawn(third);
     wait_ready(voters.port(third));
     voters.drain(first, "60s").exits(0);
 }
@@ -387,10 +363,10 @@ fn a_node_that_is_told_to_terminate_keeps_others_from_being_drained() {
     let [second, _] = voters.others(leader)[..] else {
         unreachable!("two others")
     };
-    assert_eq!(voters.end(leader, "TERM"), Some(0));
+    assert_eq!(voters.terminate(leader), Some(0));
     assert_ne!(voters.leader(second), leader);
     assert_eq!(voters.holder(second), Some(leader));
-    voters.begin(leader);
+    voters.spawn(leader);
     wait_ready(voters.port(leader));
     eventually("the lease is given back", || {
         voters.holder(second).is_none().then_some(())
@@ -515,7 +491,7 @@ fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
         .expect("a name")
         .to_owned();
     for node in 1..=3 {
-        voters.end(node, "KILL");
+        voters.kill(node);
     }
     fs::remove_dir_all(voters.data(3)).expect("removed");
 
@@ -560,7 +536,7 @@ fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
     }
     run(&["verify", "--data", data.to_str().expect("text")]).exits(0);
 
-    voters.begin(1);
+    voters.spawn(1);
     wait_ready(voters.port(1));
     let status = voters.status(1).expect("answers");
     assert_ne!(status["cluster"].as_str(), Some(cluster.as_str()));
@@ -598,12 +574,10 @@ fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
     voters.append(1, "21").exits(0);
 
     // The second node still has its disk, which belongs to a cluster that no longer exists.
-    voters.begin(2);
-    let mut process = voters.processes[1].take().expect("it was started");
-    let child = &mut process.child;
-    let code = eventually("it ends by itself", || child.try_wait().expect("our child"));
+    voters.spawn(2);
+    let code = voters.cluster.wait_for_exit(voters.port(2));
     assert_eq!(code.code(), Some(1));
-    let said = fs::read_to_string(voters.log(2)).expect("readable");
+    let said = voters.log(2);
     assert!(
         said.contains("continued alone") && said.contains("annals cluster add"),
         "{said}"
@@ -611,7 +585,7 @@ fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
 
     // An empty directory is the way back.
     fs::remove_dir_all(voters.data(2)).expect("removed");
-    voters.begin(2);
+    voters.spawn(2);
     eventually("it listens", || {
         crate::support::http(voters.port(2), "GET", "/livez", &[]).map(|_| ())
     });

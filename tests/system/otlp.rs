@@ -31,7 +31,7 @@ use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use tokio::runtime::Runtime;
 use tonic::{Request, Response, Status};
 
-use crate::support::{Running, Serve, annals, eventually, free_ports, get, run, url};
+use crate::support::{TestCluster, annals, eventually, free_ports, get, run, url};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const PARENT: &str = "b7ad6b7169203331";
@@ -125,27 +125,20 @@ impl MetricsService for Collector {
 
 /// A node that runs until it is dropped.
 struct Served {
-    process: Running,
+    cluster: TestCluster,
     port: u16,
-    _data: tempfile::TempDir,
 }
 
 impl Served {
     fn start(arguments: &[&str], environment: &[(&str, &str)]) -> Served {
-        let port = free_ports(1);
-        let data = tempfile::tempdir().expect("a directory");
-        let process = Serve::new(port, data.path())
+        let cluster = TestCluster::new(1)
             .insecure()
-            .bootstrap_alone()
             .args(arguments)
             .envs(environment)
-            .discard_log()
-            .kill_on_drop()
             .start();
         Served {
-            process,
-            port,
-            _data: data,
+            port: cluster.first(),
+            cluster,
         }
     }
 
@@ -410,8 +403,7 @@ fn what_waits_at_a_stop_is_sent() {
     let mut node = Served::start(&["--set", "otlp=traces"], &environment);
     node.append_any(&runtime);
     assert_eq!(collector.calls(), 0, "it waits for others");
-    crate::support::signal(node.process.child.id(), "TERM");
-    assert!(node.process.child.wait().expect("waited for").success());
+    assert_eq!(node.cluster.terminate(node.port), Some(0));
     assert!(
         collector
             .spans()
@@ -429,9 +421,8 @@ fn nothing_is_sent_unless_configured() {
     environment.extend(SOON);
     let mut node = Served::start(&[], &environment);
     node.append_any(&runtime);
-    crate::support::signal(node.process.child.id(), "TERM");
     // It would have sent its data at the end at the latest.
-    assert!(node.process.child.wait().expect("waited for").success());
+    assert_eq!(node.cluster.terminate(node.port), Some(0));
     assert_eq!(collector.calls(), 0);
 }
 
@@ -474,11 +465,7 @@ fn a_collector_that_is_not_there_or_hangs_disturbs_no_append() {
             (dropped("failed") > 0).then_some(())
         });
         assert_eq!(node.metric("annals_otlp_sent_total{signal=\"traces\"}"), 0);
-        crate::support::signal(node.process.child.id(), "TERM");
-        assert!(
-            node.process.child.wait().expect("waited for").success(),
-            "{endpoint}"
-        );
+        assert_eq!(node.cluster.terminate(node.port), Some(0), "{endpoint}");
     }
 }
 

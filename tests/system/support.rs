@@ -23,7 +23,7 @@ use serde_json::Value;
 
 pub(crate) use cluster::TestCluster;
 pub(crate) use launcher::{
-    Running, Serve, address, dev_command, signal, spawn_cluster, url, wait_listening, wait_ready,
+    Running, Serve, address, dev_command, signal, url, wait_listening, wait_ready,
 };
 pub(crate) use ports::{free_ports, release_ports};
 pub(crate) use programs::annals_path;

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::support::{Running, Serve, annals_path, eventually, free_ports, spawn_cluster};
+use crate::support::{Running, TestCluster, annals_path, eventually};
 
 /// A command and its expected output.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -119,34 +119,22 @@ fn the_columns_and_indexes_run_as_they_are_written() {
     type_page("guides/columns-and-indexes.md", 4, &node.url());
 }
 
-/// Starts the nodes of one cluster, each a process with a name.
-fn named(count: u16, directory: &Path) -> Vec<Running> {
-    let first = free_ports(count);
-    spawn_cluster(first..first + count, |port| {
-        let name = format!("annals-{}", port - first);
-        Serve::new(port, directory.join(&name))
-            .insecure()
-            .node_name(&name)
-            .log_to(directory.join(format!("{name}.log")))
-    })
-}
-
 #[test]
 fn nodes_come_and_go_as_it_is_written() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let nodes = named(4, directory.path());
-    nodes
-        .iter()
-        .for_each(|node| crate::support::wait_ready(node.port));
-    let first = &nodes[0];
+    let mut cluster = TestCluster::new(4).insecure();
+    for (number, port) in cluster.ports().into_iter().enumerate() {
+        cluster.add_argument(port, &format!("--node-name=annals-{number}"));
+    }
+    let cluster = cluster.start();
+    let first = cluster.first();
     // At the beginning of the page the first node leads, and all nodes are up to date.
     eventually("annals-0 leads, and hears from all", || {
-        let status = first
-            .run(&["cluster", "status", "-o", "json"])
+        let status = cluster
+            .run(first, &["cluster", "status", "-o", "json"])
             .exits(0)
             .json();
         if status["leader"] != 1 {
-            first.run(&["cluster", "transfer-leader", "--to", "annals-0"]);
+            cluster.run(first, &["cluster", "transfer-leader", "--to", "annals-0"]);
             return None;
         }
         let members = status["nodes"].as_array()?;
@@ -155,7 +143,7 @@ fn nodes_come_and_go_as_it_is_written() {
         };
         members.iter().all(is_well).then_some(())
     });
-    type_page("guides/lifecycle.md", 5, &first.url());
+    type_page("guides/lifecycle.md", 5, &cluster.url(first));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use annals_client::NewEvent;
 use annals_client::erasures::{Report, State, Subject};
 use serde_json::json;
 
-use super::{Cluster, SECRET, and, assert_state, by_stream, collecting, row, until};
+use super::{Fixture, SECRET, and, assert_state, by_stream, collecting, row, until};
 use crate::support::{Serve, address, free_ports, run};
 
 const RESULTS: &str = "result-streams";
@@ -25,7 +25,7 @@ fn manual<'r>(report: &'r Report, kind: &str, name: &str) -> &'r str {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_rebuild_keeps_the_results_of_other_partitions_and_their_effects() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     let script = format!("options({{ $everyResult: true }}); {}", keyed("total-{0}"));
     cluster.create("p", &script).await;
     let invoices = "fromCategory('total').foreachStream().when({ \
@@ -60,7 +60,7 @@ async fn a_rebuild_keeps_the_results_of_other_partitions_and_their_effects() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn results_whose_partition_is_unknown_are_kept_and_reported() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     cluster.create("p", &keyed("mixed")).await;
     let secret = cluster.fill(&["p"]).await;
 
@@ -73,7 +73,7 @@ async fn results_whose_partition_is_unknown_are_kept_and_reported() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_shared_result_stream_loses_only_the_results_of_the_affected_partition() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     let script = format!(
         "options({{ $everyResult: true }}); {}.outputState().outputTo('links', 'profiles')",
         by_stream()
@@ -98,7 +98,7 @@ async fn a_shared_result_stream_loses_only_the_results_of_the_affected_partition
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_restore_does_not_hide_what_was_written_from_the_discarded_states() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     let whole = format!("{}.outputState()", collecting("fromCategory('user')"));
     cluster.create("whole", &whole).await;
     cluster
@@ -137,7 +137,7 @@ async fn a_restore_does_not_hide_what_was_written_from_the_discarded_states() {
         &address(port),
     ])
     .exits(0);
-    let restored = Cluster::of(Serve::new(port, &data).insecure().kill_on_drop().start());
+    let restored = Fixture::of(Serve::new(port, &data).insecure().kill_on_drop().start());
     let erasures = restored.client.erasures();
     until("the node answers", async || {
         erasures.status(report.id).await.is_ok()
@@ -154,7 +154,7 @@ async fn a_restore_does_not_hide_what_was_written_from_the_discarded_states() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_state_that_was_emitted_after_a_link_is_reported() {
-    let cluster = Cluster::start(1);
+    let cluster = Fixture::start(1);
     let teams = collecting("fromCategory('team').foreachStream()");
     cluster
         .create("p", &and(&teams, "emit('out', 'Seen', s);"))

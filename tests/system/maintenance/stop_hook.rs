@@ -1,7 +1,6 @@
 //! `annals node drain --local --stopping`, and the drain before a removal.
 
-use std::fs;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use super::{Voters, locally, ran};
 use crate::support::{eventually, get, run, wait_ready};
@@ -52,7 +51,7 @@ fn wait_until_blocked(voters: &Voters, node: u64) {
 #[test]
 fn a_hook_waits_while_stopping_would_cost_the_quorum() {
     let mut voters = Voters::start(3);
-    voters.end(3, "KILL");
+    voters.kill(3);
     let mut hook = Hook::start(&voters, 1);
     wait_until_blocked(&voters, 1);
     assert!(hook.is_running());
@@ -60,7 +59,7 @@ fn a_hook_waits_while_stopping_would_cost_the_quorum() {
     // The node serves as before, and explains the wait.
     assert_eq!(get(voters.port(1), "/readyz").status, 200);
     voters.append(1, "1").exits(0);
-    let log = fs::read_to_string(voters.log(1)).expect("readable");
+    let log = voters.log(1);
     assert!(log.contains("node 3 is not responding"), "{log}");
     assert!(log.contains("annals node drain --local --force"), "{log}");
     let status = run(&["cluster", "status", "--server", &voters.url(2)]).exits(0);
@@ -72,7 +71,7 @@ fn a_hook_waits_while_stopping_would_cost_the_quorum() {
         doctor.out
     );
 
-    voters.begin(3);
+    voters.spawn(3);
     hook.exits(0);
     assert_eq!(voters.holder(1), Some(1));
     assert_eq!(waiting_seconds(&voters, 1), 0);
@@ -80,13 +79,10 @@ fn a_hook_waits_while_stopping_would_cost_the_quorum() {
 
 #[test]
 fn a_voter_that_has_just_frozen_does_not_count_towards_the_quorum() {
-    let voters = Voters::start(3);
+    let mut voters = Voters::start(3);
     let leader = voters.leader(1);
     let frozen = voters.others(leader)[0];
-    let process = voters.processes[frozen as usize - 1].as_ref();
-    let id = process.expect("it runs").child.id().to_string();
-    let stopped = Command::new("kill").args(["-STOP", &id]).status();
-    assert!(stopped.expect("runs").success());
+    voters.cluster.pause(voters.port(frozen));
 
     // For three seconds, the leader still considers it present.
     let mut hook = Hook::start(&voters, leader);
@@ -97,7 +93,7 @@ fn a_voter_that_has_just_frozen_does_not_count_towards_the_quorum() {
 #[test]
 fn a_killed_hook_does_not_count_and_a_forced_drain_releases_a_waiting_one() {
     let mut voters = Voters::start(3);
-    voters.end(3, "KILL");
+    voters.kill(3);
     let killed = Hook::start(&voters, 2);
     wait_until_blocked(&voters, 2);
     drop(killed);
@@ -122,13 +118,13 @@ fn a_killed_hook_does_not_count_and_a_forced_drain_releases_a_waiting_one() {
 fn a_drained_node_waits_for_a_voter_that_has_failed_since() {
     let mut voters = Voters::start(3);
     voters.drain(1, "60s").exits(0);
-    voters.end(3, "KILL");
+    voters.kill(3);
     let mut hook = Hook::start(&voters, 1);
     wait_until_blocked(&voters, 1);
     assert!(hook.is_running());
 
     // The hook ends with the process that it waits for.
-    voters.end(1, "KILL");
+    voters.kill(1);
     hook.exits(5);
 }
 
@@ -136,12 +132,12 @@ fn a_drained_node_waits_for_a_voter_that_has_failed_since() {
 fn a_finished_hook_does_not_release_a_later_one() {
     let mut voters = Voters::start(3);
     Hook::start(&voters, 1).exits(0);
-    voters.end(3, "KILL");
+    voters.kill(3);
     let mut later = Hook::start(&voters, 1);
     wait_until_blocked(&voters, 1);
     assert!(later.is_running());
 
-    voters.begin(3);
+    voters.spawn(3);
     later.exits(0);
 }
 
@@ -149,21 +145,21 @@ fn a_finished_hook_does_not_release_a_later_one() {
 fn all_voters_stop_although_the_first_has_left_with_the_lease() {
     let mut voters = Voters::start(3);
     Hook::start(&voters, 1).exits(0);
-    assert_eq!(voters.end(1, "TERM"), Some(0));
+    assert_eq!(voters.terminate(1), Some(0));
     let mut second = Hook::start(&voters, 2);
     wait_until_blocked(&voters, 2);
     assert!(second.is_running());
 
     let third = Hook::start(&voters, 3);
     second.exits(0);
-    assert_eq!(voters.end(2, "TERM"), Some(0));
+    assert_eq!(voters.terminate(2), Some(0));
     third.exits(0);
 }
 
 #[test]
 fn two_of_five_take_turns_while_a_third_is_down() {
     let mut voters = Voters::start(5);
-    voters.end(5, "KILL");
+    voters.kill(5);
     let mut hooks = vec![(1, Hook::start(&voters, 1)), (2, Hook::start(&voters, 2))];
     let finished = eventually("one hook proceeds", || {
         hooks.iter_mut().position(|(_, hook)| !hook.is_running())
@@ -171,13 +167,13 @@ fn two_of_five_take_turns_while_a_third_is_down() {
     let (first, first_hook) = hooks.remove(finished);
     let (second, mut second_hook) = hooks.remove(0);
     first_hook.exits(0);
-    assert_eq!(voters.end(first, "TERM"), Some(0));
+    assert_eq!(voters.terminate(first), Some(0));
 
     wait_until_blocked(&voters, second);
     assert!(second_hook.is_running());
     voters.append(3, "1").exits(0);
 
-    voters.begin(first);
+    voters.spawn(first);
     wait_ready(voters.port(first));
     second_hook.exits(0);
 }
@@ -205,7 +201,7 @@ fn scaling_down_drains_the_node_and_can_be_repeated() {
     });
     assert_eq!(scale().exits(0).json()["removed"], serde_json::json!([3]));
     assert_eq!(scale().exits(0).json()["removed"], serde_json::json!([]));
-    let log = fs::read_to_string(voters.log(3)).expect("readable");
+    let log = voters.log(3);
     assert!(log.contains("this node is being removed"), "{log}");
     Hook::start(&voters, 3).exits(0);
 }
@@ -239,7 +235,7 @@ fn scaling_down_continues_when_its_only_server_is_removed() {
 #[test]
 fn scaling_down_drains_no_node_that_cannot_be_removed() {
     let mut voters = Voters::start(3);
-    voters.end(1, "KILL");
+    voters.kill(1);
     eventually("the leader has noticed", || {
         let leader = Some(voters.leader(2)).filter(|leader| *leader != 1)?;
         let status = voters.status(leader)?;
@@ -258,6 +254,6 @@ fn scaling_down_drains_no_node_that_cannot_be_removed() {
     ])
     .exits(5);
     assert!(ran.err.contains("cannot be removed yet"), "{ran:?}");
-    let log = fs::read_to_string(voters.log(3)).expect("readable");
+    let log = voters.log(3);
     assert!(!log.contains("this node is being removed"), "{log}");
 }

@@ -11,7 +11,6 @@
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -47,7 +46,6 @@ pub(crate) fn url(port: u16) -> String {
 /// The destination of a node's log, which is its standard error.
 enum LogOutput {
     Inherit,
-    Discard,
     Overwrite(PathBuf),
     Append(PathBuf),
 }
@@ -56,7 +54,6 @@ impl LogOutput {
     fn open(&self) -> io::Result<Stdio> {
         Ok(match self {
             LogOutput::Inherit => Stdio::inherit(),
-            LogOutput::Discard => Stdio::null(),
             LogOutput::Overwrite(path) => File::create(path)?.into(),
             LogOutput::Append(path) => File::options().create(true).append(true).open(path)?.into(),
         })
@@ -183,11 +180,6 @@ impl Serve {
         self
     }
 
-    pub(crate) fn discard_log(mut self) -> Serve {
-        self.log = LogOutput::Discard;
-        self
-    }
-
     /// See [`Running::kill_on_drop`].
     pub(crate) fn kill_on_drop(mut self) -> Serve {
         self.kill_on_drop = true;
@@ -218,17 +210,6 @@ impl Serve {
         running.kill_on_drop = self.kill_on_drop;
         Ok(running)
     }
-}
-
-/// Spawns the initial members of a new cluster, one on each port, without waiting for them.
-///
-/// `configure` returns the settings of the node on a port. The bootstrap list is added to them.
-pub(crate) fn spawn_cluster(ports: Range<u16>, configure: impl Fn(u16) -> Serve) -> Vec<Running> {
-    let mut nodes = Vec::new();
-    for port in ports.clone() {
-        nodes.push(configure(port).bootstrap(ports.clone()).spawn());
-    }
-    nodes
 }
 
 /// Returns the command for `annals dev` with `nodes` nodes on consecutive ports, starting at `port`.
