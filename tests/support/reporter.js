@@ -4,25 +4,27 @@
 
 const { appendFileSync } = require("node:fs");
 const path = require("node:path");
-const { Readable } = require("node:stream");
 const { spec: Spec } = require("node:test/reporters");
 
 const REPOSITORY = path.resolve(__dirname, "../..");
 
-async function* recordSkips(events) {
-  for await (const event of events) {
-    const hasEnded = event.type === "test:pass" || event.type === "test:fail";
-    // A test that is marked `todo` runs, but its failure is ignored.
-    const skip = hasEnded && (event.data.skip ?? event.data.todo);
-    if (skip && process.env.TEST_SKIPS) {
-      const file = path.relative(REPOSITORY, event.data.file.replace(/^file:\/\//, ""));
-      const reason = skip === true ? "no reason is given" : skip;
-      appendFileSync(process.env.TEST_SKIPS, `${file}::${event.data.name}\t${reason}\n`);
-    }
-    yield event;
-  }
+function recordSkip({ type, data }) {
+  if (type !== "test:pass" && type !== "test:fail") return;
+  // A test that is marked `todo` runs, but its failure is ignored.
+  const skip = data.skip ?? data.todo;
+  if (!skip || !process.env.TEST_SKIPS) return;
+  const file = path.relative(REPOSITORY, data.file.replace(/^file:\/\//, ""));
+  const reason = skip === true ? "no reason is given" : skip;
+  appendFileSync(process.env.TEST_SKIPS, `${file}::${data.name}\t${reason}\n`);
 }
 
-module.exports = async function* report(events) {
-  yield* Readable.from(recordSkips(events)).compose(new Spec());
+// The events are intercepted synchronously. With a further stream before this one, --test-force-exit would
+// end the process before the last events have arrived.
+const reporter = new Spec();
+const write = reporter.write.bind(reporter);
+reporter.write = (event, ...rest) => {
+  recordSkip(event);
+  return write(event, ...rest);
 };
+
+module.exports = reporter;
