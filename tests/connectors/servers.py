@@ -159,8 +159,10 @@ class S3(Server, Parquet):
         permissions = {"identities": [{"name": "anonymous", "actions": ["Admin", "Read", "Write", "List"]}]}
         (self.directory / "s3.json").write_text(json.dumps(permissions))
         ports = [f"-{part}.port={free_port()}" for part in ("master", "volume", "filer")]
+        # By default, each part takes its port plus 10,000 for gRPC, which nobody has reserved.
+        ports += [f"-{part}.port.grpc={free_port()}" for part in ("master", "volume", "filer", "s3")]
         return [
-            "weed",
+            os.environ["WEED"],
             "server",
             "-ip=127.0.0.1",
             f"-dir={self.directory}",
@@ -168,6 +170,7 @@ class S3(Server, Parquet):
             "-s3",
             f"-s3.config={self.directory}/s3.json",
             f"-s3.port={self.port}",
+            "-s3.port.iceberg=0",
             *ports,
         ]
 

@@ -1,8 +1,8 @@
 """Workers, nodes and targets are killed. The numbers are those of docs/concepts/connectors.md."""
 
 import contextlib
+import os
 import random
-import shutil
 import signal
 import socket
 import threading
@@ -73,7 +73,7 @@ def test_c13_nats_rejects_the_late_rest_of_a_batch_behind_the_message_of_a_newer
     assert [data["n"] for data in sink.found()] == [0, 1, 9]
 
 
-@pytest.mark.skipif(not shutil.which("weed"), reason="SeaweedFS is missing: conda-forge has it")
+@pytest.mark.skipif("WEED" not in os.environ, reason="SeaweedFS is missing: scripts/tool needs a conda to install it")
 def test_c13_also_in_s3():
     test_c13_two_owners_at_once_write_each_event_once(["s3"])
 
