@@ -1,5 +1,8 @@
 """Ways to install, and to uninstall."""
 
+import time
+from concurrent.futures import ThreadPoolExecutor
+
 import yaml
 
 from .. import guide, kube
@@ -8,6 +11,9 @@ from ..load import Access, Load
 from ..scenario import scenario
 from ..waiting import expect_failure, require, run, succeeds, wait_for
 from . import steps
+
+# Longer than the client tries to connect with its default settings.
+OUTAGE_SECONDS = 15
 
 
 @scenario()
@@ -24,6 +30,31 @@ def smoke():
     require(not kube.items("statefulsets", "annals"), "the StatefulSet is left after the uninstall")
     require(len(kube.items("persistentvolumeclaims", "annals")) == 3, "the uninstall has not kept the volumes")
     guide.run("delete-namespace")
+
+
+@scenario()
+def late_service():
+    """helm test waits for a Service that has no endpoints yet, as happens just after an installation."""
+    installation = Installation()
+    installation.helm()
+
+    def select_also(value):
+        """Adds a label that no pod has to the selector of the Service, or removes it."""
+        kube.patch("services", installation.name, {"spec": {"selector": {"late": value}}}, installation.namespace)
+
+    def has_started():
+        pod = installation.pod(f"{installation.name}-test") or {}
+        containers = pod.get("status", {}).get("initContainerStatuses", [])
+        return containers and "waiting" not in containers[0]["state"]
+
+    select_also("yes")
+    with ThreadPoolExecutor() as executor:
+        test = executor.submit(run, "helm", "test", installation.name, "--namespace", installation.namespace)
+        wait_for("the first container of the test", has_started)
+        time.sleep(OUTAGE_SECONDS)
+        require(not test.done(), "the test has ended although the Service has no endpoints")
+        select_also(None)
+        test.result()
 
 
 @scenario()

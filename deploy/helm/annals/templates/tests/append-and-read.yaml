@@ -10,7 +10,14 @@ shell, so each step is a container.
   {{- /* The password in the Secret may be outdated. */}}
   {{- $url = include "annals.nodeUrl" (list . (include "annals.serviceHost" .)) }}
 {{- end }}
+{{- /*
+`helm install --wait` returns when the pods are ready. Each machine's rules for the Service follow
+some seconds later, and refuse connections until then. The first step therefore uses discovery, which
+tries the Service once a second, for a minute.
+*/}}
+{{- $waitingUrl := printf "%s&maxDiscoverAttempts=60&discoveryInterval=1000" (replace "kurrentdb://" "kurrentdb+discover://" $url) }}
 {{- $steps := list
+  (list "wait" "cluster" "status")
   (list "append" "stream" "append" $stream "--type=HelmTest" "--data={}")
   (list "read" "stream" "read" $stream)
   (list "compare" "cluster" "hash")
@@ -39,7 +46,7 @@ spec:
       env:
         {{- include "annals.namespaceEnv" $ | nindent 8 }}
         - name: ANNALS_URL
-          value: {{ quote $url }}
+          value: {{ eq $index 0 | ternary $waitingUrl $url | quote }}
       {{- include "annals.commandResources" $ | nindent 6 }}
       {{- if $tls }}
       volumeMounts:
