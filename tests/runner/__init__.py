@@ -1,0 +1,1 @@
+"""The runner behind scripts/test. tests/steps.toml defines what it runs."""
