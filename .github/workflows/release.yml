@@ -15,8 +15,23 @@ defaults:
     shell: bash
 
 jobs:
+  ledger:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # The entries name earlier commits.
+          persist-credentials: false
+
+      - name: Check that every long run has passed on this code
+        run: scripts/test --ledger
+
   # Compiles third-party code, so it cannot write anything.
   build:
+    needs: ledger
     strategy:
       matrix:
         include:
