@@ -32,10 +32,10 @@ struct Log {
 }
 
 impl Log {
-    /// Returns an empty log at the cluster version of erasures.
+    /// Returns an empty log at the cluster version of new clusters.
     fn new() -> Log {
         let mut log = Log::default();
-        log.registers.raised_version = Some(erasure::MIN_CLUSTER_VERSION);
+        log.registers.raised_version = Some(ClusterVersion::NEWEST);
         log
     }
 

@@ -5,3 +5,4 @@ mod import;
 mod model;
 mod projection;
 mod scavenge;
+mod versions;

@@ -3,13 +3,14 @@
 //! The model keeps the whole log as a list and computes every outcome by walking it: no heads, no
 //! overlay, no windows. It is written from the tables of docs/reference/protocol.md#expected-state
 //! and after, not from `decide`. Random commands over a few streams and a few ids are decided by
-//! both; every outcome and every event must agree.
+//! both, at every cluster version; every outcome and every event must agree.
 
 mod queries;
 
 use std::collections::HashMap;
 use std::convert::Infallible;
 
+use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, Placed, decide};
 use annals_core::projection::Registry;
 use annals_core::query::Indexes;
@@ -21,6 +22,8 @@ use annals_core::{
 use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
+
+use crate::versions;
 
 const TOMBSTONE: u64 = i64::MAX as u64;
 
@@ -344,7 +347,6 @@ impl Model {
 
 // ------------------------------------------- the least that `decide` needs
 
-#[derive(Default)]
 struct Known {
     heads: HashMap<StreamName, Head>,
     log: Vec<Placed>,
@@ -352,6 +354,14 @@ struct Known {
 }
 
 impl Known {
+    fn at(version: ClusterVersion) -> Known {
+        Known {
+            heads: HashMap::new(),
+            log: Vec::new(),
+            registers: versions::registers(version),
+        }
+    }
+
     fn run(&mut self, command: &Command) -> Outcome {
         let Ok(decision) = decide(self, command);
         for placed in decision.events {
@@ -512,42 +522,44 @@ proptest! {
 
     #[test]
     fn every_outcome_and_event_is_as_the_model_says(commands in prop::collection::vec(command(), 1..24)) {
-        let mut known = Known::default();
-        let mut model = Model::default();
-        for command in &commands {
-            let states: Vec<Is> = match command {
-                Command::Append(append) => append.targets.iter().map(|t| model.state(t.stream.as_str())).collect(),
-                Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => vec![model.state(stream.as_str())],
-                _ => vec![],
-            };
-            let length = known.log.len();
-            let outcome = known.run(command);
-            match (&outcome, model.run(command)) {
-                (Outcome::Appended(appended), Ok(revisions)) => {
-                    let ours: Vec<_> = appended.revisions.iter().map(|r| r.map(Revision::get)).collect();
-                    prop_assert_eq!(ours, revisions, "{:?}", command);
-                    prop_assert!(!appended.repeated || known.log.len() == length);
-                }
-                (Outcome::Rejected(rejection), Err(indexes)) => {
-                    prop_assert_eq!(rejection.as_of, Position::new(length as u64));
-                    let violations = &rejection.violations;
-                    let ours: Vec<_> = violations.iter().map(|v| v.target).collect();
-                    prop_assert_eq!(ours, indexes, "{:?}", command);
-                    for violation in violations {
-                        let actual = match states[violation.target as usize] {
-                            Is::Empty => Actual::NoStream,
-                            Is::Live(n) => Actual::At(Revision::saturating(n)),
-                            Is::Soft(n) => Actual::SoftDeleted(Revision::saturating(n)),
-                            Is::Ended => Actual::Tombstoned,
-                        };
-                        prop_assert_eq!(violation.actual, actual);
+        for version in versions::all() {
+            let mut known = Known::at(version);
+            let mut model = Model::default();
+            for command in &commands {
+                let states: Vec<Is> = match command {
+                    Command::Append(append) => append.targets.iter().map(|t| model.state(t.stream.as_str())).collect(),
+                    Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => vec![model.state(stream.as_str())],
+                    _ => vec![],
+                };
+                let length = known.log.len();
+                let outcome = known.run(command);
+                match (&outcome, model.run(command)) {
+                    (Outcome::Appended(appended), Ok(revisions)) => {
+                        let ours: Vec<_> = appended.revisions.iter().map(|r| r.map(Revision::get)).collect();
+                        prop_assert_eq!(ours, revisions, "{:?}", command);
+                        prop_assert!(!appended.repeated || known.log.len() == length);
                     }
+                    (Outcome::Rejected(rejection), Err(indexes)) => {
+                        prop_assert_eq!(rejection.as_of, Position::new(length as u64));
+                        let violations = &rejection.violations;
+                        let ours: Vec<_> = violations.iter().map(|v| v.target).collect();
+                        prop_assert_eq!(ours, indexes, "{:?}", command);
+                        for violation in violations {
+                            let actual = match states[violation.target as usize] {
+                                Is::Empty => Actual::NoStream,
+                                Is::Live(n) => Actual::At(Revision::saturating(n)),
+                                Is::Soft(n) => Actual::SoftDeleted(Revision::saturating(n)),
+                                Is::Ended => Actual::Tombstoned,
+                            };
+                            prop_assert_eq!(violation.actual, actual);
+                        }
+                    }
+                    (ours, theirs) => prop_assert!(false, "{command:?}: {ours:?} but the model says {theirs:?}"),
                 }
-                (ours, theirs) => prop_assert!(false, "{command:?}: {ours:?} but the model says {theirs:?}"),
+                let ours: Vec<_> = known.log.iter().map(|p| (p.stream.as_str(), p.revision.get(), p.event.data().to_vec())).collect();
+                let theirs: Vec<_> = model.log.iter().map(|e| (e.0.as_str(), e.1, e.3.clone())).collect();
+                prop_assert_eq!(ours, theirs, "after {:?}", command);
             }
-            let ours: Vec<_> = known.log.iter().map(|p| (p.stream.as_str(), p.revision.get(), p.event.data().to_vec())).collect();
-            let theirs: Vec<_> = model.log.iter().map(|e| (e.0.as_str(), e.1, e.3.clone())).collect();
-            prop_assert_eq!(ours, theirs, "after {:?}", command);
         }
     }
 
@@ -560,31 +572,33 @@ proptest! {
         expected in expected(),
         between in prop::collection::vec((plain_stream(), 100u128..200, 0u8..4), 0..6),
     ) {
-        let mut known = Known::default();
-        for command in &before {
-            known.run(command);
+        for version in versions::all() {
+            let mut known = Known::at(version);
+            for command in &before {
+                known.run(command);
+            }
+            let append = Command::Append(Append::single(stream.clone(), expected, vec![event(50, b"{}"), event(51, b"{}")]));
+            let Outcome::Appended(first) = known.run(&append) else { continue };
+            for (stream, id, what) in between.clone() {
+                known.run(&match what {
+                    0 => Command::Delete { stream, expected: Expected::Any },
+                    1 => Command::Append(Append::single(stream, Expected::NoStream, vec![event(id, b"{}")])),
+                    _ => Command::Append(Append::single(stream, Expected::Any, vec![event(id, b"{}")])),
+                });
+            }
+            let length = known.log.len();
+            let Outcome::Appended(second) = known.run(&append) else {
+                return Err(TestCaseError::fail("the repetition was rejected"));
+            };
+            prop_assert_eq!(known.log.len(), length);
+            prop_assert_eq!((first.position, &first.revisions), (second.position, &second.revisions));
+            prop_assert!(second.repeated);
         }
-        let append = Command::Append(Append::single(stream, expected, vec![event(50, b"{}"), event(51, b"{}")]));
-        let Outcome::Appended(first) = known.run(&append) else { return Ok(()) };
-        for (stream, id, what) in between {
-            known.run(&match what {
-                0 => Command::Delete { stream, expected: Expected::Any },
-                1 => Command::Append(Append::single(stream, Expected::NoStream, vec![event(id, b"{}")])),
-                _ => Command::Append(Append::single(stream, Expected::Any, vec![event(id, b"{}")])),
-            });
-        }
-        let length = known.log.len();
-        let Outcome::Appended(second) = known.run(&append) else {
-            return Err(TestCaseError::fail("the repetition was rejected"));
-        };
-        prop_assert_eq!(known.log.len(), length);
-        prop_assert_eq!((first.position, &first.revisions), (second.position, &second.revisions));
-        prop_assert!(second.repeated);
     }
 
     #[test]
     fn commands_and_outcomes_survive_their_encoding(commands in prop::collection::vec(command(), 0..8)) {
-        let mut known = Known::default();
+        let mut known = Known::at(ClusterVersion::NEWEST);
         for command in &commands {
             let outcome = known.run(command);
             prop_assert_eq!(&Outcome::decode(outcome.encode()).expect("our own bytes"), &outcome);

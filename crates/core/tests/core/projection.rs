@@ -26,6 +26,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
 
+use crate::versions;
+
 // ------------------------------------------- the least that `decide` needs
 
 #[derive(Default)]
@@ -324,8 +326,12 @@ struct Both {
 
 impl Both {
     fn new() -> Both {
+        Both::at(ClusterVersion::NEWEST)
+    }
+
+    fn at(version: ClusterVersion) -> Both {
         let log = Log {
-            cluster_version: Some(ClusterVersion::SECOND),
+            cluster_version: Some(version),
             ..Log::default()
         };
         let mut both = Both {
@@ -848,11 +854,13 @@ proptest! {
 
     #[test]
     fn changes_and_steps_are_decided_as_the_model_does(happenings in prop::collection::vec(happening(), 1..60)) {
-        let mut both = Both::new();
-        for what in &happenings {
-            both.happens(what);
-            both.are_same();
-both.can_be_restored();
+        for version in versions::since(ClusterVersion::SECOND) {
+            let mut both = Both::at(version);
+            for what in &happenings {
+                both.happens(what);
+                both.are_same();
+                both.can_be_restored();
+            }
         }
     }
 }

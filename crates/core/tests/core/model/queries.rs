@@ -67,9 +67,7 @@ fn with_tags(tags: &[&'static str]) -> Item {
 
 impl Known {
     fn with_tags() -> Known {
-        let mut known = Known::default();
-        known.registers.raised_version = Some(ClusterVersion::THIRD);
-        known
+        Known::at(ClusterVersion::NEWEST)
     }
 
     fn newest(

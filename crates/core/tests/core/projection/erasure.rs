@@ -9,11 +9,10 @@ use super::*;
 
 const ID: Id = Id::new(1);
 
-/// Returns a log with a new projection, at the cluster version that has erasures.
+/// Returns a log with a new projection.
 fn with_projection() -> Both {
     let mut both = Both::new();
     both.happens(&Happening::Create("p"));
-    both.log.cluster_version = Some(ClusterVersion::THIRD);
     both
 }
 
