@@ -39,7 +39,7 @@ fn open(options: Options) -> (TempDir, Store) {
 }
 
 fn raise() -> Command {
-    let to = ClusterVersion::THIRD;
+    let to = ClusterVersion::NEWEST;
     Command::Housekeeping(Housekeeping::RaiseClusterVersion { to })
 }
 

@@ -112,7 +112,7 @@ impl History {
 
     /// Starts a log in which the writes of each list are one entry.
     pub(crate) fn of(entries: &[Vec<Write>], is_inline: bool) -> History {
-        let mut history = History::new(ClusterVersion::THIRD);
+        let mut history = History::new(ClusterVersion::NEWEST);
         if is_inline {
             let step = Step {
                 attach: Some(Arc::new(Inline::parse(INLINE).expect("valid"))),

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 
 use crate::common;
 use crate::common::{
-    NEWEST_CLUSTER_VERSION, Reference, any_batch, apply_rest, assert_store_is, filler, mark, small,
-    workload,
+    LogStart, NEWEST_CLUSTER_VERSION, Reference, any_batch, apply_rest, assert_store_is, filler,
+    mark, small, workload,
 };
 
 #[derive(Clone, Debug)]
@@ -29,7 +29,15 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn agrees(steps: Vec<Step>, options: Options) {
+fn agrees(steps: &[Step], options: &Options) {
+    for start in LogStart::BOTH {
+        let mut all_steps = Vec::from_iter(start.entry().map(Step::Apply));
+        all_steps.extend_from_slice(steps);
+        agrees_after(all_steps, options);
+    }
+}
+
+fn agrees_after(steps: Vec<Step>, options: &Options) {
     let data = tempfile::tempdir().expect("a temporary directory");
     let mut store = Store::open(data.path(), options.clone()).expect("opens");
     let mut reference = Reference::default();
@@ -67,12 +75,12 @@ proptest! {
 
     #[test]
     fn a_store_returns_the_same_results_as_the_reference(steps in proptest::collection::vec(any_step(), 1..25)) {
-        agrees(steps, small());
+        agrees(&steps, &small());
     }
 
     #[test]
     fn results_are_the_same_when_everything_is_in_memory(steps in proptest::collection::vec(any_step(), 1..15)) {
-        agrees(steps, Options { newest_cluster_version: NEWEST_CLUSTER_VERSION, ..Options::default() });
+        agrees(&steps, &Options { newest_cluster_version: NEWEST_CLUSTER_VERSION, ..Options::default() });
     }
 }
 

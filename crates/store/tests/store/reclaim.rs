@@ -14,7 +14,8 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use crate::common::{
-    Reference, any_batch, apply_rest, assert_equal, filler, mark, pull_views, small, workload,
+    LogStart, Reference, any_batch, apply_rest, assert_equal, filler, mark, pull_views, small,
+    workload,
 };
 
 const ALL: PageLimit = PageLimit {
@@ -189,7 +190,8 @@ fn take_over(mut catch_up: CatchUp, from: &Store, point: annals_store::Durable) 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(40))]
+    // Each case runs twice, once for each start of the log.
+    #![proptest_config(ProptestConfig::with_cases(20))]
 
     // One that applied everything, one that applied it again after a restart, one that
     // began empty, one that knew the beginning whole: all hold the same bytes, and
@@ -202,50 +204,52 @@ proptest! {
         known in 0..20usize,
         taken in 0..30usize,
     ) {
-        let (_data, leader) = store();
-        let mut run = Run::new(leader.clone());
-        for batch in before {
-            run.apply(batch);
-        }
-        run.start(1);
-        let mut points = vec![(run.entries.len(), durable(&leader))];
-        for (records, batch) in steps {
-            run.step(records);
-            if let Some(batch) = batch {
+        for start in LogStart::BOTH {
+            let (_data, leader) = store();
+            let mut run = Run::new(leader.clone());
+            for batch in start.followed_by(&before) {
                 run.apply(batch);
             }
-            points.push((run.entries.len(), durable(&leader)));
-        }
-        while run.step(20) {}
-        for batch in after {
-            run.apply(batch);
-        }
-        run.scavenge(2);
-        run.assert_reclaimed();
+            run.start(1);
+            let mut points = vec![(run.entries.len(), durable(&leader))];
+            for (records, batch) in steps.clone() {
+                run.step(records);
+                if let Some(batch) = batch {
+                    run.apply(batch);
+                }
+                points.push((run.entries.len(), durable(&leader)));
+            }
+            while run.step(20) {}
+            for batch in after.clone() {
+                run.apply(batch);
+            }
+            run.scavenge(2);
+            run.assert_reclaimed();
 
-        // From a point of the past, although the leader has reclaimed more since.
-        let (applied, point) = points.swap_remove(taken % points.len());
-        let known = known.min(applied - 1);
-        for known in [0, known] {
-            let (data, follower) = store();
-            apply_rest(&follower, &run.entries[..known]);
-            take_over(follower.begin_catch_up().expect("begins"), &leader, point.clone());
-            apply_rest(&follower, &run.entries);
-            assert_equal(&follower, &leader);
-            prop_assert_eq!(follower.registers().scavenge, leader.registers().scavenge);
-            drop(follower);
-            let follower = Store::open(data.path(), small()).expect("opens again");
-            assert_equal(&follower, &leader);
-            prop_assert_eq!(follower.registers().scavenge, leader.registers().scavenge);
+            // From a point of the past, although the leader has reclaimed more since.
+            let (applied, point) = points.swap_remove(taken % points.len());
+            let known = known.min(applied - 1);
+            for known in [0, known] {
+                let (data, follower) = store();
+                apply_rest(&follower, &run.entries[..known]);
+                take_over(follower.begin_catch_up().expect("begins"), &leader, point.clone());
+                apply_rest(&follower, &run.entries);
+                assert_equal(&follower, &leader);
+                prop_assert_eq!(follower.registers().scavenge, leader.registers().scavenge);
+                drop(follower);
+                let follower = Store::open(data.path(), small()).expect("opens again");
+                assert_equal(&follower, &leader);
+                prop_assert_eq!(follower.registers().scavenge, leader.registers().scavenge);
+            }
+            let (data, again) = store();
+            apply_rest(&again, &run.entries[..known]);
+            drop(again);
+            let again = Store::open(data.path(), small()).expect("opens again");
+            apply_rest(&again, &run.entries);
+            assert_equal(&again, &leader);
+            drop((again, leader, run));
+            assert_intact(data.path());
         }
-        let (data, again) = store();
-        apply_rest(&again, &run.entries[..known]);
-        drop(again);
-        let again = Store::open(data.path(), small()).expect("opens again");
-        apply_rest(&again, &run.entries);
-        assert_equal(&again, &leader);
-        drop((again, leader, run));
-        assert_intact(data.path());
     }
 }
 

@@ -23,9 +23,9 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Returns the step that starts a log at the cluster version that has tags and conditions.
+/// Returns the step that starts a log at the latest cluster version, which has tags and conditions.
 fn enable_tags() -> Step {
-    let to = ClusterVersion::THIRD;
+    let to = ClusterVersion::NEWEST;
     Step::Apply(Batch {
         stamped: Timestamp::default(),
         commands: vec![Housekeeping::RaiseClusterVersion { to }.into()],

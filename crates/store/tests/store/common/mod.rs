@@ -954,6 +954,46 @@ pub(crate) fn any_batch() -> impl Strategy<Value = Batch> {
         })
 }
 
+/// Returns the command with which a new cluster starts its log.
+pub(crate) fn raise_to_newest() -> Command {
+    let to = ClusterVersion::NEWEST;
+    Housekeeping::RaiseClusterVersion { to }.into()
+}
+
+/// The cluster version at which a log starts.
+///
+/// Random commands rarely raise a log beyond version 2, so a property runs each case with both
+/// starts. The start is not drawn at random, because saved regressions depend on theirs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LogStart {
+    /// The latest version, as in a new cluster.
+    Newest,
+    /// Version 1, as in a cluster of the first release.
+    First,
+}
+
+impl LogStart {
+    pub(crate) const BOTH: [LogStart; 2] = [LogStart::Newest, LogStart::First];
+
+    /// Returns the entry that precedes all others, if there is one.
+    pub(crate) fn entry(self) -> Option<Batch> {
+        match self {
+            LogStart::Newest => Some(Batch {
+                stamped: Timestamp::default(),
+                commands: vec![raise_to_newest()],
+            }),
+            LogStart::First => None,
+        }
+    }
+
+    /// Returns the whole log that continues with these entries.
+    pub(crate) fn followed_by(self, batches: &[Batch]) -> Vec<Batch> {
+        let mut log = Vec::from_iter(self.entry());
+        log.extend_from_slice(batches);
+        log
+    }
+}
+
 /// A batch that appends this many small events to one stream.
 pub(crate) fn filler(stream: &str, first_id: u128, events: u64) -> Batch {
     let event = |offset: u64| {
@@ -988,7 +1028,8 @@ pub(crate) fn small() -> annals_store::Options {
 }
 
 /// Entries that are the same in every process: appends to some fifty streams
-/// with metadata, correlation ids, deletions and repetitions among them.
+/// with metadata, correlation ids, deletions and repetitions among them. The first
+/// entry raises the cluster version, as in a new cluster.
 pub(crate) fn workload(entries: u64) -> Vec<Batch> {
     let mut seed = 0x2545_F491_4F6C_DD1D_u64;
     let mut random = move |below: u64| {
@@ -1004,6 +1045,9 @@ pub(crate) fn workload(entries: u64) -> Vec<Batch> {
 
 fn workload_batch(entry: u64, random: &mut impl FnMut(u64) -> u64) -> Batch {
     let mut commands = Vec::new();
+    if entry == 0 {
+        commands.push(raise_to_newest());
+    }
     for _ in 0..=random(4) {
         let stream = StreamName::new(format!("{}-{}", ["a", "b"][random(2) as usize], random(25)))
             .expect("a name");
@@ -1060,11 +1104,6 @@ pub(crate) fn projecting_workload(entries: u64) -> Vec<Batch> {
             let definition = Bytes::from_static(b"{}");
             let mode = Mode::Continuous;
             let name = name.clone();
-            batch
-                .commands
-                .push(Command::Housekeeping(Housekeeping::RaiseClusterVersion {
-                    to: ClusterVersion::SECOND,
-                }));
             batch.commands.push(change(Change::Create {
                 name,
                 mode,
