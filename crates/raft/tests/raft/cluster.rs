@@ -15,7 +15,7 @@ use annals_raft::{
 use tempfile::TempDir;
 
 use crate::support;
-use crate::support::{Cluster, Server, eventually, position};
+use crate::support::{Cluster, INITIAL_EVENTS, Server, eventually, position};
 
 #[test]
 fn three_empty_nodes_form_one_cluster_and_take_appends_anywhere() {
@@ -26,7 +26,10 @@ fn three_empty_nodes_form_one_cluster_and_take_appends_anywhere() {
                 .server(place)
                 .append("orders-1", 1)
                 .expect("appended");
-            assert_eq!(position(&outcome), round * 3 + place as u64 + 1);
+            assert_eq!(
+                position(&outcome),
+                INITIAL_EVENTS + round * 3 + place as u64 + 1
+            );
             // A linearizable read anywhere sees it at once.
             for reader in 0..3 {
                 cluster.server(reader).barrier().expect("confirmed");
@@ -173,7 +176,7 @@ fn appends_resume_within_seconds_when_the_leader_is_killed_and_nothing_is_lost()
     eventually("all have all", || {
         cluster.running().all(|server| server.tail() >= tail)
     });
-    let expected: Vec<u64> = (1..=acknowledged.len() as u64).collect();
+    let expected: Vec<u64> = (INITIAL_EVENTS + 1..).take(acknowledged.len()).collect();
     assert_eq!(acknowledged, expected);
     cluster.assert_equal();
 }
@@ -1002,7 +1005,9 @@ fn a_copy_that_first_finds_nobody_is_rejected_by_those_who_come_back() {
     cluster.await_leader();
     cluster.server(1).append("a-1", 1).expect("the two go on");
     // The answer may come from the other one, which leads.
-    eventually("it has all of them", || cluster.server(1).tail() == 22);
+    eventually("it has all of them", || {
+        cluster.server(1).tail() == INITIAL_EVENTS + 22
+    });
 }
 
 #[test]

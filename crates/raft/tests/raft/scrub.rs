@@ -13,7 +13,7 @@ use annals_raft::search::{Encoding, Marker};
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::support::{Cluster, Server, eventually};
+use crate::support::{Cluster, INITIAL_EVENTS, Server, eventually};
 
 const MARKER: &str = "ada.lovelace@example.com";
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -80,7 +80,7 @@ fn an_idle_node_removes_its_entries_and_recovers_from_a_crash_afterwards() {
     cluster.start_node(0);
     cluster.await_leader();
     cluster.server(0).append("orders-1", 1).expect("appended");
-    assert_eq!(cluster.server(0).tail(), 4);
+    assert_eq!(cluster.server(0).tail(), INITIAL_EVENTS + 4);
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn no_append_is_lost_while_all_nodes_scrub() {
     }
     let leader = cluster.server(cluster.await_leader());
     leader.barrier().expect("linearizable");
-    assert_eq!(leader.tail(), appended);
+    assert_eq!(leader.tail(), INITIAL_EVENTS + appended);
     cluster.assert_equal();
 }
 

@@ -7,14 +7,14 @@ use std::time::Duration;
 use annals_core::{Expected, Outcome};
 use annals_raft::{OpenError, Phase, Role, Route};
 
-use crate::support::{Cluster, Server, addresses, config, eventually, position};
+use crate::support::{Cluster, INITIAL_EVENTS, Server, addresses, config, eventually, position};
 
 #[test]
 fn what_was_appended_is_there_after_a_clean_restart() {
     let mut cluster = Cluster::start(1, |_| {});
     for n in 1..=20 {
         let outcome = cluster.server(0).append("orders-1", 2).expect("appended");
-        assert_eq!(position(&outcome), n * 2);
+        assert_eq!(position(&outcome), INITIAL_EVENTS + n * 2);
     }
     let before = cluster.server(0).events();
     cluster.stop(0);
@@ -25,7 +25,7 @@ fn what_was_appended_is_there_after_a_clean_restart() {
     assert_eq!(cluster.server(0).events(), before);
     assert_eq!(
         position(&cluster.server(0).append("orders-1", 1).expect("appended")),
-        41
+        INITIAL_EVENTS + 41
     );
 }
 
@@ -60,7 +60,7 @@ fn a_rejection_is_an_outcome_and_changes_nothing() {
         )
         .expect("decided");
     assert!(matches!(rejected, Outcome::Rejected(_)), "{rejected:?}");
-    assert_eq!(server.tail(), 1);
+    assert_eq!(server.tail(), INITIAL_EVENTS + 1);
 }
 
 #[test]
@@ -89,7 +89,8 @@ fn many_appends_at_once_all_get_their_own_outcome() {
             .collect()
     });
     positions.sort_unstable();
-    assert_eq!(positions, (1..=400).collect::<Vec<_>>());
+    let expected: Vec<u64> = (1..=400).map(|n| INITIAL_EVENTS + n).collect();
+    assert_eq!(positions, expected);
 }
 
 #[test]
@@ -123,7 +124,7 @@ fn a_full_disk_rejects_appends_and_says_how_much_is_left() {
         matches!(rejected, Err(annals_raft::AppendError::DiskFull { free }) if free > 0),
         "{rejected:?}"
     );
-    assert_eq!(cluster.server(0).tail(), 0);
+    assert_eq!(cluster.server(0).tail(), INITIAL_EVENTS);
 }
 
 #[test]

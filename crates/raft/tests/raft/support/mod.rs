@@ -1,13 +1,13 @@
 //! Nodes for tests: each in a runtime of its own, over real sockets, so that
 //! dropping the runtime is as sudden as a crash of the process.
 
+mod ports;
+
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Outcome, Position,
     Properties, StreamName,
@@ -25,6 +25,9 @@ use tokio_stream::wrappers::TcpListenerStream;
 use uuid::Uuid;
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+
+/// The number of events with which a new cluster starts: the one that raises its cluster version.
+pub(crate) const INITIAL_EVENTS: u64 = 1;
 
 /// A node that is running.
 pub(crate) struct Server {
@@ -270,28 +273,16 @@ pub(crate) fn config(data: &Path, address: &str, bootstrap: &[String]) -> Config
     config.election_min = Duration::from_millis(800);
     config.election_max = Duration::from_millis(1_400);
     config.disk_reserve_bytes = 0;
-    // Where rules are not what a test is about, its own events are the first.
-    config.store.newest_cluster_version = ClusterVersion::FIRST;
     config
 }
 
-/// Addresses that nobody listens on, never given to another test, in the order
-/// of their ports. Below the range from which the system takes the ports of
-/// outgoing connections: one of those could be in the way of a node that
-/// starts again.
+/// Returns sorted addresses that are reserved for this process.
 pub(crate) fn addresses(count: usize) -> Vec<String> {
-    const FIRST: u32 = 10_000;
-    const RANGE: u32 = 20_000;
-    static TRIED: AtomicU32 = AtomicU32::new(0);
-    let start = std::process::id().wrapping_mul(97);
-    let ports = std::iter::repeat_with(|| {
-        start.wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed)) % RANGE
-    });
-    let addresses = ports.map(|port| format!("127.0.0.1:{}", FIRST + port));
-    let free = addresses.filter(|address| std::net::TcpListener::bind(address).is_ok());
-    let mut free: Vec<_> = free.take(count).collect();
-    free.sort();
-    free
+    let mut addresses: Vec<_> = (0..count)
+        .map(|_| format!("127.0.0.1:{}", ports::reserve()))
+        .collect();
+    addresses.sort();
+    addresses
 }
 
 pub(crate) fn eventually(what: &str, mut check: impl FnMut() -> bool) {
@@ -337,6 +328,13 @@ impl Cluster {
             cluster
                 .running()
                 .all(|server| server.status().phase == Phase::Ready)
+        });
+        // A node is ready before the founder has raised the version.
+        let newest = cluster.config(0).store.newest_cluster_version;
+        eventually("every node has the latest cluster version", || {
+            cluster
+                .running()
+                .all(|server| server.node.store().registers().cluster_version() == newest)
         });
         cluster
     }
