@@ -2,9 +2,10 @@
 
 use std::ffi::OsStr;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net as unix;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
@@ -108,22 +109,27 @@ pub fn group_runs(group: u32) -> bool {
         .any(|thread| runs(thread.path().join("stat")) == Some(true))
 }
 
-/// Returns a free local address that this process has not returned before. Its port is below the
-/// ephemeral range, because an outgoing connection could otherwise take the port of a restarting
+/// Returns a free local address that stays reserved until this process exits.
+///
+/// The reservation is an abstract Unix socket, whose name all test suites agree on. The port is below
+/// the ephemeral range, because an outgoing connection could otherwise take the port of a restarting
 /// node.
 ///
 /// # Errors
-/// Every port that was tried is taken.
+/// Every port is taken.
 pub fn free_address() -> Result<SocketAddr> {
     const FIRST: u32 = 10_000;
     const RANGE: u32 = 20_000;
-    static GIVEN: AtomicU32 = AtomicU32::new(0);
-    let start = std::process::id().wrapping_mul(97);
-    for _ in 0..1_000 {
-        let given = GIVEN.fetch_add(1, Ordering::Relaxed);
-        let port = u16::try_from(FIRST + start.wrapping_add(given) % RANGE)?;
+    let start = std::process::id().wrapping_mul(97) % RANGE;
+    for offset in 0..RANGE {
+        let port = u16::try_from(FIRST + (start + offset) % RANGE)?;
+        let name = unix::SocketAddr::from_abstract_name(format!("annals-test-port-{port}"))?;
+        let Ok(reservation) = unix::UnixListener::bind_addr(&name) else {
+            continue;
+        };
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         if TcpListener::bind(address).is_ok() {
+            std::mem::forget(reservation);
             return Ok(address);
         }
     }
