@@ -2,4 +2,5 @@
 
 mod operations;
 mod run;
+mod running;
 mod streams;

@@ -1,8 +1,6 @@
 //! Operations and monitoring over a real socket: a scavenge takes deleted events from
 //! everywhere, can be watched and stopped, and a client can end the process.
 
-use std::path::{Path, PathBuf};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use annals_proto::annals::v1::ScavengeStatusRequest;
@@ -25,50 +23,28 @@ use futures::stream;
 use s::read_req::options as ro;
 use s::read_resp::Content;
 use s::read_resp::read_event::RecordedEvent;
-use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
+use crate::running::{RunningNode, check_newest_version, listen};
+
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A node on its own thread, which ends when it is asked to.
+/// A node, and a connection to it.
 struct Node {
     channel: Channel,
-    thread: JoinHandle<()>,
-    stop: CancellationToken,
+    running: RunningNode,
 }
 
-async fn node(name: &str, change: impl FnOnce(&mut Config)) -> Node {
-    let data: PathBuf = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("operations-{name}"));
-    let _ = std::fs::remove_dir_all(&data);
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.set_nonblocking(true).expect("a socket");
-    let address = listener.local_addr().expect("bound").to_string();
-    let mut config = Config {
-        insecure: true,
-        node_address: Some(address.clone()),
-        bootstrap: vec![address.clone()],
-        data,
-        disk_reserve_bytes: 1,
-        bootstrap_wait_heartbeats: 0,
-        ..Config::default()
-    };
-    change(&mut config);
-    let stop = CancellationToken::new();
-    let token = stop.clone();
-    let thread = std::thread::spawn(move || {
-        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-        runtime.block_on(async move {
-            let listener = tokio::net::TcpListener::from_std(listener).expect("a socket");
-            annals_server::run(config, Some(listener), token)
-                .await
-                .expect("the node runs");
-        });
-    });
-    let endpoint: Endpoint = format!("http://{address}").parse().expect("an address");
+async fn node(change: impl FnOnce(&mut Config)) -> Node {
+    let running = RunningNode::start(listen(), change);
+    let endpoint: Endpoint = format!("http://{}", running.address)
+        .parse()
+        .expect("an address");
     let channel = tokio::time::timeout(PATIENCE, async {
         loop {
             if let Ok(channel) = endpoint.connect().await
+                && check_newest_version(&channel).await.is_ok()
                 && append(&channel, "ready", "Ready", &["{}"]).await.is_ok()
             {
                 return channel;
@@ -78,18 +54,14 @@ async fn node(name: &str, change: impl FnOnce(&mut Config)) -> Node {
     });
     Node {
         channel: channel.await.expect("the node serves"),
-        thread,
-        stop,
+        running,
     }
 }
 
 impl Node {
     async fn end(self) {
-        self.stop.cancel();
-        tokio::task::spawn_blocking(|| self.thread.join())
-            .await
-            .expect("joined")
-            .expect("it ends well");
+        self.running.stop.cancel();
+        self.running.join().await;
     }
 
     fn operations(&self) -> OperationsClient<Channel> {
@@ -250,7 +222,7 @@ async fn delete(channel: &Channel, stream: &str) {
 
 #[tokio::test]
 async fn deleted_events_are_gone_from_everywhere() {
-    let node = node("gone", |_| {}).await;
+    let node = node(|_| {}).await;
     let channel = node.channel.clone();
     append(&channel, "drop-1", "Dropped", &["{}"; 3_000])
         .await
@@ -354,7 +326,7 @@ async fn deleted_events_are_gone_from_everywhere() {
 #[tokio::test]
 async fn a_scavenge_can_be_stopped_and_runs_once_at_a_time() {
     let slow = |config: &mut Config| config.scavenge_bytes_per_second = 64 * 1024;
-    let node = node("stopped", slow).await;
+    let node = node(slow).await;
     let large = "\"".to_owned() + &"x".repeat(500_000) + "\"";
     for _ in 0..4 {
         append(&node.channel, "drop-1", "Dropped", &[&large])
@@ -402,7 +374,7 @@ async fn a_scavenge_can_be_stopped_and_runs_once_at_a_time() {
 
 #[tokio::test]
 async fn statistics_are_sent_every_period() {
-    let node = node("stats", |_| {}).await;
+    let node = node(|_| {}).await;
     let request = StatsReq {
         use_metadata: false,
         refresh_time_period_in_ms: 0,
@@ -422,7 +394,7 @@ async fn statistics_are_sent_every_period() {
         assert!(numbers["proc-mem"].parse::<u64>().expect("a number") > 0);
         assert_eq!(numbers["es-node-state"], "Leader");
     }
-    node.stop.cancel();
+    node.running.stop.cancel();
     let end = loop {
         match stats.message().await {
             Ok(Some(_)) => {}
@@ -436,7 +408,7 @@ async fn statistics_are_sent_every_period() {
 
 #[tokio::test]
 async fn a_client_ends_the_process_and_nothing_is_lost() {
-    let node = node("shutdown", |_| {}).await;
+    let node = node(|_| {}).await;
     let mut operations = node.operations();
     operations
         .set_node_priority(SetNodePriorityReq { priority: 7 })
@@ -458,8 +430,5 @@ async fn a_client_ends_the_process_and_nothing_is_lost() {
         .shutdown(Empty {})
         .await
         .expect("answered before it stops");
-    tokio::task::spawn_blocking(|| node.thread.join())
-        .await
-        .expect("joined")
-        .expect("it ends well");
+    node.running.join().await;
 }

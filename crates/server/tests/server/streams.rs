@@ -1,9 +1,8 @@
 //! The services for streams over a real socket: invalid requests, and edge cases of reads and
 //! subscriptions.
 //!
-//! One node serves most tests; each uses names that nobody else uses. Whatever
-//! a test sends, the node must go on serving: each hostile test ends with
-//! [`node::assert_serving`].
+//! Each test has its own node. Whatever a test sends, the node must continue to serve: each hostile
+//! test ends with [`node::assert_serving`].
 
 mod append;
 mod append_records;

@@ -13,7 +13,7 @@ use super::requests::*;
 
 #[tokio::test]
 async fn a_malformed_append_is_an_invalid_argument() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("bad");
     let unset = s::AppendReq { content: None };
     let with = |change: &dyn Fn(&mut append_req::Options)| {
@@ -140,7 +140,7 @@ async fn a_malformed_append_is_an_invalid_argument() {
 
 #[tokio::test]
 async fn oversized_appends_are_rejected_and_the_node_keeps_serving() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("large");
     let sized = |bytes: usize| append_req::ProposedMessage {
         data: Bytes::from(vec![7; bytes]),
@@ -179,7 +179,7 @@ async fn oversized_appends_are_rejected_and_the_node_keeps_serving() {
 
 #[tokio::test]
 async fn a_retried_append_returns_the_same_revision_and_position() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("append");
     let three = events(3);
     let first = append(&channel, &stream, NoStream, &three)
@@ -225,7 +225,7 @@ async fn a_retried_append_returns_the_same_revision_and_position() {
 
 #[tokio::test]
 async fn an_empty_append_checks_the_expected_revision() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("empty");
     let answer = append(&channel, &stream, NoStream, &[])
         .await
@@ -255,7 +255,7 @@ async fn an_empty_append_checks_the_expected_revision() {
 
 #[tokio::test]
 async fn virtual_streams_are_not_written_or_deleted() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     for stream in [
         "$all",
         "$streams",

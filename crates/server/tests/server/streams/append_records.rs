@@ -91,7 +91,7 @@ async fn append_records(
 
 #[tokio::test]
 async fn a_session_is_one_append_to_many_streams() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let [a, b, c] = ["session", "session", "session"].map(fresh);
     must_append(&channel, &b, &events(2)).await;
     let requests = vec![
@@ -154,7 +154,7 @@ async fn a_session_is_one_append_to_many_streams() {
 
 #[tokio::test]
 async fn an_invalid_session_is_rejected_with_the_reason() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let a = fresh("Session");
     let dead = fresh("dead");
     tombstone(&channel, &dead).await.expect("ended");
@@ -258,7 +258,7 @@ async fn an_invalid_session_is_rejected_with_the_reason() {
 
 #[tokio::test]
 async fn records_are_rejected_with_every_violation() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let [written, live, missing, dead] = ["written", "live", "missing", "dead"].map(fresh);
     must_append(&channel, &live, &events(2)).await;
     tombstone(&channel, &dead).await.expect("ended");
@@ -324,7 +324,7 @@ async fn records_are_rejected_with_every_violation() {
 
 #[tokio::test]
 async fn invalid_records_are_rejected_with_the_reason() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let a = fresh("records");
     let no_type = v2::ConsistencyCheck { r#type: None };
     let many: Vec<_> = (0..1001).map(|n| check(&format!("{a}-{n}"), -1)).collect();
@@ -363,7 +363,7 @@ async fn invalid_records_are_rejected_with_the_reason() {
 
 #[tokio::test]
 async fn properties_are_read_as_json_metadata() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("properties");
     let number = prost_types::Value {
         kind: Some(prost_types::value::Kind::NumberValue(7.0)),
@@ -401,7 +401,7 @@ async fn properties_are_read_as_json_metadata() {
 
 #[tokio::test]
 async fn properties_that_no_reader_could_get_are_rejected_and_the_largest_others_are_read() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("large");
     let with_text = |text: String| v2::AppendRecord {
         properties: [(
@@ -441,7 +441,7 @@ async fn properties_that_no_reader_could_get_are_rejected_and_the_largest_others
 
 #[tokio::test]
 async fn an_index_is_checked_by_the_number_of_its_last_entry() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let category = word("checked");
     must_append(&channel, &format!("{category}-1"), &events(2)).await;
     let other = fresh("other");
@@ -466,7 +466,7 @@ async fn an_index_is_checked_by_the_number_of_its_last_entry() {
 
 #[tokio::test]
 async fn a_derived_stream_that_never_has_a_state_cannot_be_checked() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let other = fresh("other");
     for index in ["$et-$>", "$all", "$idx-all", "$idx-tag-a"] {
         for state in [-1, -4, -5, -6, 1] {
@@ -498,7 +498,7 @@ async fn a_derived_stream_that_never_has_a_state_cannot_be_checked() {
 
 #[tokio::test]
 async fn a_correlation_id_may_be_a_number() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("numbered");
     let with_metadata = |json: &'static str| {
         annals_proto::event_store::client::streams::append_req::ProposedMessage {

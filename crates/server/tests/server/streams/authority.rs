@@ -243,7 +243,7 @@ async fn node_with_users() -> (Node, User, User) {
     let directory = tempfile::tempdir().expect("a directory");
     let password = directory.path().join("password");
     std::fs::write(&password, ADMIN.1).expect("written");
-    let node = start_with("authority", |config| {
+    let node = start_with(|config| {
         config.insecure = false;
         config.admin_password_file = Some(password);
     });

@@ -43,7 +43,7 @@ async fn receive(subscription: &mut Streaming<s::ReadResp>, count: u64) -> Vec<u
 
 #[tokio::test]
 async fn only_long_reads_and_catching_up_are_charged_to_the_budget() {
-    let node = start("background-kinds");
+    let node = start();
     let channel = connect(&node.address).await;
     let long = fresh("long");
     let aggregate = fresh("aggregate");
@@ -105,7 +105,7 @@ async fn only_long_reads_and_catching_up_are_charged_to_the_budget() {
 
 #[tokio::test]
 async fn readers_on_a_busy_node_get_every_event_once() {
-    let node = start("background-busy");
+    let node = start();
     let channel = connect(&node.address).await;
     let long = fresh("long");
     fill(&channel, &long, LONG).await;
@@ -142,7 +142,7 @@ async fn readers_on_a_busy_node_get_every_event_once() {
 
 #[tokio::test]
 async fn writes_to_system_streams_do_not_limit_background_work() {
-    let node = start("background-own-writes");
+    let node = start();
     let channel = connect(&node.address).await;
 
     // Connecting has written to a stream of an application.

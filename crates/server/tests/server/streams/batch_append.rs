@@ -84,7 +84,7 @@ fn entry(answer: &s::BatchAppendResp) -> (i32, &str, &str) {
 
 #[tokio::test]
 async fn every_batch_gets_one_response_and_is_written_in_order() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("batch");
     let requests: Vec<_> = (0..500)
         .map(|n| batch(&number(n), &stream, 3, true))
@@ -118,7 +118,7 @@ async fn every_batch_gets_one_response_and_is_written_in_order() {
 
 #[tokio::test]
 async fn pieces_with_one_id_are_one_append() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("pieces");
     let piece = |id: &str, is_final| s::BatchAppendReq {
         options: None,
@@ -145,7 +145,7 @@ async fn pieces_with_one_id_are_one_append() {
 
 #[tokio::test]
 async fn an_invalid_batch_is_rejected_without_affecting_the_others() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("mixed");
     let change = |n: u128, change: &dyn Fn(&mut s::BatchAppendReq)| {
         let mut request = batch(&number(n), &stream, 1, true);
@@ -223,7 +223,7 @@ async fn an_invalid_batch_is_rejected_without_affecting_the_others() {
 
 #[tokio::test]
 async fn a_batch_without_an_id_ends_the_call() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     for id in [None, Some(v1::Uuid { value: None }), text_id("x")] {
         let request = s::BatchAppendReq {
             correlation_id: id,
@@ -242,7 +242,7 @@ async fn a_batch_without_an_id_ends_the_call() {
 
 #[tokio::test]
 async fn a_batch_that_does_not_become_final_times_out() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let (sender, receiver) = mpsc::channel(8);
     let mut request = batch(&number(0), &fresh("late"), 1, false);
     let soon = prost_types::Duration {
@@ -286,7 +286,7 @@ async fn a_batch_that_does_not_become_final_times_out() {
 #[tokio::test]
 async fn the_largest_expected_revision_means_no_stream_in_every_write() {
     const NONE: u64 = u64::MAX;
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
 
     // Append creates the stream once.
     let stream = fresh("none");
@@ -360,7 +360,7 @@ async fn the_largest_expected_revision_means_no_stream_in_every_write() {
 #[tokio::test]
 async fn a_snapshot_may_cover_events_that_were_sent_before_it_on_the_same_call() {
     const EVENT_COUNT: u128 = 100;
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     for _ in 0..10 {
         let stream = fresh("covered");
         let mut requests: Vec<_> = (0..EVENT_COUNT)
@@ -389,7 +389,7 @@ async fn a_snapshot_may_cover_events_that_were_sent_before_it_on_the_same_call()
 /// committed.
 #[tokio::test]
 async fn an_append_past_its_deadline_gets_a_timeout() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("hurried");
     let requests = (0..500).map(|n| {
         let mut request = batch(&number(n), &stream, 1, true);

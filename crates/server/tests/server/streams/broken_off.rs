@@ -10,7 +10,7 @@ use super::requests::*;
 
 #[tokio::test]
 async fn cancelled_calls_leak_nothing() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("given-up");
     must_append(&channel, &stream, &events(100)).await;
     for _ in 0..200 {

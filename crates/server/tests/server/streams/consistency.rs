@@ -31,7 +31,7 @@ async fn read_with(
 
 #[tokio::test]
 async fn a_read_reports_the_position_of_the_node() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("as-of");
     let position = must_append(&channel, &stream, &events(1)).await;
     for headers in [
@@ -63,7 +63,7 @@ async fn a_read_reports_the_position_of_the_node() {
 
 #[tokio::test]
 async fn a_read_of_a_stream_or_an_index_shows_nothing_beyond_the_position_that_it_names() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let category = word("asof");
     let stream = format!("{category}-1");
     let stop = CancellationToken::new();
@@ -109,7 +109,7 @@ async fn a_read_of_a_stream_or_an_index_shows_nothing_beyond_the_position_that_i
 
 #[tokio::test]
 async fn a_rejection_by_the_log_reports_the_position_it_was_decided_at() {
-    let node = start("as-of-rejections");
+    let node = start();
     let channel = connect(&node.address).await;
     let stream = fresh("rejected");
     let first = must_append(&channel, &stream, &events(1)).await;
@@ -148,7 +148,7 @@ fn as_of(metadata: &tonic::metadata::MetadataMap) -> u64 {
 
 #[tokio::test]
 async fn a_position_that_is_not_reached_is_waited_for_and_then_rejected() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("min");
     let position = must_append(&channel, &stream, &events(1)).await;
     let far = [("annals-min-position", (position + 1_000_000).to_string())];
@@ -195,9 +195,7 @@ async fn demand_the_leader(channel: &Channel, stream: &str) -> Result<Vec<u64>, 
 
 #[tokio::test]
 async fn with_requires_leader_serve_every_node_acts_as_the_leader() {
-    let nodes = start_three("serve", |config| {
-        config.requires_leader = RequiresLeader::Serve
-    });
+    let nodes = start_three(|config| config.requires_leader = RequiresLeader::Serve);
     let stream = fresh("one-address");
     for (count, node) in (1..).zip(&nodes) {
         let channel = connect(&node.address).await;
@@ -207,7 +205,7 @@ async fn with_requires_leader_serve_every_node_acts_as_the_leader() {
     }
     nodes.iter().for_each(|node| node.stop.cancel());
 
-    let nodes = start_three("redirect", |_| {});
+    let nodes = start_three(|_| {});
     let mut served = 0;
     for node in &nodes {
         let channel = connect(&node.address).await;

@@ -9,7 +9,7 @@ use super::requests::*;
 
 #[tokio::test]
 async fn a_malformed_deletion_is_an_invalid_argument() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let any = Some(s::delete_req::options::ExpectedStreamRevision::Any(
         Empty {},
     ));
@@ -46,7 +46,7 @@ async fn a_malformed_deletion_is_an_invalid_argument() {
 
 #[tokio::test]
 async fn a_deletion_that_finds_another_state_names_both() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let missing = fresh("größe");
     let status = delete(&channel, &missing)
         .await
@@ -70,7 +70,7 @@ async fn a_deletion_that_finds_another_state_names_both() {
 
 #[tokio::test]
 async fn a_tombstone_ends_a_stream_for_every_call() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("dead");
     must_append(&channel, &stream, &events(2)).await;
     tombstone(&channel, &stream).await.expect("ended");
@@ -115,7 +115,7 @@ async fn a_tombstone_ends_a_stream_for_every_call() {
 
 #[tokio::test]
 async fn a_tombstone_followed_by_a_second_message_is_not_applied() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let any = s::tombstone_req::options::ExpectedStreamRevision::Any(Empty {});
     let tombstone = s::TombstoneReq {
         options: Some(s::tombstone_req::Options {

@@ -71,7 +71,7 @@ async fn info(channel: &Channel, stream: &str) -> p::SubscriptionInfo {
 /// Official clients close their side of the call before they cancel it, and read until then.
 #[tokio::test]
 async fn a_consumer_that_half_closes_is_still_served() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let name = fresh("half-closed");
     create(&channel, &name, settings()).await;
     let options = p::read_req::Options {
@@ -132,7 +132,7 @@ async fn a_consumer_that_half_closes_is_still_served() {
 /// Clients that want a checkpoint after each event set only the upper bound.
 #[tokio::test]
 async fn a_checkpoint_after_each_event_leaves_the_lower_bound_as_it_is() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let name = fresh("each");
     create(
         &channel,
@@ -152,7 +152,7 @@ async fn a_checkpoint_after_each_event_leaves_the_lower_bound_as_it_is() {
 
 #[tokio::test]
 async fn a_live_group_reports_its_waiting_events() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let name = fresh("waits");
     create(&channel, &name, settings()).await;
     must_append(&channel, &name, &events(3)).await;
@@ -171,7 +171,7 @@ async fn a_live_group_reports_its_waiting_events() {
 async fn the_standard_projections_are_enabled_and_others_are_not_there() {
     use annals_proto::event_store::client::projections::projections_client::ProjectionsClient;
     use annals_proto::event_store::client::projections::{EnableReq, enable_req};
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let enable = |name: &str| {
         let options = Some(enable_req::Options {
             name: name.to_owned(),

@@ -40,7 +40,7 @@ async fn created(channel: &Channel, stream: &str, revision: u64) -> u64 {
 
 #[tokio::test]
 async fn a_name_shows_a_stream_as_it_was() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("past");
     let places = appended(&channel, &stream, 5).await;
     for (count, place) in places.iter().enumerate() {
@@ -106,7 +106,7 @@ fn category(stream: &str) -> &str {
 
 #[tokio::test]
 async fn a_name_can_specify_a_time() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("past");
     appended(&channel, &stream, 1).await;
     tokio::time::sleep(std::time::Duration::from_millis(20)).await;
@@ -121,7 +121,7 @@ async fn a_name_can_specify_a_time() {
 
 #[tokio::test]
 async fn invalid_point_in_time_names_and_writes_to_them_are_rejected() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("past");
     let places = appended(&channel, &stream, 1).await;
     for name in [
@@ -153,7 +153,7 @@ async fn invalid_point_in_time_names_and_writes_to_them_are_rejected() {
 
 #[tokio::test]
 async fn a_read_waits_for_a_future_position() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let status = read(&channel, forwards(&past(1_u64 << 40, &fresh("past"))))
         .await
         .expect_err("not there");
@@ -162,7 +162,7 @@ async fn a_read_waits_for_a_future_position() {
 
 #[tokio::test]
 async fn a_point_in_time_subscription_starts_after_that_point() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("past");
     let places = appended(&channel, &stream, 4).await;
     let name = past(places[1], &stream);
@@ -213,7 +213,7 @@ async fn collected(
 
 #[tokio::test]
 async fn a_range_of_a_stream_is_read_between_bounds() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("past");
     let places = appended(&channel, &stream, 6).await;
     let mut service = EventsClient::new(channel.clone());
@@ -294,7 +294,7 @@ async fn a_range_of_a_stream_is_read_between_bounds() {
 
 #[tokio::test]
 async fn point_in_time_reads_hide_truncated_events_unless_requested() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("past");
     let places = appended(&channel, &stream, 4).await;
     must_append(
@@ -332,7 +332,7 @@ async fn point_in_time_reads_hide_truncated_events_unless_requested() {
 
 #[tokio::test]
 async fn a_time_is_located_in_the_log_and_in_a_stream() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("past");
     let places = appended(&channel, &stream, 2).await;
     let mut service = EventsClient::new(channel.clone());

@@ -41,13 +41,12 @@ fn ann(channel: &Channel) -> StreamsClient<As> {
 }
 
 /// Starts a node with authentication, on which `ann` has an account.
-async fn start_with_accounts(name: &str) -> (Node, Channel) {
-    let password =
-        std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-password"));
+async fn start_with_accounts() -> (Node, Channel) {
+    let password = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&password, "secret").expect("written");
-    let node = start_with(name, |config| {
+    let node = start_with(|config| {
         config.insecure = false;
-        config.admin_password_file = Some(password);
+        config.admin_password_file = Some(password.path().to_owned());
     });
     let endpoint: Endpoint = format!("http://{}", node.address)
         .parse()
@@ -122,7 +121,7 @@ async fn seen(channel: Channel, options: Options) -> Vec<String> {
 async fn no_events_are_delivered_after_a_permission_is_revoked() {
     const ROUNDS: usize = 10;
     const SUBSCRIBERS: usize = 40;
-    let (node, channel) = start_with_accounts("permissions").await;
+    let (node, channel) = start_with_accounts().await;
     for round in 0..ROUNDS {
         let secret = format!("round{round}-secret");
         let open = format!("round{round}-open");
@@ -159,7 +158,7 @@ async fn no_events_are_delivered_after_a_permission_is_revoked() {
 
 #[tokio::test]
 async fn a_long_scan_reveals_neither_protected_events_nor_their_number() {
-    let (node, channel) = start_with_accounts("scan-permissions").await;
+    let (node, channel) = start_with_accounts().await;
     let acl = metadata_event(r#"{"$acl":{"$r":"$admins"}}"#);
     write(&channel, "$$mixed-secret", acl).await;
 

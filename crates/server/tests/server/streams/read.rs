@@ -14,7 +14,7 @@ use super::requests::*;
 
 #[tokio::test]
 async fn a_malformed_read_is_an_invalid_argument() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("read");
     must_append(&channel, &stream, &events(1)).await;
     let good = forwards(&stream);
@@ -188,7 +188,7 @@ async fn a_malformed_read_is_an_invalid_argument() {
 
 #[tokio::test]
 async fn an_expression_that_explodes_ends_the_read_and_nothing_else() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     must_append(&channel, &fresh("x"), &[event(&"a".repeat(500))]).await;
     let filter = by_type(r"^(?=((a+)+)+$)\1b(?!c)");
     let all = options(of_all(AllOption::Start(Empty {})));
@@ -200,7 +200,7 @@ async fn an_expression_that_explodes_ends_the_read_and_nothing_else() {
 
 #[tokio::test]
 async fn a_stream_is_read_from_every_place_in_both_directions() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("places");
     must_append(&channel, &stream, &events(10)).await;
     let all: Vec<u64> = (0..10).collect();
@@ -276,7 +276,7 @@ async fn a_stream_is_read_from_every_place_in_both_directions() {
 
 #[tokio::test]
 async fn many_pages_are_one_read() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("pages");
     for _ in 0..5 {
         must_append(&channel, &stream, &events(500)).await;
@@ -336,7 +336,7 @@ async fn many_pages_are_one_read() {
 
 #[tokio::test]
 async fn a_missing_or_deleted_stream_is_one_message() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let missing = fresh("missing");
     let deleted = fresh("deleted");
     let described = fresh("described");
@@ -373,7 +373,7 @@ async fn a_missing_or_deleted_stream_is_one_message() {
 
 #[tokio::test]
 async fn truncation_hides_events_and_reports_the_first_visible_revision() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("truncated");
     let metastream = format!("$${stream}");
     must_append(&channel, &stream, &events(100)).await;
@@ -455,7 +455,7 @@ async fn truncation_hides_events_and_reports_the_first_visible_revision() {
 
 #[tokio::test]
 async fn an_event_comes_back_with_everything_that_clients_insist_on() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("exact");
     let sent = append_req::ProposedMessage {
         custom_metadata: Bytes::from_static(b"\x00meta"),
@@ -523,7 +523,7 @@ async fn an_event_comes_back_with_everything_that_clients_insist_on() {
 
 #[tokio::test]
 async fn the_log_is_read_inclusively_forwards_and_exclusively_backwards() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let a = fresh("all");
     let b = fresh("all");
     let first = must_append(&channel, &a, &events(1)).await;
@@ -589,7 +589,7 @@ async fn the_log_is_read_inclusively_forwards_and_exclusively_backwards() {
 
 #[tokio::test]
 async fn a_filtered_read_counts_matches() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let category = word("cat");
     let event_type = word("Type");
     let mut first = None;
@@ -651,7 +651,7 @@ async fn a_filtered_read_counts_matches() {
 
 #[tokio::test]
 async fn links_lead_to_what_is_visible_and_to_nothing_else() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let [live, deleted, dead, cut] = ["live", "deleted", "dead", "cut"].map(fresh);
     for stream in [&live, &deleted, &dead, &cut] {
         must_append(&channel, stream, &events(3)).await;
@@ -721,7 +721,7 @@ async fn links_lead_to_what_is_visible_and_to_nothing_else() {
 
 #[tokio::test]
 async fn an_index_is_a_stream_of_links() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let category = word("category");
     let a = format!("{category}-a");
     let b = format!("{category}-b");
@@ -837,7 +837,7 @@ async fn an_index_is_a_stream_of_links() {
 
 #[tokio::test]
 async fn an_index_is_read_as_a_selection_of_the_log() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let category = word("selected");
     let mut wanted = Vec::new();
     for n in 0..5 {

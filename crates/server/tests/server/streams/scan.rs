@@ -79,7 +79,7 @@ fn sized(bytes: usize) -> ProposedMessage {
 
 #[tokio::test]
 async fn a_page_has_the_requested_columns() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let category = word("columns");
     let stream = format!("{category}-1");
     let metadata = r#"{"$correlationId":"flow","$tags":["a","b"]}"#;
@@ -137,7 +137,7 @@ async fn a_page_has_the_requested_columns() {
 
 #[tokio::test]
 async fn bounds_are_resolved_and_limited_to_the_position_of_the_scan() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("bounds");
     let first = must_append(&channel, &stream, &events(2)).await;
     let second = must_append(&channel, &stream, &events(2)).await;
@@ -185,7 +185,7 @@ async fn bounds_are_resolved_and_limited_to_the_position_of_the_scan() {
 
 #[tokio::test]
 async fn invalid_scans_are_rejected() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let last = must_append(&channel, &fresh("invalid"), &events(2)).await;
     let changes: [&dyn Fn(&mut ScanRequest); 7] = [
         &|request| request.fields = vec![0],
@@ -214,7 +214,7 @@ async fn invalid_scans_are_rejected() {
 
 #[tokio::test]
 async fn a_page_has_at_most_a_mebibyte_or_one_row() {
-    let node = start("scan-large");
+    let node = start();
     let channel = connect(&node.address).await;
     let sizes = [10, 600_000, 600_000, 15 * MIB, 10, 2 * MIB];
     for bytes in sizes {
@@ -246,8 +246,8 @@ const STALLED_STREAM: &str = "stalled";
 const STALLED_EVENTS: u64 = 80;
 const NEVER_MS: u64 = 600_000;
 
-async fn stalled(name: &str, stall_timeout_ms: u64, hidden: bool) -> Stalled {
-    let node = start_with(name, |config| config.stall_timeout_ms = stall_timeout_ms);
+async fn stalled(stall_timeout_ms: u64, hidden: bool) -> Stalled {
+    let node = start_with(|config| config.stall_timeout_ms = stall_timeout_ms);
     let channel = connect(&node.address).await;
     for _ in 0..STALLED_EVENTS {
         must_append(&channel, STALLED_STREAM, &[sized(100_000)]).await;
@@ -281,7 +281,7 @@ const PARKED: &str = "annals_readers_parked_total";
 
 #[tokio::test]
 async fn a_page_that_was_freed_is_sent_again_from_where_the_client_stopped() {
-    let scan = stalled("scan-parked", 100, false).await;
+    let scan = stalled(100, false).await;
     until_metric(&scan.node, PARKED, 1.0).await;
     let pages = rest(scan.pages).await.expect("complete");
     assert!(revisions_of(&pages).into_iter().eq(0..STALLED_EVENTS));
@@ -293,7 +293,7 @@ async fn a_page_that_was_freed_is_sent_again_from_where_the_client_stopped() {
 
 #[tokio::test]
 async fn a_scan_fails_if_a_page_that_was_sent_in_part_has_changed() {
-    let scan = stalled("scan-changed", 100, false).await;
+    let scan = stalled(100, false).await;
     until_metric(&scan.node, PARKED, 1.0).await;
     let deleted = delete(&scan.channel, STALLED_STREAM).await;
     deleted.expect("deleted");
@@ -305,7 +305,7 @@ async fn a_scan_fails_if_a_page_that_was_sent_in_part_has_changed() {
 
 #[tokio::test]
 async fn a_shutdown_fails_a_scan() {
-    let scan = stalled("scan-shutdown", NEVER_MS, false).await;
+    let scan = stalled(NEVER_MS, false).await;
     scan.node.stop.cancel();
     // The node rejects new scans from the time at which it ends the running ones.
     while begin(&scan.channel, scan_of("a", &[])).await.is_ok() {}
@@ -314,7 +314,7 @@ async fn a_shutdown_fails_a_scan() {
 
 #[tokio::test]
 async fn a_drain_ends_a_scan_with_a_retryable_error() {
-    let scan = stalled("scan-drain", NEVER_MS, false).await;
+    let scan = stalled(NEVER_MS, false).await;
     let mut maintenance = MaintenanceClient::new(scan.channel.clone());
     let drain = maintenance.drain(DrainRequest::default()).await;
     let _draining = drain.expect("started");
@@ -331,7 +331,7 @@ async fn a_drain_ends_a_scan_with_a_retryable_error() {
 
 #[tokio::test]
 async fn a_scavenge_fails_a_scan_of_hidden_events() {
-    let scan = stalled("scan-scavenge", NEVER_MS, true).await;
+    let scan = stalled(NEVER_MS, true).await;
     let deleted = delete(&scan.channel, STALLED_STREAM).await;
     deleted.expect("deleted");
     let options = start_scavenge_req::Options {

@@ -36,8 +36,8 @@ fn sized(bytes: usize) -> append_req::ProposedMessage {
 }
 
 /// A node that frees pages early, and a client that receives little at a time.
-async fn slow_client(name: &str) -> (Node, Channel) {
-    let node = start_with(name, |config| config.stall_timeout_ms = 100);
+async fn slow_client() -> (Node, Channel) {
+    let node = start_with(|config| config.stall_timeout_ms = 100);
     connect(&node.address).await;
     let endpoint: Endpoint = format!("http://{}", node.address)
         .parse()
@@ -95,7 +95,7 @@ fn comparable(answers: &[Content]) -> Vec<String> {
 
 #[tokio::test]
 async fn a_stalled_reader_resumes_transparently() {
-    let (node, channel) = slow_client("slow").await;
+    let (node, channel) = slow_client().await;
     for _ in 0..40 {
         must_append(&channel, "slow-1", &[sized(20_000), sized(30)]).await;
         must_append(&channel, "links", &[link(3, "slow-1"), link(0, "slow-1")]).await;
@@ -165,7 +165,7 @@ async fn a_stalled_reader_resumes_transparently() {
 
 #[tokio::test]
 async fn a_partly_sent_event_is_completed_after_truncation() {
-    let (node, channel) = slow_client("slow-and-hidden").await;
+    let (node, channel) = slow_client().await;
     must_append(&channel, "large-1", &[sized(1_000_000), sized(1_000_000)]).await;
     let mut readers = Vec::new();
     for options in [forwards("large-1"), subscribing(forwards("large-1"))] {

@@ -95,7 +95,7 @@ fn caught_up_at(answer: &Content) -> (Option<i64>, Option<u64>) {
 
 #[tokio::test]
 async fn a_subscription_is_confirmed_catches_up_and_stays_live() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("subscribed");
     must_append(&channel, &stream, &events(5)).await;
     for (start, behind, last) in [
@@ -135,7 +135,7 @@ async fn a_subscription_is_confirmed_catches_up_and_stays_live() {
 
 #[tokio::test]
 async fn only_a_subscriber_that_asks_is_notified_that_it_fell_behind() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("behind");
     let mut request = tonic::Request::new(s::ReadReq {
         options: Some(subscribing(forwards(&stream))),
@@ -169,7 +169,7 @@ async fn only_a_subscriber_that_asks_is_notified_that_it_fell_behind() {
 
 #[tokio::test]
 async fn a_missing_stream_is_waited_for() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("awaited");
     let mut subscription = Subscription::open(&channel, forwards(&stream)).await;
     assert_eq!(caught_up_at(&subscription.next().await), (None, None));
@@ -181,7 +181,7 @@ async fn a_missing_stream_is_waited_for() {
 
 #[tokio::test]
 async fn a_tombstone_is_the_last_event_and_no_ok() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("ending");
     must_append(&channel, &stream, &events(1)).await;
     let mut live = Subscription::open(&channel, forwards(&stream)).await;
@@ -201,7 +201,7 @@ async fn a_tombstone_is_the_last_event_and_no_ok() {
 
 #[tokio::test]
 async fn truncation_hides_the_past_from_a_subscription_but_nothing_new() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("one");
     must_append(&channel, &stream, &events(5)).await;
     must_append(
@@ -228,7 +228,7 @@ async fn truncation_hides_the_past_from_a_subscription_but_nothing_new() {
 
 #[tokio::test]
 async fn a_filtered_subscription_sends_checkpoints_without_matches() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let start = must_append(&channel, &fresh("noise"), &events(1)).await;
     must_append(&channel, &fresh("noise"), &events(105)).await;
     let nothing = by_prefix(&word("nothing"));
@@ -278,7 +278,7 @@ async fn a_filtered_subscription_sends_checkpoints_without_matches() {
 
 #[tokio::test]
 async fn a_selection_by_an_index_can_be_subscribed_to() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let category = word("watched");
     let first = must_append(&channel, &format!("{category}-a"), &events(2)).await;
     let index = by_prefix(&format!("$idx-ce-{category}"));
@@ -296,7 +296,7 @@ async fn a_selection_by_an_index_can_be_subscribed_to() {
 
 #[tokio::test]
 async fn an_index_can_be_subscribed_to() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let category = word("followed");
     let index = format!("$ce-{category}");
     let mut plain = Subscription::open(&channel, forwards(&index)).await;
@@ -320,7 +320,7 @@ async fn an_index_can_be_subscribed_to() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_lost_or_repeated_while_others_write() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("busy");
     let start = must_append(&channel, &stream, &events(1)).await;
     let writing = {
@@ -364,7 +364,7 @@ async fn nothing_is_lost_or_repeated_while_others_write() {
 
 #[tokio::test]
 async fn a_stalled_reader_blocks_no_other_client() {
-    let channel = shared().await;
+    let (_node, channel) = serving().await;
     let stream = fresh("stalled");
     let large = || append_req::ProposedMessage {
         data: Bytes::from(vec![1; 1 << 20]),
@@ -379,7 +379,7 @@ async fn a_stalled_reader_blocks_no_other_client() {
         .await;
     }
     // On its own connection, so that only its own flow control is exhausted.
-    let node = shared().await;
+    let (_node, node) = serving().await;
     let mut stalled = open(&node, subscribing(forwards(&stream)))
         .await
         .expect("opened");
@@ -401,7 +401,7 @@ async fn a_stalled_reader_blocks_no_other_client() {
 
 #[tokio::test]
 async fn a_node_that_stops_ends_subscriptions_with_unavailable() {
-    let node = start("stopping");
+    let node = start();
     let channel = connect(&node.address).await;
     let stream = fresh("stopped");
     must_append(&channel, &stream, &events(2)).await;
