@@ -132,11 +132,11 @@ fn an_engine_exits_on_a_protocol_error() {
 /// The engine of the test below: it responds on standard error, because a test's standard output is not
 /// its own.
 #[test]
+#[ignore = "run by another test in a process of its own"]
 fn engine_process() {
-    if env::var_os(IS_ENGINE).is_some() {
-        assert!(confine().expect("limits are set").seccomp);
-        serve(io::stdin(), io::stderr()).expect("the pipe is understood");
-    }
+    assert!(env::var_os(IS_ENGINE).is_some(), "set by the other test");
+    assert!(confine().expect("limits are set").seccomp);
+    serve(io::stdin(), io::stderr()).expect("the pipe is understood");
 }
 
 const IS_ENGINE: &str = "ANNALS_TEST_IS_ENGINE";
@@ -144,7 +144,12 @@ const IS_ENGINE: &str = "ANNALS_TEST_IS_ENGINE";
 #[test]
 fn a_confined_process_folds_and_ends_with_its_pipe_whatever_it_does() {
     let mut engine = Command::new(env::current_exe().expect("this test"))
-        .args(["--exact", "process::engine_process", "--nocapture"])
+        .args([
+            "--exact",
+            "--ignored",
+            "process::engine_process",
+            "--nocapture",
+        ])
         .env(IS_ENGINE, "1")
         .stdin(Stdio::piped())
         .stdout(Stdio::null())

@@ -67,8 +67,9 @@ const ATTACKS: [(&str, Attack); 13] = [
 
 /// The attacker. It reports `name=errno` for each attack on standard error, with 0 for success.
 #[test]
+#[ignore = "run by another test in a process of its own"]
 fn attacker() {
-    let Ok(mode) = env::var(MODE) else { return };
+    let mode = env::var(MODE).expect("set by the other test");
     let report =
         |name: &str, value: i32| writeln!(io::stderr(), "{name}={value}").expect("the test reads");
     if mode == WITHOUT_SECCOMP {
@@ -113,7 +114,7 @@ fn deny_seccomp() {
 /// Runs the attacker. Returns a function that looks up what it has reported.
 fn attack(mode: &str) -> impl Fn(&str) -> i32 + use<> {
     let mut attacker = Command::new(env::current_exe().expect("this test"))
-        .args(["--exact", "sandbox::attacker", "--nocapture"])
+        .args(["--exact", "--ignored", "sandbox::attacker", "--nocapture"])
         .env(MODE, mode)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
