@@ -379,6 +379,86 @@ fn sources(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
+/// Returns the source files of a library or program, given its root file.
+fn sources_of_target(root_file: &Path) -> Vec<PathBuf> {
+    let directory = root_file.parent().expect("a file has a directory");
+    if directory.ends_with("src/bin") {
+        return vec![root_file.to_owned()];
+    }
+    let mut files = Vec::new();
+    sources(directory, &mut files);
+    files.retain(|file| !file.starts_with(directory.join("bin")));
+    files
+}
+
+fn has_unit_test(source: &str) -> bool {
+    let is_test = |line: &str| line.starts_with("#[test]") || line.starts_with("#[tokio::test");
+    source.lines().map(str::trim_start).any(is_test)
+}
+
+/// Returns true if the documentation has a block that rustdoc would compile, or includes a file,
+/// which may have one.
+fn has_doc_example(source: &str) -> bool {
+    const OTHER_LANGUAGES: [&str; 5] = ["console", "json", "sh", "text", "toml"];
+
+    let mut is_in_block = false;
+    let mut starts_paragraph = true;
+    for line in source.lines().map(str::trim_start) {
+        if line.starts_with('#') && line.contains("doc = include_str!") {
+            return true;
+        }
+        let Some(text) = line.strip_prefix("///").or(line.strip_prefix("//!")) else {
+            starts_paragraph = true;
+            continue;
+        };
+        if let Some(language) = text.trim().strip_prefix("```") {
+            if !is_in_block && !OTHER_LANGUAGES.contains(&language) {
+                return true;
+            }
+            is_in_block = !is_in_block;
+        } else if !is_in_block && starts_paragraph && text.starts_with("     ") {
+            // An indented paragraph is Rust code too.
+            return true;
+        }
+        starts_paragraph = text.is_empty();
+    }
+    false
+}
+
+#[test]
+fn doc_examples_are_distinguished_from_other_blocks() {
+    assert!(has_doc_example("/// ```\n/// run();\n/// ```"));
+    assert!(has_doc_example("//! ```no_run\n//! run();\n//! ```"));
+    assert!(has_doc_example("/// Example:\n///\n///     run();"));
+    assert!(!has_doc_example("/// ```text\n///\n///     a\n/// ```"));
+}
+
+/// `test = false` and `doctest = false` save the time for an empty test run. But Cargo would also
+/// ignore a test that is added later, without any message.
+#[test]
+fn no_test_is_in_a_target_whose_tests_are_disabled() {
+    let mut found = Vec::new();
+    for package in packages(&root()) {
+        for target in package["targets"].as_array().expect("targets") {
+            let is_library = target["kind"][0] == "lib";
+            if !is_library && target["kind"][0] != "bin" {
+                continue;
+            }
+            let root_file = Path::new(target["src_path"].as_str().expect("a path"));
+            for file in sources_of_target(root_file) {
+                let source = std::fs::read_to_string(&file).expect("a readable file");
+                if target["test"] == false && has_unit_test(&source) {
+                    found.push(format!("`test = false` hides {}", file.display()));
+                }
+                if is_library && target["doctest"] == false && has_doc_example(&source) {
+                    found.push(format!("`doctest = false` hides {}", file.display()));
+                }
+            }
+        }
+    }
+    assert!(found.is_empty(), "remove from Cargo.toml: {found:#?}");
+}
+
 /// Returns the directories of the crates that make up the programs.
 fn crate_directories() -> Vec<PathBuf> {
     let mut directories = vec![root().join("sql")];
