@@ -9,6 +9,7 @@ mod fixtures;
 use std::convert::Infallible;
 use std::hint::black_box;
 
+use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, decide};
 use annals_core::filter::{Filter, Subject};
 use annals_core::projection::Registry;
@@ -64,7 +65,10 @@ impl Heads for OneStream {
         Timestamp::default()
     }
     fn registers(&self) -> Registers {
-        Registers::default()
+        Registers {
+            raised_version: Some(ClusterVersion::NEWEST),
+            ..Registers::default()
+        }
     }
 
     fn projections(&self) -> Registry {
