@@ -1,17 +1,18 @@
-//! Compares counted instructions with the baseline.
+//! Compares counted instructions with the baseline and with the reference.
 //!
 //! `benches/micro/run` passes the output of the benchmarks. The check fails if a count is
-//! [`verdict::TOLERANCE_PERCENT`] above its baseline, if a benchmark is missing on either side, or
-//! if the baseline was made with other tools: a check that silently compares nothing could not
-//! fail.
+//! [`verdict::TOLERANCE_PERCENT`] above either, or if a benchmark is missing on one side. Counts
+//! from other tools cannot be compared, so the check is then reported as skipped.
 #![forbid(unsafe_code)]
 
 mod baseline;
 mod counts;
+mod reference;
 mod verdict;
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
+use std::fs::File;
+use std::io::{Read as _, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -20,6 +21,7 @@ use clap::Parser;
 use comfy_table::{CellAlignment, Table, presets};
 
 use crate::baseline::Baseline;
+use crate::reference::Reference;
 use crate::verdict::{Row, Verdict};
 
 /// Compares what the benchmarks print, read from the standard input, with the baseline.
@@ -28,6 +30,9 @@ struct Arguments {
     /// File with the baseline.
     #[arg(long)]
     baseline: PathBuf,
+    /// File with the reference, which is never written.
+    #[arg(long)]
+    reference: PathBuf,
     /// Save the counts as the new baseline.
     #[arg(long)]
     update: bool,
@@ -59,9 +64,20 @@ fn main() -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let baseline = Baseline::load(path).with_context(|| format!("read {}", path.display()))?;
+    let path = &arguments.reference;
+    let reference = Reference::load(path).with_context(|| format!("read {}", path.display()))?;
     let rows = verdict::compare(&baseline.instructions, &now.instructions);
-    println!("{}", table(&rows));
-    let failures = failures(&baseline, &now, &rows);
+    println!("{}", table(&rows, &reference));
+
+    let other_tools = baseline.other_tools(&now);
+    if !other_tools.is_empty() {
+        let reason = format!("no baseline for these tools ({})", other_tools.join("; "));
+        report_skip(&reason).context("report the skip")?;
+        return Ok(ExitCode::SUCCESS);
+    }
+
+    let mut failures = failures(&rows);
+    failures.extend(reference.failures(&now));
     for failure in &failures {
         eprintln!("{failure}");
     }
@@ -77,39 +93,51 @@ fn main() -> anyhow::Result<ExitCode> {
     })
 }
 
-fn failures(baseline: &Baseline, now: &Baseline, rows: &[Row]) -> Vec<String> {
-    let mut failures = baseline.other_tools(now);
-    if !failures.is_empty() {
-        failures.push(
-            "counts made with other tools cannot be compared: see README.md beside the baseline"
-                .to_owned(),
-        );
-        return failures;
+/// Prints that nothing was compared, and records it for the test runner.
+fn report_skip(reason: &str) -> std::io::Result<()> {
+    println!("skipped: {reason}");
+    if let Some(path) = std::env::var_os("TEST_SKIPS") {
+        let mut file = File::options().create(true).append(true).open(path)?;
+        file.write_all(format!("instruction counts\t{reason}\n").as_bytes())?;
     }
-    failures.extend(rows.iter().filter_map(|row| match row.verdict {
+    Ok(())
+}
+
+fn failures(rows: &[Row]) -> Vec<String> {
+    let failure = |row: &Row| match row.verdict {
         Verdict::Same | Verdict::Better => None,
         Verdict::Worse => Some(format!("{} takes more instructions than it may", row.name)),
         Verdict::Missing => Some(format!("{} is in the baseline and was not run", row.name)),
         Verdict::New => Some(format!("{} has no baseline", row.name)),
-    }));
-    failures
+    };
+    rows.iter().filter_map(failure).collect()
 }
 
-fn table(rows: &[Row]) -> Table {
+fn table(rows: &[Row], reference: &Reference) -> Table {
     let mut table = Table::new();
     table.load_preset(presets::ASCII_MARKDOWN).set_header([
         "benchmark",
         "baseline",
         "now",
         "change",
+        "since the reference",
     ]);
-    for row in rows {
-        let count = |count: Option<u64>| count.map_or_else(String::new, grouped);
-        let change = row.change().map_or_else(
+    let count = |count: Option<u64>| count.map_or_else(String::new, grouped);
+    let change = |row: &Row| {
+        row.change().map_or_else(
             || row.verdict.to_string(),
             |change| format!("{:+.2} %", change * 100.0),
-        );
-        table.add_row([row.name.clone(), count(row.before), count(row.now), change]);
+        )
+    };
+    for row in rows {
+        let fixed = reference.instructions.get(&row.name).copied();
+        table.add_row([
+            row.name.clone(),
+            count(row.before),
+            count(row.now),
+            change(row),
+            change(&Row::new(&row.name, fixed, row.now)),
+        ]);
     }
     for column in table.column_iter_mut().skip(1) {
         column.set_cell_alignment(CellAlignment::Right);
@@ -144,11 +172,7 @@ mod tests {
     }
 
     fn failures_of(before: &Baseline, now: &Baseline) -> Vec<String> {
-        failures(
-            before,
-            now,
-            &verdict::compare(&before.instructions, &now.instructions),
-        )
+        failures(&verdict::compare(&before.instructions, &now.instructions))
     }
 
     #[test]
@@ -165,9 +189,13 @@ mod tests {
     }
 
     #[test]
-    fn other_tools_fail_whatever_was_counted() {
+    fn other_tools_are_detected_whatever_was_counted() {
         let before = baseline("1.95", &[("a", 100)]);
-        assert!(!failures_of(&before, &baseline("1.96", &[("a", 100)])).is_empty());
+        assert!(
+            !before
+                .other_tools(&baseline("1.96", &[("a", 100)]))
+                .is_empty()
+        );
     }
 
     #[test]

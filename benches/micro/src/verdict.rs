@@ -45,7 +45,7 @@ impl fmt::Display for Verdict {
 }
 
 impl Row {
-    fn new(name: &str, before: Option<u64>, now: Option<u64>) -> Self {
+    pub(crate) fn new(name: &str, before: Option<u64>, now: Option<u64>) -> Self {
         let verdict = match (before, now) {
             (Some(before), Some(now)) => {
                 let room = before * TOLERANCE_PERCENT / 100;
