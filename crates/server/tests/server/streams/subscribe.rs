@@ -364,7 +364,7 @@ async fn nothing_is_lost_or_repeated_while_others_write() {
 
 #[tokio::test]
 async fn a_stalled_reader_blocks_no_other_client() {
-    let (_node, channel) = serving().await;
+    let (node, channel) = serving().await;
     let stream = fresh("stalled");
     let large = || append_req::ProposedMessage {
         data: Bytes::from(vec![1; 1 << 20]),
@@ -379,8 +379,8 @@ async fn a_stalled_reader_blocks_no_other_client() {
         .await;
     }
     // On its own connection, so that only its own flow control is exhausted.
-    let (_node, node) = serving().await;
-    let mut stalled = open(&node, subscribing(forwards(&stream)))
+    let own_channel = connect(&node.address).await;
+    let mut stalled = open(&own_channel, subscribing(forwards(&stream)))
         .await
         .expect("opened");
     tokio::time::sleep(Duration::from_millis(200)).await;
