@@ -66,7 +66,11 @@ def next_to_start(waiting, running, passed, cores):
 
 
 class Process:
-    """A running step, in a process group of its own."""
+    """A running step, in a session of its own.
+
+    Linux shares the CPU equally between sessions (see "autogroup" in sched(7)). A step with many threads
+    therefore cannot starve another, nor that step's compactions, which a node runs at the lowest priority.
+    """
 
     def __init__(self, step, directory, environment):
         self.step = step
@@ -75,10 +79,7 @@ class Process:
         self.stopped_at = None
 
         command = ["bash", "-euo", "pipefail", "-c", step.run]
-        if step.background:
-            command = ["nice", f"-n{BACKGROUND_NICENESS}", *command]
         with open(self.result.log, "w") as log:
-            # Not a new session: Linux would share the CPU equally between sessions, whatever their priority.
             self.child = subprocess.Popen(
                 command,
                 cwd=ROOT,
@@ -86,7 +87,8 @@ class Process:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                process_group=0,
+                start_new_session=True,
+                preexec_fn=_lower_priority if step.background else None,
             )
 
     def elapsed(self):
@@ -143,6 +145,13 @@ class Process:
             os.killpg(self.child.pid, number)
             return True
         return False
+
+
+def _lower_priority():
+    os.nice(BACKGROUND_NICENESS)
+    # With autogroups, that only counts within the session, which has a priority of its own.
+    with contextlib.suppress(OSError):
+        Path("/proc/self/autogroup").write_text(str(BACKGROUND_NICENESS))
 
 
 def _new_result(step, directory):

@@ -90,6 +90,6 @@ def with_prerequisites(steps, selected):
                 chosen[name] = steps[name]
                 pending.append(steps[name])
 
-    # A slice may take minutes, so it does not wait at the end of the queue with its long run.
+    # A slice may take minutes, so it starts early, instead of at the end of the queue with its long run.
     order = list(steps)
     return sorted(chosen.values(), key=lambda step: order.index(step.name) if step.name in steps else 0.5)
