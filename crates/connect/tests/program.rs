@@ -1,6 +1,4 @@
 //! The `annals-connect` program, without a server.
-//!
-//! Because this file exists, `cargo test --workspace` builds the program. Tests of `annals` need it.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::process::ExitStatusExt as _;
