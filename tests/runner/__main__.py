@@ -39,8 +39,6 @@ def select(all_steps, arguments):
             selected += [*steps.in_tiers(all_steps, "default", "ci"), slice_of_the_day(all_steps)]
         elif argument == "slice":
             selected.append(slice_of_the_day(all_steps))
-        elif argument == "stalest":
-            selected.append(ledger.Ledger().stalest(steps.in_tiers(all_steps, "long")))
         else:
             selected.append(steps.named(all_steps, argument))
     return steps.with_prerequisites(all_steps, selected)
@@ -91,7 +89,7 @@ def record_long_run(result, commit, listed_skips):
     else:
         if result.verdict is Verdict.FAILED:
             outcome = "failed"
-        elif result.verdict is Verdict.SKIPPED or skips.unlisted(result, listed_skips):
+        elif skips.unlisted(result, listed_skips):
             outcome = "skipped tests"
         else:
             outcome = ledger.PASSED
@@ -100,18 +98,18 @@ def record_long_run(result, commit, listed_skips):
 
 
 def run(selected):
-    """Runs the steps and prints the summary. Returns whether the run counts as passed."""
+    """Runs the steps and prints the summary. Returns whether the run counts as passed, and its results."""
     listed_skips = skips.load_listed()
     commit = ledger.Ledger().tested_commit()
     options = sorted({f"--with-{need}" for step in selected for need in step.needs})
     if subprocess.call([ROOT / "scripts/setup", *options]) != 0:
-        return False
+        return False, []
 
     def finished(result):
-        if result.verdict is Verdict.FAILED:
+        if result.verdict in (Verdict.FAILED, Verdict.SKIPPED):
             print("\n".join(result.output().splitlines()[-FAILED_LOG_LINES:]))
         say(f"{result.step.name}: {result.verdict.value} after {result.wall_seconds:.0f} s")
-        if result.step.tier == "long" and result.verdict is not Verdict.BLOCKED:
+        if result.step.tier == "long" and result.verdict in (Verdict.PASSED, Verdict.FAILED):
             record_long_run(result, commit, listed_skips)
 
     target = target_directory()
@@ -133,12 +131,23 @@ def run(selected):
     skipped = {result.step.name for result in results if result.verdict is Verdict.SKIPPED} - failed
     passed = len(results) - len(failed) - len(skipped)
     print(f"\nsteps: {passed} passed, {len(failed)} failed, {len(skipped)} skipped")
-    return not failed
+    return not failed, results
+
+
+def run_stalest(all_steps):
+    """Runs the stalest long run that this machine can run. Returns whether it has passed."""
+    for long_run in ledger.Ledger().stalest_first(steps.in_tiers(all_steps, "long")):
+        has_passed, results = run(steps.with_prerequisites(all_steps, [long_run]))
+        if results and results[-1].verdict is not Verdict.SKIPPED:
+            return has_passed
+        say(f"{long_run.name} cannot run on this machine")
+    return False
 
 
 def main(arguments):
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
+        if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+            signal.signal(number, signal.default_int_handler)
     all_steps = steps.load()
 
     if arguments == ["--list"]:
@@ -146,7 +155,10 @@ def main(arguments):
         return 0
     if arguments == ["--ledger"]:
         return 0 if check_ledger(all_steps) else EXIT_FAILED
-    return 0 if run(select(all_steps, arguments)) else EXIT_FAILED
+    if arguments == ["stalest"]:
+        return 0 if run_stalest(all_steps) else EXIT_FAILED
+    has_passed, _ = run(select(all_steps, arguments))
+    return 0 if has_passed else EXIT_FAILED
 
 
 if __name__ == "__main__":

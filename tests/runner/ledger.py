@@ -10,11 +10,16 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from .steps import ROOT
+import tomllib
+
+from .steps import ROOT, STEPS_PATH
 
 RELATIVE_PATH = "tests/long-runs.tsv"
 HEADER = "# The last complete run of each long run. Written by scripts/test; do not edit.\n"
 PASSED = "passed"
+
+# A change to these outdates every entry, besides the paths in each run's `covers`.
+COVERED_BY_ALL = ["crates", "proto", "Cargo.toml", "Cargo.lock", ".config", "tests/rust", "tests/support"]
 
 # Variables with these prefixes select tests or change their size. The exceptions only concern the build.
 ALTERING_PREFIXES = ("ANNALS_", "PYTEST_", "NEXTEST_", "PROPTEST_")
@@ -59,10 +64,10 @@ class Ledger:
             return None
         return git(self.repository, "rev-parse", "--short=12", "HEAD").stdout.strip()
 
-    def stalest(self, long_runs):
-        """Returns the run with the oldest entry. One without an entry is older than all others."""
+    def stalest_first(self, long_runs):
+        """Sorts the runs by the age of their entries. One without an entry is older than all others."""
         entries = self.entries()
-        return min(long_runs, key=lambda step: entries[step.name].date if step.name in entries else "")
+        return sorted(long_runs, key=lambda step: entries[step.name].date if step.name in entries else "")
 
     def objection(self, step):
         """Returns why the entry of a long run does not allow a release of the working tree, or None."""
@@ -72,10 +77,17 @@ class Ledger:
         if entry.result != PASSED:
             return f"did not pass: {entry.result}"
 
-        changed = git(self.repository, "diff", "--name-only", entry.commit, "--", *step.covers)
-        if changed.returncode != 0:
+        definitions = git(self.repository, "show", f"{entry.commit}:{STEPS_PATH}")
+        if definitions.returncode != 0:
             return f"this clone does not have commit {entry.commit}"
-        files = changed.stdout.splitlines()
+        if tomllib.loads(definitions.stdout).get(step.name, {}).get("run") != step.run:
+            return f"outdated: its script in {STEPS_PATH} has changed"
+
+        paths = [*COVERED_BY_ALL, *step.covers]
+        changed = git(self.repository, "diff", "--name-only", entry.commit, "--", *paths)
+        untracked = git(self.repository, "ls-files", "--others", "--exclude-standard", "--", *paths)
+        changed.check_returncode()
+        files = changed.stdout.splitlines() + untracked.stdout.splitlines()
         if files:
             return f"outdated: {len(files)} of the files that it tests have changed, such as {files[0]}"
         return None

@@ -13,6 +13,7 @@ import enum
 import os
 import signal
 import subprocess
+import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,6 +26,8 @@ POLL_SECONDS = 0.1
 PROGRESS_SECONDS = 60
 # A harness gets this long to remove its mounts, namespaces and processes.
 CLEANUP_SECONDS = 30
+
+_SKIPS_DIRECTORY = tempfile.TemporaryDirectory(prefix="annals-skips-")
 
 
 class Verdict(enum.Enum):
@@ -39,13 +42,10 @@ class Result:
     step: Step
     verdict: Verdict
     log: Path
+    skips_file: Path
     wall_seconds: float = 0.0
     # Of the processes that were waited for. Daemons and orphans are missing.
     cpu_seconds: float = 0.0
-
-    @property
-    def skips_file(self):
-        return self.log.with_suffix(".skips")
 
     def output(self):
         return self.log.read_text(errors="replace")
@@ -156,7 +156,9 @@ def _lower_priority():
 
 def _new_result(step, directory):
     directory.mkdir(parents=True, exist_ok=True)
-    result = Result(step, Verdict.BLOCKED, directory / f"{step.name}.log")
+    # Another run of the same step may overwrite the log, but must not erase the skips.
+    skips_file = Path(_SKIPS_DIRECTORY.name) / step.name
+    result = Result(step, Verdict.BLOCKED, directory / f"{step.name}.log", skips_file)
     result.log.write_text("")
     result.skips_file.write_text("")
     return result

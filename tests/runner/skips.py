@@ -1,12 +1,15 @@
 """Compares the tests that did not run with tests/skips.toml."""
 
 import os
+import re
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 import tomllib
 
 from .steps import ROOT
+
+IGNORED_BY_CARGO = re.compile(r"^test (.+) \.\.\. ignored", re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -25,11 +28,13 @@ def load_listed(path=ROOT / "tests/skips.toml"):
 
 
 def of(result):
-    """Returns the skips that a step's harnesses have appended to the file in TEST_SKIPS."""
+    """Returns the skips that a step has appended to the file in TEST_SKIPS, or that `cargo test` has printed."""
     skips = []
     for line in dict.fromkeys(result.skips_file.read_text(errors="replace").splitlines()):
         test, _, reason = line.partition("\t")
         skips.append(Skip(result.step.name, test, reason))
+    for test in IGNORED_BY_CARGO.findall(result.output()):
+        skips.append(Skip(result.step.name, test, "it is ignored"))
     return skips
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import tomllib
 
 ROOT = Path(__file__).resolve().parents[2]
+STEPS_PATH = "tests/steps.toml"
 
 # From the quickest to the slowest. A step without a tier runs only if another one needs it.
 TIERS = ("default", "ci", "long")
@@ -36,7 +37,7 @@ class Step:
     seconds_max: int | None = None
 
 
-def load(path=ROOT / "tests/steps.toml"):
+def load(path=ROOT / STEPS_PATH):
     """Returns all steps by name, in the order of the file."""
     steps = {}
     for name, fields in tomllib.loads(path.read_text()).items():

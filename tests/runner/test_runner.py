@@ -52,6 +52,10 @@ class Queue(WithDirectory):
         self.assertEqual([skip.test for skip in skips.unlisted(results["one"], entries)], ["test_b"])
         self.assertEqual(len(skips.unlisted(results["two"], entries)), 2)
 
+    def test_a_test_that_cargo_ignores_is_a_skip(self):
+        results = self.run_steps(step("unit", "echo 'test a::b ... ok'; echo 'test a::c ... ignored, slow'"))
+        self.assertEqual([skip.test for skip in skips.of(results["unit"])], ["a::c"])
+
     def test_running_steps_reserve_at_most_all_cores(self):
         faults = step("faults", cores=1)
         large = step("large", cores=1.5)
@@ -81,7 +85,7 @@ class Definitions(unittest.TestCase):
     def test_every_path_that_a_long_run_covers_exists(self):
         # After a move, the entry of the run would otherwise never become outdated.
         for long_run in steps.in_tiers(self.steps, "long"):
-            for path in long_run.covers:
+            for path in [*ledger.COVERED_BY_ALL, *long_run.covers]:
                 self.assertTrue((steps.ROOT / path).exists(), f"{long_run.name} covers {path}")
 
     def test_the_ledger_and_the_list_of_skips_name_only_steps_that_exist(self):
@@ -102,6 +106,7 @@ class Ledger(WithDirectory):
         self.git("init")
         (self.directory / "tests").mkdir()
         self.commit(ledger.RELATIVE_PATH, "")
+        self.commit(steps.STEPS_PATH, 'long.run = "true"')
         self.commit("code", "1")
         self.ledger = ledger.Ledger(self.directory)
         self.long_run = step("long", tier="long", covers=["code"])
@@ -123,6 +128,12 @@ class Ledger(WithDirectory):
         self.commit("code", "2")
         self.assertIn("outdated", self.ledger.objection(self.long_run))
 
+    def test_a_changed_script_or_a_new_file_outdates_an_entry(self):
+        self.ledger.record("long", self.ledger.tested_commit(), 1, ledger.PASSED)
+        self.assertIn("outdated", self.ledger.objection(dataclasses.replace(self.long_run, run="false")))
+        (self.directory / "Cargo.toml").touch()
+        self.assertIn("outdated", self.ledger.objection(self.long_run))
+
     def test_a_red_entry_or_an_unknown_commit_prevents_a_release(self):
         self.ledger.record("long", self.ledger.tested_commit(), 1, "failed")
         self.assertIn("did not pass", self.ledger.objection(self.long_run))
@@ -139,8 +150,7 @@ class Ledger(WithDirectory):
     def test_the_stalest_run_has_no_entry_or_the_oldest(self):
         self.ledger.path.write_text("run\nnew\tc\t2026-02-01T00:00Z\t1\tpassed\nold\tc\t2026-01-01T00:00Z\t1\tpassed\n")
         runs = [dataclasses.replace(self.long_run, name=name) for name in ("new", "old", "never")]
-        self.assertEqual(self.ledger.stalest(runs).name, "never")
-        self.assertEqual(self.ledger.stalest(runs[:2]).name, "old")
+        self.assertEqual([run.name for run in self.ledger.stalest_first(runs)], ["never", "old", "new"])
 
     def test_a_variable_that_can_shrink_a_run_is_noticed(self):
         environment = ["PATH", "ANNALS_CACHE", "ANNALS_MODEL_CASES"]
