@@ -108,7 +108,8 @@ def run(selected):
     def finished(result):
         if result.verdict in (Verdict.FAILED, Verdict.SKIPPED):
             print("\n".join(result.output().splitlines()[-FAILED_LOG_LINES:]))
-        say(f"{result.step.name}: {result.verdict.value} after {result.wall_seconds:.0f} s")
+        times = f"{result.wall_seconds:.0f} s, with {result.cpu_seconds:.0f} s of CPU time"
+        say(f"{result.step.name}: {result.verdict.value} after {times}")
         if result.step.tier == "long" and result.verdict in (Verdict.PASSED, Verdict.FAILED):
             record_long_run(result, commit, listed_skips)
 

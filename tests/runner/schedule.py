@@ -52,16 +52,18 @@ class Result:
 
 
 def next_to_start(waiting, running, passed, cores):
-    """Returns the first waiting step that may start now, or None."""
+    """Returns a waiting step that may start now, or None."""
+    ready = [step for step in waiting if passed.issuperset(step.after)]
+
+    background = [step for step in ready if step.background]
+    if background and not any(step.background for step in running):
+        return background[0]
+
+    # A step that fits does not overtake one that does not, which would then wait for all smaller ones.
+    foreground = [step for step in ready if not step.background]
     reserved = sum(step.cores for step in running if not step.background)
-    for step in waiting:
-        if not passed.issuperset(step.after):
-            continue
-        if step.background:
-            if not any(other.background for other in running):
-                return step
-        elif reserved == 0 or round(reserved + step.cores, 2) <= cores:
-            return step
+    if foreground and (reserved == 0 or round(reserved + foreground[0].cores, 2) <= cores):
+        return foreground[0]
     return None
 
 

@@ -60,8 +60,8 @@ class Queue(WithDirectory):
         faults = step("faults", cores=1)
         large = step("large", cores=1.5)
         small = step("small", cores=0.5)
-        self.assertEqual(schedule.next_to_start([large, small], [faults], set(), 2), small)
-        self.assertEqual(schedule.next_to_start([large], [faults], set(), 2), None)
+        self.assertEqual(schedule.next_to_start([small, large], [faults], set(), 2), small)
+        self.assertEqual(schedule.next_to_start([large, small], [faults], set(), 2), None)
         self.assertEqual(schedule.next_to_start([large], [], set(), 1), large)
 
     def test_background_steps_run_one_at_a_time_beside_any_other(self):
