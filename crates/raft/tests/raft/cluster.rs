@@ -134,7 +134,12 @@ fn a_rejection_comes_back_through_a_follower_as_an_outcome() {
         .expect("decided");
     match rejected {
         Outcome::Rejected(rejection) => {
-            assert_eq!(rejection.as_of.get(), 1, "it says when it was decided")
+            let decided_at = rejection.as_of.get();
+            assert_eq!(
+                decided_at,
+                INITIAL_EVENTS + 1,
+                "it says when it was decided"
+            )
         }
         other => panic!("not rejected: {other:?}"),
     }
