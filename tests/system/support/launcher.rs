@@ -358,6 +358,7 @@ fn kill_children(parent: u32) {
 /// Sends a signal, such as `TERM` or `STOP`, to a process.
 pub(crate) fn signal(pid: u32, name: &str) {
     let signal = match name {
+        "ABRT" => Signal::ABORT,
         "CONT" => Signal::CONT,
         "HUP" => Signal::HUP,
         "INT" => Signal::INT,
