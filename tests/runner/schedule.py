@@ -5,7 +5,7 @@ Invariants:
 - A step starts only after its prerequisites have passed. Every other step runs even if one has failed.
 - The `cores` of the running steps add up to at most those of the machine, unless one runs alone.
 - Background steps do not count. They run one at a time, with a low priority, and use the CPU time that
-  the others leave. They are the only steps that compile, so no test waits for Cargo's lock.
+  the others leave. Compilation belongs there, so that tests do not wait for Cargo's lock.
 """
 
 import contextlib
