@@ -87,3 +87,18 @@ def test_a_string_is_not_taken_for_a_list_of_tags() -> None:
 @pytest.mark.parametrize("metadata", [b"", b"\xff", b"[]", b'{"$tags":"a"}'])
 def test_other_metadata_has_no_tags(metadata: bytes) -> None:
     assert tags_of(recorded("T", b"{}", metadata)) == ()
+
+
+@pytest.mark.parametrize(
+    "other", [b"[" * 5000 + b"]" * 5000, b"9" * 5000, b'"\\\\\\"' + b"[" * 5000 + b'"'], ids=["deep", "long", "string"]
+)
+def test_another_key_does_not_hide_the_tags(other: bytes) -> None:
+    metadata = b'{"before":%s,"$tags":["a"],"after":%s}' % (other, other)
+    assert tags_of(recorded("T", b"{}", metadata)) == ("a",)
+
+
+def test_an_upcast_gets_at_most_256_levels() -> None:
+    codec = Codec(Booked, upcasts=[Upcast("V1", "Booked", lambda old: {"amount": len(old)})])
+    assert codec.decode(recorded("V1", b"[" * 256 + b"]" * 255 + b",[]]")) == Booked(2)
+    with pytest.raises(CodecError, match="256 levels"):
+        codec.decode(recorded("V1", b"[" * 257 + b"]" * 257))

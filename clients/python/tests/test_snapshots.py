@@ -41,7 +41,16 @@ def test_the_format_is_that_of_the_rust_toolkit(annals: Annals, name: str) -> No
 
 @pytest.mark.parametrize(
     "body",
-    [b"not JSON", b"[]", b'{"balance":5}', b'{"state":{"total":1111},"position":1,"commands":[]}'],
+    [
+        b"not JSON",
+        b"[]",
+        b'{"balance":5}',
+        b'{"state":{"total":1111},"position":1,"commands":[]}',
+        b'{"state":{"balance":5},"position":"1","commands":[]}',
+        b'{"state":{"balance":5},"position":1,"commands":[[1,{"revision":0,"position":1}]]}',
+        b'{"state":{"balance":5},"position":1,"commands":[],"incomplete":[]}',
+        pytest.param(b"[" * 5000 + b"]" * 5000, id="deep"),
+    ],
 )
 def test_a_snapshot_of_another_format_is_ignored(annals: Annals, name: str, body: bytes) -> None:
     book_four(annals, name)

@@ -1,12 +1,13 @@
 """The operations that select and count the states of a projection."""
 
-import json
 from collections.abc import Iterable
 from datetime import datetime, timedelta
+from typing import Any
 
+from . import _json
 from ._calls import EPOCH, Call, Operation, consistency, microseconds, send
 from ._proto import projections_pb2 as pb
-from .errors import IncompleteHistoryError
+from .errors import AnnalsError, IncompleteHistoryError
 from .events import as_tuple
 from .states import Row, Selection, Value, Where
 
@@ -45,7 +46,7 @@ def select(
     for reply in replies:
         for row in reply.rows:
             columns = dict(zip(names, map(_from_message, row.values), strict=True))
-            rows.append(Row(row.partition, columns, json.loads(row.state)))
+            rows.append(Row(row.partition, columns, _state(row.partition, row.state)))
     return Selection(
         rows=tuple(rows),
         as_of=first.as_of,
@@ -62,6 +63,13 @@ def count(
     request = pb.SelectRequest(name=projection, count_only=True)
     replies = yield from _send_select(request, where, min_position, allow_incomplete)
     return replies[-1].count
+
+
+def _state(partition: str, content: bytes) -> Any:
+    try:
+        return _json.parse(content)
+    except ValueError as error:
+        raise AnnalsError(f"cannot decode the state of {partition}: {error}") from error
 
 
 def _send_select(

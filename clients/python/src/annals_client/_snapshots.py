@@ -11,6 +11,7 @@ from uuid import UUID
 
 from kurrentdbclient import NewRecord, RecordedEvent
 
+from . import _json
 from .deciders import Snapshots
 
 S = TypeVar("S")
@@ -51,7 +52,7 @@ def encode(snapshots: Snapshots[S], name: str, stream: str, folded: Folded[S]) -
 
     commands = list(folded.commands.items())[-COMMANDS_MAX:]
     body = {
-        "state": json.loads(state),
+        "state": _json.parse(state),
         "position": folded.last.position,
         "commands": [[str(id), {"revision": place.revision, "position": place.position}] for id, place in commands],
     }
@@ -67,18 +68,27 @@ def encode(snapshots: Snapshots[S], name: str, stream: str, folded: Folded[S]) -
 
 def decode(snapshots: Snapshots[S], snapshot: RecordedEvent) -> Folded[S]:
     """Raises `ValueError`, `KeyError` or `TypeError` if the snapshot has another format."""
-    body = json.loads(snapshot.data)
+    body = _json.parse(snapshot.data)
     state = snapshots.adapter.validate_json(json.dumps(body["state"]), strict=True)
 
     # Pydantic ignores unknown fields and fills in defaults. A snapshot of another class, or from a program in
     # another language, could otherwise pass for the initial state.
-    encoded_again = json.loads(snapshots.adapter.dump_json(state, by_alias=True))
+    encoded_again = _json.parse(snapshots.adapter.dump_json(state, by_alias=True))
     if _unordered(encoded_again) != _unordered(body["state"]):
         raise ValueError("its fields are not those of the state")
 
-    last = Place(json.loads(snapshot.metadata)["$through"], body["position"])
-    commands = {UUID(id): Place(place["revision"], place["position"]) for id, place in body["commands"]}
-    return Folded(state, last, commands, body.get("incomplete", False))
+    last = _place(_json.parse(snapshot.metadata)["$through"], body["position"])
+    commands = {UUID(str(id)): _place(place["revision"], place["position"]) for id, place in body["commands"]}
+    incomplete = body.get("incomplete", False)
+    if not isinstance(incomplete, bool):
+        raise TypeError("its flag `incomplete` is not a boolean")
+    return Folded(state, last, commands, incomplete)
+
+
+def _place(revision: Any, position: Any) -> Place:
+    if not isinstance(revision, int) or not isinstance(position, int):
+        raise TypeError("it has an invalid revision or position")
+    return Place(revision, position)
 
 
 def _unordered(value: Any) -> Any:

@@ -11,6 +11,7 @@ from typing import Any, Generic, TypeVar
 from kurrentdbclient import RecordedEvent
 from pydantic import TypeAdapter
 
+from . import _json
 from .errors import CodecError
 from .events import Query, QueryItem, event_type_of
 
@@ -79,7 +80,7 @@ class Codec(Generic[E]):
         try:
             while name in self._upcasts:
                 upcast = self._upcasts[name]
-                body = json.dumps(upcast.convert(json.loads(body))).encode()
+                body = json.dumps(upcast.convert(_json.parse(body))).encode()
                 name = upcast.new_type
             return self._adapters[name].validate_json(body, strict=True)
         except Exception as error:  # An upcast can raise anything.

@@ -1,11 +1,12 @@
 """Tags, queries and conditions, and the results of reads and appends."""
 
-import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TypeVar
 
 from kurrentdbclient import NewRecord, RecordedEvent
+
+from . import _json
 
 _T = TypeVar("_T")
 
@@ -91,14 +92,7 @@ class History:
 
 def tags_of(event: RecordedEvent) -> tuple[str, ...]:
     """Returns the tags of an event, whether this package or the official client has read it."""
-    try:
-        metadata = json.loads(event.metadata)
-    except ValueError:
-        return ()
-    tags = metadata.get("$tags") if isinstance(metadata, dict) else None
-    if not isinstance(tags, list):
-        return ()
-    return tuple(tag for tag in tags if isinstance(tag, str))
+    return _json.strings_under("$tags", event.metadata)
 
 
 def event_type_of(event_class: type) -> str:
