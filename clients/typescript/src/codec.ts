@@ -39,7 +39,7 @@ export class Codec<Event extends DomainEvent> {
   /** Decodes an event of the log, and converts it to its current type. */
   decode(event: RecordedEvent): Event {
     try {
-      if (event.data instanceof Uint8Array) throw new TypeError("the body is not JSON");
+      if (event.data instanceof Uint8Array) throw new TypeError("the body is not JSON, or is nested too deeply");
       let { type, data } = event;
       for (let upcast = this.#upcasts.get(type); upcast; upcast = this.#upcasts.get(type)) {
         data = upcast.convert(data);

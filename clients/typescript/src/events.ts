@@ -7,7 +7,7 @@ import { AnnalsError } from "./errors.js";
 import { Events } from "./generated/annals/v1/events_pb.js";
 import type { ReadResp_ReadEvent_RecordedEvent as WireEvent } from "./generated/event_store/client/streams_pb.js";
 import { formatUuid } from "./ids.js";
-import { decodeJson, encodeJson, isRecord } from "./json.js";
+import { decodeJson, decodeMetadata, encodeJson } from "./json.js";
 
 /** An event to append. */
 export interface NewEvent {
@@ -32,9 +32,9 @@ export interface RecordedEvent {
   position: bigint;
   type: string;
   created: Date;
-  /** The parsed JSON, or the bytes if the event is not JSON. */
+  /** The parsed JSON, or the bytes if the event is not JSON or is nested more than 256 levels deep. */
   data: unknown;
-  /** Empty if the metadata is not a JSON object. */
+  /** Empty if the metadata is not a JSON object. Values that are nested more than 256 levels deep are null. */
   metadata: Record<string, unknown>;
   tags: string[];
 }
@@ -205,8 +205,7 @@ function fromWire(event: WireEvent): RecordedEvent {
   idBytes.writeBigInt64BE(id.value.leastSignificantBits, 8);
 
   const json = contentType === "application/json" ? decodeJson(event.data) : undefined;
-  const customMetadata = event.customMetadata.length > 0 ? decodeJson(event.customMetadata) : undefined;
-  const metadata = isRecord(customMetadata) ? customMetadata : {};
+  const metadata = decodeMetadata(event.customMetadata);
   const tags = Array.isArray(metadata.$tags) ? metadata.$tags : [];
   return {
     id: formatUuid(idBytes),

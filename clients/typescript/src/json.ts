@@ -1,11 +1,18 @@
 // JSON that reads back as the value that was written.
+//
+// Only this module parses the content of events, which any writer of a stream controls. `JSON.parse` accepts any
+// depth, but `JSON.stringify`, `structuredClone` and every recursive function would throw a RangeError on the result.
+
+/** The maximum number of levels of arrays and objects. */
+const DEPTH_MAX = 256;
 
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 
 /**
  * Encodes a value as JSON. Properties that are undefined are left out.
  *
- * @throws TypeError if a part would change, such as NaN (to null), a Map (to {}) or a Date (to a string).
+ * @throws TypeError if a part would change, such as NaN (to null), a Map (to {}) or a Date (to a string), or
+ * if the value is nested too deeply to be decoded.
  */
 export function encodeJson(value: unknown, subject: string): Buffer {
   function check(this: Record<string, unknown>, key: string, converted: unknown): unknown {
@@ -19,15 +26,31 @@ export function encodeJson(value: unknown, subject: string): Buffer {
     return converted;
   }
   if (value === undefined) throw new TypeError(`cannot store ${subject} as JSON: it is undefined`);
-  return Buffer.from(JSON.stringify(value, check));
+  const text = JSON.stringify(value, check);
+  if (withoutDeepValues(text) !== text) {
+    throw new TypeError(`cannot store ${subject} as JSON: it is nested more than ${DEPTH_MAX} levels deep`);
+  }
+  return Buffer.from(text);
 }
 
-/** Decodes JSON. Returns undefined if the bytes are not JSON. */
+/** Decodes JSON. Returns undefined if the bytes are not JSON, or are nested too deeply. */
 export function decodeJson(bytes: Uint8Array): unknown {
   try {
-    return JSON.parse(utf8.decode(bytes));
+    const text = utf8.decode(bytes);
+    return withoutDeepValues(text) === text ? JSON.parse(text) : undefined;
   } catch {
     return undefined;
+  }
+}
+
+/** Decodes a JSON object, or returns an empty one. What is nested too deeply becomes null, so it hides no other key. */
+export function decodeMetadata(bytes: Uint8Array): Record<string, unknown> {
+  if (bytes.length === 0) return {};
+  try {
+    const metadata: unknown = JSON.parse(withoutDeepValues(utf8.decode(bytes)));
+    return isRecord(metadata) ? metadata : {};
+  } catch {
+    return {};
   }
 }
 
@@ -42,4 +65,30 @@ export function isRecord(value: unknown): value is Record<string, unknown> {
 function isPlain(value: unknown): boolean {
   if (value === null || typeof value === "string" || typeof value === "boolean") return true;
   return Number.isFinite(value) || Array.isArray(value) || isRecord(value);
+}
+
+/** Replaces the arrays and objects that are nested too deeply with null. */
+function withoutDeepValues(text: string): string {
+  let kept = "";
+  let keptFrom = 0;
+  let depth = 0;
+  let isInString = false;
+  for (let at = 0; at < text.length; at++) {
+    const character = text[at];
+    if (character === '"') {
+      isInString = !isInString;
+    } else if (isInString) {
+      if (character === "\\") at++;
+    } else if (character === "[" || character === "{") {
+      depth++;
+      if (depth === DEPTH_MAX + 1) {
+        kept += `${text.slice(keptFrom, at)}null`;
+        keptFrom = text.length;
+      }
+    } else if (character === "]" || character === "}") {
+      if (depth === DEPTH_MAX + 1) keptFrom = at + 1;
+      depth--;
+    }
+  }
+  return kept + text.slice(keptFrom);
 }

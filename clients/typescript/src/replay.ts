@@ -4,7 +4,7 @@
 import type { Snapshots } from "./decider.js";
 import type { RecordedEvent } from "./events.js";
 import { isDerived } from "./ids.js";
-import { encodeJson, isRecord } from "./json.js";
+import { decodeJson, encodeJson, isRecord } from "./json.js";
 
 /** The revision and the position of an event. */
 export interface Place {
@@ -53,7 +53,7 @@ export class Replay<State> {
     const incomplete = this.hasGaps ? true : undefined;
     const body = { state: this.state, position: Number(this.last?.position), commands, incomplete };
     // The copy is not affected if `evolve` modifies the state.
-    return JSON.parse(encodeJson(body, "the state").toString());
+    return decodeJson(encodeJson(body, "the state"));
   }
 
   /** Continues from a snapshot. Throws if it is invalid. */

@@ -4,5 +4,6 @@ import "./commands.js";
 import "./failures.js";
 import "./guide.js";
 import "./history.js";
+import "./json.js";
 import "./projections.js";
 import "./queries.js";
