@@ -1,0 +1,144 @@
+//! Reads parts of a document as text, without building it.
+//!
+//! Nothing here recurses, so the document may have any depth. Nothing is allocated for a field, unless its
+//! key has escapes. `apply` reads metadata in this way, so what is accepted here is part of the log's format.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::Deserialize;
+use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+/// The text is not one JSON document of the expected kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WrongShape;
+
+/// Calls `visit` with the key and the JSON text of each field, in their order. Repeated keys are
+/// repeated.
+///
+/// # Errors
+/// The text is not one object. The fields before the error have been visited.
+pub fn for_each_field<'a>(
+    json: &'a [u8],
+    visit: impl FnMut(&str, &'a str),
+) -> Result<(), WrongShape> {
+    let mut deserializer = serde_json::Deserializer::from_slice(json);
+    deserializer
+        .deserialize_map(FieldVisitor(visit))
+        .map_err(|_| WrongShape)?;
+    deserializer.end().map_err(|_| WrongShape)
+}
+
+/// Returns the JSON text of the last field with this key. `None` if there is none, or `json` is not
+/// an object.
+pub fn last_value<'a>(json: &'a [u8], wanted: &str) -> Option<&'a str> {
+    let mut found = None;
+    let keep_last = |key: &str, value| {
+        if key == wanted {
+            found = Some(value);
+        }
+    };
+    for_each_field(json, keep_last).ok()?;
+    found
+}
+
+/// Calls `visit` with the JSON text of each element, in their order.
+///
+/// # Errors
+/// The text is not one array. The elements before the error have been visited.
+pub fn for_each_element<'a>(json: &'a str, visit: impl FnMut(&'a str)) -> Result<(), WrongShape> {
+    let mut deserializer = serde_json::Deserializer::from_str(json);
+    deserializer
+        .deserialize_seq(ElementVisitor(visit))
+        .map_err(|_| WrongShape)?;
+    deserializer.end().map_err(|_| WrongShape)
+}
+
+/// Returns the nesting depth of arrays and objects in JSON; 0 for a scalar.
+pub fn nesting_levels(json: &[u8]) -> usize {
+    let mut level = 0_usize;
+    let mut deepest = 0;
+    let mut in_string = false;
+    let mut is_escaped = false;
+    for byte in json {
+        if in_string {
+            match byte {
+                _ if is_escaped => is_escaped = false,
+                b'\\' => is_escaped = true,
+                b'"' => in_string = false,
+                _ => {}
+            }
+            continue;
+        }
+        match byte {
+            b'"' => in_string = true,
+            b'[' | b'{' => {
+                level += 1;
+                deepest = deepest.max(level);
+            }
+            b']' | b'}' => level = level.saturating_sub(1),
+            _ => {}
+        }
+    }
+    deepest
+}
+
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct FieldKey<'a>(#[serde(borrow)] Cow<'a, str>);
+
+struct FieldVisitor<F>(F);
+
+impl<'a, F: FnMut(&str, &'a str)> Visitor<'a> for FieldVisitor<F> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<(), A::Error> {
+        while let Some((FieldKey(key), value)) = map.next_entry::<FieldKey<'a>, &'a RawValue>()? {
+            self.0(&key, value.get());
+        }
+        Ok(())
+    }
+}
+
+struct ElementVisitor<F>(F);
+
+impl<'a, F: FnMut(&'a str)> Visitor<'a> for ElementVisitor<F> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON array")
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(mut self, mut array: A) -> Result<(), A::Error> {
+        while let Some(element) = array.next_element::<&'a RawValue>()? {
+            self.0(element.get());
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        /// Logs were decided with a map of the fields, so the two must agree on every input.
+        #[test]
+        fn the_last_value_is_the_one_that_a_map_keeps(
+            json in r#"\{("(a|b|\\u0061|\\ud800)": ?(1|"x"|\{"a":2\}|\[|null),?){0,3}\} ?x?"#,
+        ) {
+            let map = serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(&json).ok();
+            let expected = map.as_ref().and_then(|map| map.get("a")).map(|value| value.get());
+            prop_assert_eq!(last_value(json.as_bytes(), "a"), expected);
+        }
+    }
+}
