@@ -223,7 +223,7 @@ pub(crate) fn read(
     };
     // An administrator may append anything to such a stream. If that is not a valid account, the
     // account does not exist.
-    let Ok(account) = serde_json::from_slice::<Account>(&record.data()) else {
+    let Ok(account) = annals_json::from_slice::<Account>(&record.data()) else {
         tracing::warn!(%stream, %revision, "ignoring an event that is not a valid account");
         return Ok(None);
     };
@@ -237,7 +237,7 @@ pub(crate) fn read(
         return Ok(None);
     }
     let metadata: serde_json::Value =
-        serde_json::from_slice(record.metadata_slice()).unwrap_or_default();
+        annals_json::from_slice(record.metadata_slice()).unwrap_or_default();
     Ok(Some(StoredAccount {
         revision,
         changed: changed_at(&record, &metadata),

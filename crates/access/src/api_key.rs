@@ -305,7 +305,7 @@ mod tests {
         let stored = ApiKey::of(&key).expect("a key");
         let json = serde_json::to_string(&stored).expect("JSON");
         assert!(!format!("{json} {stored:?}").contains(&key[24..]));
-        assert_eq!(serde_json::from_str::<ApiKey>(&json).ok(), Some(stored));
+        assert_eq!(annals_json::from_str::<ApiKey>(&json).ok(), Some(stored));
     }
 
     #[test]

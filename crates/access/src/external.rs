@@ -145,7 +145,7 @@ impl Revocation {
         let record = store
             .record_at(stream, revision)
             .map_err(|error| broken(&error))?;
-        let parsed = record.and_then(|record| serde_json::from_slice(record.data_slice()).ok());
+        let parsed = record.and_then(|record| annals_json::from_slice(record.data_slice()).ok());
         // An event that cannot be read may have been a revocation.
         Ok(parsed.unwrap_or(Revocation {
             disabled: true,

@@ -92,7 +92,7 @@ mod tests {
             "groups": { "a": ["eu"], "b": ["$admins", "us"] },
             "subjects": { "job": ["batch"] },
         });
-        let provider: Provider = serde_json::from_value(definition).expect("a provider");
+        let provider: Provider = annals_json::from_value(definition).expect("a provider");
         let named = ["eu", "corp:ann", "other:bob"].map(String::from);
 
         let found: Vec<String> = candidates(&provider, &named)

@@ -167,7 +167,7 @@ impl Providers {
         let record = store
             .record_at(&self.stream, revision)
             .map_err(|error| broken(&error))?;
-        let parsed = record.and_then(|record| serde_json::from_slice(record.data_slice()).ok());
+        let parsed = record.and_then(|record| annals_json::from_slice(record.data_slice()).ok());
         let mut set: ProviderSet = parsed.unwrap_or_else(|| {
             tracing::warn!(%revision, "ignoring an event that does not define identity providers");
             ProviderSet::default()

@@ -240,7 +240,7 @@ fn stored_session(log: &Log, id: SessionId) -> Result<Option<SessionRecord>, Fai
     let record = store
         .record_at(&stream, Revision::FIRST)
         .map_err(|error| broken(&error))?;
-    Ok(record.and_then(|record| serde_json::from_slice(record.data_slice()).ok()))
+    Ok(record.and_then(|record| annals_json::from_slice(record.data_slice()).ok()))
 }
 
 pub(crate) fn cluster_id(log: &Log) -> Option<String> {

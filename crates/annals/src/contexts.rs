@@ -85,7 +85,7 @@ impl Contexts {
                 )));
             }
         };
-        serde_json::from_str(&text)
+        annals_json::from_str(&text)
             .map_err(|error| Failure::usage(format!("{} is malformed: {error}", path.display())))
     }
 

@@ -68,7 +68,7 @@ pub(crate) fn row<T: AsRef<str>>(fields: impl IntoIterator<Item = Option<T>>) ->
 
 /// Prints some properties of what `-o json` would print. An array or an object is written as JSON.
 pub(crate) fn record(properties: &[&str], record: &impl Serialize) -> io::Result<()> {
-    let object = serde_json::to_value(record)?;
+    let object = annals_json::tree(&serde_json::to_vec(record)?)?;
     row(properties.iter().map(|name| match &object[*name] {
         Value::Null => None,
         Value::String(text) => Some(text.clone()),

@@ -21,7 +21,7 @@ struct JsonItem {
 
 /// Parses `{"items": [{"types": […], "tags": […]}, …]}`.
 pub(crate) fn parse(json: &str) -> Result<EventQuery, serde_json::Error> {
-    let query: JsonQuery = serde_json::from_str(json)?;
+    let query: JsonQuery = annals_json::from_str(json)?;
     let items = query.items.into_iter().map(|item| QueryItem {
         types: item.types,
         tags: item.tags,

@@ -9,8 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::Value;
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use crate::output::{self, Output, Time};
@@ -334,13 +333,11 @@ impl Event {
 /// Returns the payload as JSON, byte for byte where it fits on one line, or otherwise as base64.
 fn payload(bytes: &[u8], json: bool) -> io::Result<(Option<Box<RawValue>>, Option<String>)> {
     let base64 = || Ok((None, Some(BASE64.encode(bytes))));
-    match serde_json::from_slice::<&RawValue>(bytes) {
-        // Each event must fit on one line, so remove line breaks.
+    match annals_json::from_slice::<&RawValue>(bytes) {
+        // Each event must fit on one line. In valid JSON, a line break can only be whitespace.
         Ok(value) if json && value.get().contains(['\n', '\r']) => {
-            match serde_json::from_str::<Value>(value.get()) {
-                Ok(value) => Ok((Some(to_raw_value(&value)?), None)),
-                Err(_) => base64(),
-            }
+            let one_line = value.get().replace(['\n', '\r'], "");
+            Ok((Some(RawValue::from_string(one_line)?), None))
         }
         Ok(value) if json => Ok((Some(value.to_owned()), None)),
         Ok(_) | Err(_) => base64(),
@@ -350,7 +347,7 @@ fn payload(bytes: &[u8], json: bool) -> io::Result<(Option<Box<RawValue>>, Optio
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
     use std::time::UNIX_EPOCH;
 
     fn event_json(resolved: &Resolved) -> String {
@@ -402,7 +399,7 @@ mod tests {
                 link,
             });
             assert!(!text.contains('\n'));
-            let value: Value = serde_json::from_str(&text).expect("valid");
+            let value: Value = annals_json::from_str(&text).expect("valid");
             assert_eq!(value[key], expected);
             assert_eq!(value["link"]["position"], 4);
         }
@@ -410,6 +407,6 @@ mod tests {
             event: None,
             link: Some(event("", b"")),
         });
-        assert!(serde_json::from_str::<Value>(&gone).expect("valid")["event"].is_null());
+        assert!(annals_json::from_str::<Value>(&gone).expect("valid")["event"].is_null());
     }
 }

@@ -116,7 +116,7 @@ impl LoginFile {
             Err(error) => bail!("cannot read {}: {error}", path.display()),
         };
         // The error of the parser is dropped, because it may quote a token.
-        match serde_json::from_slice(&content) {
+        match annals_json::from_slice(&content) {
             Ok(login) => Ok(Some(login)),
             Err(_) => bail!("{} is malformed; run `annals login`", path.display()),
         }

@@ -16,6 +16,7 @@ fn root() -> PathBuf {
 /// Returns the crates on which each crate may depend, of our own and of the hidden ones.
 fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
     BTreeMap::from([
+        ("annals-json", BTreeSet::from([])),
         ("annals-system-streams", BTreeSet::from([])),
         ("annals-core", BTreeSet::from(["annals-system-streams"])),
         ("annals-proto", BTreeSet::from(["tonic"])),
@@ -167,6 +168,7 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
             "annals-sql",
             BTreeSet::from([
                 "annals-client",
+                "annals-json",
                 "annals-program",
                 "annals-proto",
                 "arrow",
@@ -254,7 +256,7 @@ fn packages(workspace: &Path) -> Vec<serde_json::Value> {
         String::from_utf8_lossy(&output.stderr)
     );
     let metadata: serde_json::Value =
-        serde_json::from_slice(&output.stdout).expect("cargo prints JSON");
+        annals_json::from_slice(&output.stdout).expect("cargo prints JSON");
     metadata["packages"].as_array().expect("packages").clone()
 }
 
@@ -267,6 +269,7 @@ fn dependencies_point_one_way() {
     let mut seen = BTreeSet::new();
     for package in &both_workspaces {
         let name = package["name"].as_str().expect("a name");
+        let manifest = package["manifest_path"].as_str().expect("a path");
         let may = if name.starts_with("annals") {
             seen.insert(name.to_owned());
             allowed
@@ -281,6 +284,10 @@ fn dependencies_point_one_way() {
                 continue;
             }
             let other = dependency["name"].as_str().expect("a name");
+            // Every crate of the product parses through this one.
+            if other == "annals-json" && Path::new(manifest).starts_with(root().join("crates")) {
+                continue;
+            }
             let watched = WATCHED
                 .iter()
                 .any(|prefix| other == *prefix || other.starts_with(&format!("{prefix}-")));
@@ -303,6 +310,22 @@ fn dependencies_point_one_way() {
         allowed.keys().map(|name| (*name).to_owned()).collect(),
         "every crate is in the list"
     );
+}
+
+/// Clippy reads only the nearest configuration, so a crate's own file would lift the shared rules.
+#[test]
+fn every_clippy_configuration_has_the_shared_rules() {
+    let shared = std::fs::read_to_string(root().join("crates/clippy.toml")).expect("the rules");
+    let crates = std::fs::read_dir(root().join("crates")).expect("the crates");
+    for directory in crates {
+        let path = directory.expect("an entry").path().join("clippy.toml");
+        let Ok(rules) = std::fs::read_to_string(&path) else {
+            continue;
+        };
+        for rule in shared.lines().filter(|line| line.contains("path = ")) {
+            assert!(rules.contains(rule), "{} lacks {rule}", path.display());
+        }
+    }
 }
 
 /// A member with DataFusion would slow down the first build, even if that member were not built.

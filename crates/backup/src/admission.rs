@@ -118,8 +118,8 @@ fn properties_error(metadata: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(metadata)
         .ok()
         .filter(|text| text.contains(PROPERTIES_ERROR))?;
-    let metadata: serde_json::Value = serde_json::from_str(text).ok()?;
-    Some(metadata.get(PROPERTIES_ERROR)?.as_str()?.to_owned())
+    let reason = annals_json::last_value(text.as_bytes(), PROPERTIES_ERROR)?;
+    annals_json::from_str(reason).ok()
 }
 
 /// The revision and the stream that an event leads to, if it is a link.

@@ -49,7 +49,7 @@ async fn unreported(client: &Client, ids: &BTreeSet<String>) -> Result<BTreeSet<
         };
         if let Some(event) = event
             && event.event_type == Completed::TYPE
-            && let Ok(report) = serde_json::from_slice::<Completed>(&event.data)
+            && let Ok(report) = annals_json::from_slice::<Completed>(&event.data)
         {
             unknown.remove(&report.backup);
         }

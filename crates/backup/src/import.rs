@@ -546,7 +546,8 @@ impl<'a> Import<'a> {
         if in_target == Some(in_source) {
             return;
         }
-        let Ok(mut fields) = serde_json::from_slice::<BTreeMap<String, &RawValue>>(&event.metadata)
+        let Ok(mut fields) =
+            annals_json::from_slice::<BTreeMap<String, &RawValue>>(&event.metadata)
         else {
             return;
         };

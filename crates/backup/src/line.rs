@@ -13,8 +13,7 @@
 use annals_core::{Timestamp, rfc3339};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use serde_json::value::RawValue;
+use serde_json::value::{RawValue, to_raw_value};
 use uuid::Uuid;
 
 use crate::error::Error;
@@ -88,7 +87,7 @@ struct Form<'a> {
     created: Option<String>,
     /// Files from other systems may have any value under this name.
     #[serde(rename = "createdBy", default, skip_serializing_if = "Option::is_none")]
-    created_by: Option<Value>,
+    created_by: Option<Box<RawValue>>,
     #[serde(default = "yes")]
     json: bool,
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
@@ -127,7 +126,10 @@ pub fn encode(event: &PortableEvent, position: Option<u64>) -> Result<String, Er
         id: event.id,
         event_type: event.event_type.clone(),
         created: event.created.map(rfc3339::exact),
-        created_by: event.created_by.clone().map(Value::String),
+        created_by: event
+            .created_by
+            .as_ref()
+            .map(|name| to_raw_value(name).expect("a string is JSON")),
         json: event.json,
         data,
         data_base64,
@@ -143,9 +145,11 @@ pub fn encode(event: &PortableEvent, position: Option<u64>) -> Result<String, Er
 /// [`Error::Invalid`] if the line is not a valid event.
 pub fn decode(line: &str) -> Result<PortableEvent, Error> {
     let form: Form<'_> =
-        serde_json::from_str(line).map_err(|error| Error::Invalid(error.to_string()))?;
+        annals_json::from_str(line).map_err(|error| Error::Invalid(error.to_string()))?;
     let created = form.created.as_deref().map(parse_created);
-    let created_by = form.created_by.as_ref().and_then(Value::as_str);
+    let created_by = form
+        .created_by
+        .and_then(|json| annals_json::from_str(json.get()).ok());
     Ok(PortableEvent {
         stream: form.stream,
         revision: form.revision,
@@ -153,7 +157,7 @@ pub fn decode(line: &str) -> Result<PortableEvent, Error> {
         event_type: form.event_type,
         json: form.json,
         created: created.transpose()?,
-        created_by: created_by.map(str::to_owned),
+        created_by,
         metadata: bytes("metadata", form.metadata, form.metadata_base64)?,
         data: bytes("data", form.data, form.data_base64)?,
     })
@@ -188,7 +192,7 @@ fn payload(bytes: &[u8], json: bool) -> (Option<&RawValue>, Option<String>) {
     if bytes.is_empty() {
         return (None, None);
     }
-    match serde_json::from_slice::<&RawValue>(bytes) {
+    match annals_json::from_slice::<&RawValue>(bytes) {
         // A line break would end the line, and blanks around it would be lost. `null`
         // would be taken for nothing.
         Ok(value)

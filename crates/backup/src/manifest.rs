@@ -172,7 +172,7 @@ impl Manifest {
 
     /// The manifest in these bytes, which come from this file.
     pub(crate) fn decode(file: &str, bytes: &[u8]) -> Result<Manifest, Error> {
-        let sealed: Sealed = serde_json::from_slice(bytes)
+        let sealed: Sealed = annals_json::from_slice(bytes)
             .map_err(|error| Error::damaged(file, error.to_string()))?;
         if sha256(sealed.manifest.get().as_bytes()) != sealed.sha256 {
             return Err(Error::damaged(
@@ -184,14 +184,14 @@ impl Manifest {
         struct Version {
             format: u32,
         }
-        let Version { format } = serde_json::from_str(sealed.manifest.get())
+        let Version { format } = annals_json::from_str(sealed.manifest.get())
             .map_err(|error| Error::damaged(file, error.to_string()))?;
         if format == 0 || format > FORMAT {
             return Err(Error::Invalid(format!(
                 "{file} has format {format}, but this release reads formats up to {FORMAT}: use a newer release of annals"
             )));
         }
-        let manifest: Manifest = serde_json::from_str(sealed.manifest.get())
+        let manifest: Manifest = annals_json::from_str(sealed.manifest.get())
             .map_err(|error| Error::damaged(file, error.to_string()))?;
         manifest.check().map_err(|why| Error::damaged(file, why))?;
         Ok(manifest)

@@ -106,7 +106,7 @@ fn record(stream: &str, event: &NewEvent) -> Result<AppendRecord, Error> {
     let metadata = if event.metadata.is_empty() {
         Ok(Map::new())
     } else {
-        serde_json::from_slice(&event.metadata)
+        annals_json::object(&event.metadata)
     };
     let metadata = metadata.map_err(|error| {
         Status::invalid_argument(format!(

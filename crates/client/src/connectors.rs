@@ -368,7 +368,7 @@ impl Connectors {
         let Some(event) = self.first_event(stream, Direction::Backwards).await? else {
             return Ok((Expected::NoStream, T::default()));
         };
-        let document = serde_json::from_slice(&event.data);
+        let document = annals_json::from_slice(&event.data);
         let document = document.map_err(|error| {
             invalid(&format!(
                 "the last event of {stream} cannot be read: {error}"

@@ -13,7 +13,6 @@
 use annals_proto::annals::v1;
 use annals_proto::annals::v1::permissions_client::PermissionsClient;
 use annals_system_streams::names;
-use serde_json::Value;
 use tonic::transport::Channel;
 
 use crate::client::Deadline;
@@ -183,7 +182,7 @@ impl Permissions {
 fn is_equal(valid: &str, other: &str) -> bool {
     // A parsed value hides repeated keys, which the server rejects. They would add colons.
     let colons = |json: &str| json.matches(':').count();
-    let parse = |json| serde_json::from_str::<Value>(json).ok();
+    let parse = |json: &str| annals_json::tree(json.as_bytes()).ok();
     colons(valid) == colons(other) && parse(valid).is_some_and(|valid| Some(valid) == parse(other))
 }
 

@@ -122,7 +122,7 @@ mod tests {
         let escaped = json(&original);
         assert!(!escaped.contains(is_unsafe), "{escaped:?}");
         assert_eq!(
-            serde_json::from_str::<String>(&escaped).expect("valid JSON"),
+            annals_json::from_str::<String>(&escaped).expect("valid JSON"),
             HOSTILE
         );
     }

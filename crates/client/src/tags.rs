@@ -5,9 +5,9 @@
 
 use std::fmt;
 
-use serde::de::{Deserializer as _, MapAccess, SeqAccess, Visitor};
-use serde_json::value::RawValue;
-use serde_json::{Deserializer, Value};
+use annals_json::{Parser, for_each_field};
+use serde::de::{Deserializer as _, SeqAccess, Visitor};
+use serde_json::Value;
 use tonic::Status;
 
 use crate::{Error, NewEvent, Recorded};
@@ -70,7 +70,8 @@ fn tags_in(metadata: &[u8]) -> Vec<String> {
     let Some(list) = Fields::of(metadata).and_then(|fields| fields.tags) else {
         return Vec::new();
     };
-    let tags = Deserializer::from_str(list.get()).deserialize_seq(TagsVisitor);
+    let mut parser = Parser::of_str(list);
+    let tags = parser.document().deserialize_seq(TagsVisitor);
     tags.unwrap_or_default()
 }
 
@@ -79,34 +80,21 @@ fn tags_in(metadata: &[u8]) -> Vec<String> {
 struct Fields<'a> {
     count: usize,
     /// The value of the last `$tags`, which is the one that the server indexes.
-    tags: Option<&'a RawValue>,
+    tags: Option<&'a str>,
 }
 
 impl<'a> Fields<'a> {
     /// Returns `None` unless the bytes are one JSON object.
     fn of(json: &'a [u8]) -> Option<Fields<'a>> {
-        let mut deserializer = Deserializer::from_slice(json);
-        let fields = deserializer.deserialize_map(Fields::default()).ok()?;
-        deserializer.end().ok()?;
-        Some(fields)
-    }
-}
-
-impl<'a> Visitor<'a> for Fields<'a> {
-    type Value = Fields<'a>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a JSON object")
-    }
-
-    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<Fields<'a>, A::Error> {
-        while let Some((key, value)) = map.next_entry::<String, &'a RawValue>()? {
-            self.count += 1;
+        let mut fields = Fields::default();
+        let parsed = for_each_field(json, |key, value| {
+            fields.count += 1;
             if key == KEY {
-                self.tags = Some(value);
+                fields.tags = Some(value);
             }
-        }
-        Ok(self)
+        });
+        parsed.ok()?;
+        Some(fields)
     }
 }
 

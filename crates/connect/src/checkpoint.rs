@@ -24,7 +24,7 @@ pub(crate) struct TargetCheckpoint {
 
 impl TargetCheckpoint {
     pub(crate) fn decode(json: &[u8]) -> Result<Self> {
-        serde_json::from_slice(json).map_err(misconfigured)
+        annals_json::from_slice(json).map_err(misconfigured)
     }
 
     /// Returns the JSON of this checkpoint with another mark.

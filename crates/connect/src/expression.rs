@@ -250,8 +250,8 @@ pub(crate) fn integer_text(value: &Val) -> Option<String> {
 
 /// Returns a field of a JSON object, if it is a string.
 pub(crate) fn field(json: &[u8], name: &str) -> Option<String> {
-    let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(json).ok()?;
-    serde_json::from_str(fields.get(name)?.get()).ok()
+    let fields: BTreeMap<String, &RawValue> = annals_json::from_slice(json).ok()?;
+    annals_json::from_str(fields.get(name)?.get()).ok()
 }
 
 /// Returns a string without its quotes, and other values as JSON.

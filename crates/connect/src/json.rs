@@ -40,7 +40,7 @@ struct NumberParts<'a> {
 
 /// Returns the bytes as a string, without surrounding whitespace, if they are one JSON document.
 pub(crate) fn as_json(bytes: &[u8]) -> Option<&str> {
-    serde_json::from_slice::<&RawValue>(bytes)
+    annals_json::from_slice::<&RawValue>(bytes)
         .ok()
         .map(|json| json.get())
 }
@@ -142,7 +142,7 @@ fn unicode_escape(json: &str, at: usize) -> Option<u16> {
 /// Resolves the escapes of a quoted key, because `"a"` and `"\u0061"` are the same key.
 fn decode_key(quoted: &str) -> Cow<'_, str> {
     if quoted.contains('\\')
-        && let Ok(decoded) = serde_json::from_str(quoted)
+        && let Ok(decoded) = annals_json::from_str(quoted)
     {
         return Cow::Owned(decoded);
     }

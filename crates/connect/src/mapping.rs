@@ -548,7 +548,7 @@ mod tests {
         );
 
         let structured: serde_json::Value =
-            serde_json::from_slice(&cloud_event(&order, "cluster")).expect("it is JSON");
+            annals_json::from_slice(&cloud_event(&order, "cluster")).expect("it is JSON");
         assert_eq!(structured["annalscreatedby"], "zoë");
     }
 

@@ -56,7 +56,7 @@ fn a_rejected_request_does_not_end_the_session() {
     assert!(output.status.success(), "{output:?}");
     let responses: Vec<Response<DefinitionSummary>> = String::from_utf8_lossy(&output.stdout)
         .lines()
-        .map(|line| serde_json::from_str(line).expect("a response"))
+        .map(|line| annals_json::from_str(line).expect("a response"))
         .collect();
     let [Err(error), Ok(summary)] = &responses[..] else {
         panic!("{responses:?}");

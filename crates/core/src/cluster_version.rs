@@ -129,7 +129,7 @@ pub fn raised_by(
     if stream != STREAM || event_type != RAISED || id != own_id(stream, position) {
         return None;
     }
-    let Raised { version } = serde_json::from_slice(data).ok()?;
+    let Raised { version } = annals_json::from_slice(data).ok()?;
     ClusterVersion::new(version)
 }
 

@@ -135,7 +135,7 @@ pub fn parse(json: &[u8]) -> Result<Conventions, InvalidDocument> {
     if !json.trim_ascii_start().starts_with(b"{") {
         return Err(InvalidDocument::NotAnObject);
     }
-    let document: Document = serde_json::from_slice(json)?;
+    let document: Document = annals_json::from_slice(json)?;
     let category = CategoryRule::new(&document.category_separator, &document.category_ends_at)?;
     let conventions =
         Conventions::new(category, &document.correlation_key, &document.causation_key)?;

@@ -120,7 +120,7 @@ impl FormerNodes {
         match event_type {
             Removal::TYPE => {
                 // This replaces a deletion, which was premature if the node was still a member.
-                let removal: Removal = serde_json::from_slice(data)?;
+                let removal: Removal = annals_json::from_slice(data)?;
                 let key = removal.key;
                 let former = FormerNode {
                     removal: Some(removal),
@@ -129,14 +129,14 @@ impl FormerNodes {
                 self.nodes.insert(key, former);
             }
             RECOVERY_TYPE => {
-                let recovery: Recovery = serde_json::from_slice(data)?;
+                let recovery: Recovery = annals_json::from_slice(data)?;
                 let cluster = recovery.former_cluster;
                 for node in recovery.members_given_up {
                     self.leave_behind(NodeKey { cluster, node });
                 }
             }
             Restore::TYPE => {
-                let restore: Restore = serde_json::from_slice(data)?;
+                let restore: Restore = annals_json::from_slice(data)?;
                 let key = NodeKey {
                     cluster: restore.former_cluster,
                     node: NodeKey::WHOLE_CLUSTER,
@@ -145,7 +145,7 @@ impl FormerNodes {
                 self.first_restore.get_or_insert(position);
             }
             DATA_DELETED_TYPE => {
-                let key: NodeKey = serde_json::from_slice(data)?;
+                let key: NodeKey = annals_json::from_slice(data)?;
                 if let Some(former) = self.nodes.get_mut(&key) {
                     let recorded_by = author.map(str::to_owned);
                     former.deletion = Some(Deletion { recorded_by });

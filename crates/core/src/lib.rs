@@ -29,7 +29,6 @@ pub mod group;
 pub mod head;
 pub mod housekeeping;
 pub mod import;
-mod json_object;
 pub mod lease;
 pub mod limits;
 pub mod metadata;

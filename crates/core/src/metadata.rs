@@ -5,12 +5,12 @@
 
 use std::sync::{Arc, LazyLock};
 
+use annals_json::{for_each_field, last_value};
 use bytes::Bytes;
 use memchr::memmem::Finder;
 
 use crate::Revision;
 use crate::access::Acl;
-use crate::json_object::{for_each_field, last_value};
 
 /// The keys of the metadata that Annals itself acts on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -146,7 +146,7 @@ pub fn correlation_number(json: &[u8]) -> Option<String> {
         return None;
     }
     let number: serde_json::Number =
-        serde_json::from_str(last_value(json, CORRELATION_ID)?).ok()?;
+        annals_json::from_str(last_value(json, CORRELATION_ID)?).ok()?;
     (number.is_i64() || number.is_u64()).then(|| number.to_string())
 }
 
@@ -167,7 +167,7 @@ pub fn correlation_id(json: &[u8]) -> Option<String> {
     // Most metadata does not have the key; looking for its bytes is cheaper
     // than parsing.
     KEY.find(json)?;
-    let id: String = serde_json::from_str(last_value(json, CORRELATION_ID)?).ok()?;
+    let id: String = annals_json::from_str(last_value(json, CORRELATION_ID)?).ok()?;
     (!id.is_empty()).then_some(id)
 }
 
@@ -183,10 +183,10 @@ pub fn id_under(json: &[u8], key: &str) -> Option<String> {
         return None;
     }
     let value = last_value(json, key)?;
-    if let Ok(id) = serde_json::from_str::<String>(value) {
+    if let Ok(id) = annals_json::from_str::<String>(value) {
         return Some(id).filter(|id| !id.is_empty());
     }
-    let number: serde_json::Number = serde_json::from_str(value).ok()?;
+    let number: serde_json::Number = annals_json::from_str(value).ok()?;
     (number.is_i64() || number.is_u64()).then(|| number.to_string())
 }
 

@@ -76,7 +76,7 @@ pub fn owner_in(definition: &[u8]) -> Option<String> {
         #[serde(rename = "runAs")]
         run_as: Option<String>,
     }
-    serde_json::from_slice::<Owned>(definition).ok()?.run_as
+    annals_json::from_slice::<Owned>(definition).ok()?.run_as
 }
 
 /// The outcome of a command about a projection.

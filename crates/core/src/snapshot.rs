@@ -72,7 +72,7 @@ pub fn through(metadata: &[u8]) -> Option<Revision> {
     if !metadata.trim_ascii_start().starts_with(b"{") {
         return None;
     }
-    let Metadata { through } = serde_json::from_slice(metadata).ok()?;
+    let Metadata { through } = annals_json::from_slice(metadata).ok()?;
     Revision::new(through)
 }
 

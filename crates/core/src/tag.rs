@@ -12,15 +12,13 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::LazyLock;
 
+use annals_json::{for_each_element, for_each_field};
 use annals_system_streams::names;
 use memchr::memmem::Finder;
 use serde::Deserialize;
-use serde::de::{Deserializer as _, SeqAccess, Visitor};
-use serde_json::value::RawValue;
 
 use crate::StreamName;
 use crate::cluster_version::ClusterVersion;
-use crate::json_object::for_each_field;
 
 /// The cluster version from which events have tags, and appends can have conditions and checks on
 /// indexes.
@@ -183,7 +181,11 @@ impl TagList {
         let Some(value) = value.filter(|value| *value != "null") else {
             return list;
         };
-        let visited = serde_json::Deserializer::from_str(value).deserialize_seq(&mut list);
+        // Each item is parsed on its own, so that an invalid one does not hide the rest.
+        let visited = for_each_element(value, |item| match annals_json::from_str(item) {
+            Ok(Text(tag)) => list.push(&tag),
+            Err(_) => list.reject(TagError::NotAList),
+        });
         if visited.is_err() {
             list.reject(TagError::NotAList);
         }
@@ -280,28 +282,10 @@ pub fn decode(encoded: &str) -> impl Iterator<Item = &str> {
     encoded.split_terminator(SEPARATOR)
 }
 
-impl<'a> Visitor<'a> for &mut TagList {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of strings")
-    }
-
-    fn visit_seq<A: SeqAccess<'a>>(self, mut items: A) -> Result<(), A::Error> {
-        #[derive(Deserialize)]
-        #[serde(transparent)]
-        struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
-
-        // Each item is parsed on its own, so that an invalid one does not hide the rest.
-        while let Some(item) = items.next_element::<&'a RawValue>()? {
-            match serde_json::from_str::<Text<'a>>(item.get()) {
-                Ok(Text(tag)) => self.push(&tag),
-                Err(_) => self.reject(TagError::NotAList),
-            }
-        }
-        Ok(())
-    }
-}
+/// A JSON string, which is borrowed unless it has escapes.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
 #[cfg(test)]
 mod tests {

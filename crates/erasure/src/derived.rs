@@ -15,7 +15,6 @@ use annals_reading::metadata::custom_metadata;
 use annals_store::{Author, Record};
 use memchr::memmem::Finder;
 use serde::Deserialize;
-use serde_json::Value;
 use uuid::Uuid;
 
 /// The metadata key with which an application declares that an event holds a copy of a stream's state.
@@ -190,7 +189,7 @@ impl Causes {
             return None;
         }
         // If a consumer group delivered a link, the data names the link's target.
-        let link = serde_json::from_slice::<DeadLetter>(record.metadata_slice());
+        let link = annals_json::from_slice::<DeadLetter>(record.metadata_slice());
         let is_copy = self.is_erased(record.data_slice())
             || link.is_ok_and(|link| self.is_erased(link.delivered_as.as_bytes()));
         is_copy.then_some(CopyKind::ParkedEvents)
@@ -274,7 +273,7 @@ impl Causes {
     /// that process's state, so it is not redacted automatically.
     fn is_process_step(&self, record: &Record) -> bool {
         record.event_type_slice().starts_with(PROCESS_STEP_PREFIX)
-            && serde_json::from_slice::<ProcessStep>(record.data_slice())
+            && annals_json::from_slice::<ProcessStep>(record.data_slice())
                 .is_ok_and(|step| self.positions.contains(&step.input))
     }
 
@@ -344,21 +343,17 @@ pub(crate) fn describe(record: &Record) -> RedactedEvent {
 
 /// Returns the streams that [`DERIVED_FROM`] names in JSON metadata.
 fn derived_from(metadata: &[u8]) -> Vec<String> {
-    #[derive(Deserialize)]
-    struct Marked {
-        #[serde(rename = "$derivedFrom")]
-        sources: Value,
-    }
-    let sources = match serde_json::from_slice::<Marked>(metadata) {
-        Ok(Marked {
-            sources: Value::Array(several),
-        }) => several,
-        Ok(Marked { sources: one }) => vec![one],
-        Err(_) => Vec::new(),
+    let Some(sources) = annals_json::last_value(metadata, DERIVED_FROM) else {
+        return Vec::new();
     };
+
     // One invalid item must not hide the others.
-    let names = sources.iter().filter_map(Value::as_str);
-    names.map(str::to_owned).collect()
+    let mut names = Vec::new();
+    let mut add_if_string = |json| names.extend(annals_json::from_str::<String>(json).ok());
+    if annals_json::for_each_element(sources, &mut add_if_string).is_err() {
+        add_if_string(sources);
+    }
+    names
 }
 
 #[cfg(test)]

@@ -152,6 +152,6 @@ pub(crate) fn json_event(event_type: &'static str, data: Bytes) -> Event {
 }
 
 fn parse<T: serde::de::DeserializeOwned>(record: &Record) -> Result<T, Failure> {
-    serde_json::from_slice(record.data_slice())
+    annals_json::from_slice(record.data_slice())
         .map_err(|error| Failure::broken("reading the record of an erasure", &error))
 }

@@ -255,7 +255,7 @@ pub(crate) fn backup_rows(
         if let Some(record) = &record
             && record.event_type() == Deleted::TYPE
         {
-            if let Ok(deleted) = serde_json::from_slice::<Deleted>(record.data_slice()) {
+            if let Ok(deleted) = annals_json::from_slice::<Deleted>(record.data_slice()) {
                 deleted_by.insert(deleted.backup, record.created_by().map(str::to_owned));
             }
             continue;
@@ -265,7 +265,7 @@ pub(crate) fn backup_rows(
             unreadable += 1;
             continue;
         };
-        let Ok(report) = serde_json::from_slice(record.data_slice()) else {
+        let Ok(report) = annals_json::from_slice(record.data_slice()) else {
             unreadable += 1;
             continue;
         };

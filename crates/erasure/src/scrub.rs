@@ -97,10 +97,11 @@ impl Scrubs {
             if let Some(record) = store.record_at(&stream, Revision::saturating(revision))? {
                 if record.event_type() == REQUESTED {
                     self.requested = record.position();
-                    if let Ok(redactions) = serde_json::from_slice(record.data_slice()) {
+                    if let Ok(redactions) = annals_json::from_slice(record.data_slice()) {
                         self.requested_again.insert(redactions, self.requested);
                     }
-                } else if let Ok(report) = serde_json::from_slice::<Scrubbed>(record.data_slice()) {
+                } else if let Ok(report) = annals_json::from_slice::<Scrubbed>(record.data_slice())
+                {
                     let Scrubbed { cluster, node, .. } = report;
                     let known = self.reported.entry(NodeKey { cluster, node }).or_default();
                     *known = Position::new(report.through).max(*known);

@@ -190,7 +190,7 @@ impl Definitions {
 
     /// Returns the definitions in a document.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Definitions, DecodeError> {
-        let document: Document = serde_json::from_slice(bytes)?;
+        let document: Document = annals_json::from_slice(bytes)?;
         if document.version != VERSION {
             return Err(DecodeError::Version(document.version));
         }
@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn a_filter_that_release_0_1_stored_keeps_its_meaning() {
         let passes = |stored: &str| {
-            let selection: Selection = serde_json::from_str(stored).expect("a selection");
+            let selection: Selection = annals_json::from_str(stored).expect("a selection");
             let Ok(annals_reading::SelectedBy::Filter(filter)) = crate::selected(&selection) else {
                 panic!("{stored} is a filter")
             };

@@ -201,7 +201,7 @@ pub(crate) fn load_checkpoint(
     let Some(record) = record else {
         return Ok((revision, None));
     };
-    let text: Option<String> = serde_json::from_slice(&record.data()).ok();
+    let text: Option<String> = annals_json::from_slice(&record.data()).ok();
     let at = text.and_then(|text| parse_place(name.is_all(), &text));
     let Some(at) = at else {
         return Err(Failure::broken(
@@ -210,7 +210,7 @@ pub(crate) fn load_checkpoint(
         ));
     };
     let CheckpointMetadata { done_above } =
-        serde_json::from_slice(&record.metadata()).unwrap_or_default();
+        annals_json::from_slice(&record.metadata()).unwrap_or_default();
     Ok((revision, Some(Checkpoint { at, done_above })))
 }
 

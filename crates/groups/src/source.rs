@@ -214,7 +214,7 @@ pub(crate) fn unpark(
     }
 
     let ParkedMetadata { delivered_as, .. } =
-        serde_json::from_slice(&message.metadata()).unwrap_or_default();
+        annals_json::from_slice(&message.metadata()).unwrap_or_default();
     let place = delivered_as.map_or_else(|| message.data(), Into::into);
     let Some((revision, stream)) = link_target(&place) else {
         return Ok(None);

@@ -183,7 +183,7 @@ fn parse_response<T: DeserializeOwned>(response: &FormResponse) -> Result<T, Log
         return Err(LoginError::Unavailable(response.status));
     }
     // Some providers report errors with the status 200.
-    if let Ok(body) = serde_json::from_slice::<ErrorBody>(&response.body) {
+    if let Ok(body) = annals_json::from_slice::<ErrorBody>(&response.body) {
         let description = body.error_description.unwrap_or_default();
         let rejection = Rejection::new(&body.error, &description);
         return Err(LoginError::Rejected(rejection));
@@ -192,7 +192,7 @@ fn parse_response<T: DeserializeOwned>(response: &FormResponse) -> Result<T, Log
         return Err(LoginError::Unavailable(response.status));
     }
     // The error of the parser is dropped, because it may quote a token.
-    serde_json::from_slice(&response.body)
+    annals_json::from_slice(&response.body)
         .map_err(|_| LoginError::Malformed("is not JSON with the required fields"))
 }
 

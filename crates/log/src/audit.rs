@@ -333,7 +333,7 @@ mod tests {
         let events = audit.queue.lock().take();
         assert_eq!(events.len(), DENIALS_PER_SECOND as usize + 1);
         let entry = |event: &Event| {
-            serde_json::from_slice::<serde_json::Value>(event.data()).expect("JSON")
+            annals_json::from_slice::<serde_json::Value>(event.data()).expect("JSON")
         };
         let first = entry(&events[0]);
         let mut expected = json!({

@@ -10,8 +10,8 @@
 //! - A stream that the script names literally is the script's choice, so it is the script's fault if that stream
 //!   cannot be written. Other targets may come from the event.
 
+use annals_json::nesting_levels;
 use annals_projector::messages::{Event, Problem, ProblemKind, Source};
-use annals_projector::nesting_levels;
 
 /// An event with more bytes than this is blamed for exceeding a limit. It takes 20 kB to list more items than a
 /// handler may emit events.

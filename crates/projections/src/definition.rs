@@ -65,7 +65,7 @@ impl Definition {
     /// The store cannot be read, or there is no such event.
     pub fn load(store: &Store, name: &Name, revision: Revision) -> Result<Definition, Failure> {
         let record = store.record_at(&name.definitions(), revision)?;
-        let definition = record.and_then(|record| serde_json::from_slice(&record.data()).ok());
+        let definition = record.and_then(|record| annals_json::from_slice(&record.data()).ok());
         definition.ok_or_else(|| {
             tracing::error!(projection = %name, "the definition of a projection cannot be read");
             Failure::Broken

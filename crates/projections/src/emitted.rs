@@ -213,7 +213,7 @@ pub(crate) fn result_writer(record: &Record) -> Option<(Id, u32)> {
     if !is_result && !has_derived_id {
         return None;
     }
-    let written: Written = serde_json::from_slice(record.metadata_slice()).ok()?;
+    let written: Written = annals_json::from_slice(record.metadata_slice()).ok()?;
     let mut parts = written.version.split(':');
     let id = parts.next()?.parse().ok()?;
     let epoch = parts.next()?.parse().ok()?;

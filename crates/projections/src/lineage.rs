@@ -123,7 +123,8 @@ impl Lineage {
     fn parse(metadata: &[u8]) -> Option<Lineage> {
         let mut lineage = None;
         // The parser fails if it is stopped before the end of the object. That does not affect what was read.
-        let _ = serde_json::Deserializer::from_slice(metadata)
+        let _ = annals_json::Parser::of_bytes(metadata)
+            .document()
             .deserialize_map(LineageVisitor(&mut lineage));
         lineage
     }

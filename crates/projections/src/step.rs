@@ -284,7 +284,7 @@ fn emitted_event(
 
 /// Rejects engine output that is not valid JSON.
 fn check_json(part: &str, json: &[u8]) -> Result<(), EventFailure> {
-    match serde_json::from_slice::<serde::de::IgnoredAny>(json) {
+    match annals_json::from_slice::<serde::de::IgnoredAny>(json) {
         Ok(_) => Ok(()),
         Err(error) => Err(EventFailure::new(
             FailureKind::Setup,

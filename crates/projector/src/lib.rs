@@ -34,7 +34,6 @@ mod cpu_limit;
 mod created;
 mod engine;
 pub mod frames;
-mod json_field;
 pub mod messages;
 pub mod process;
 mod projection;
@@ -44,6 +43,5 @@ pub mod selection;
 mod states;
 
 pub use engine::{Engine, FoldError};
-pub use projection::nesting_levels;
 pub use script::{EMPTY_SCRIPT, causation_metadata};
 pub use states::plain_json;

@@ -172,7 +172,8 @@ impl Projection {
 
         // Each level takes two bytes, so short values need no scan.
         let is_too_deep = |json: &[u8]| {
-            json.len() > 2 * STATE_LEVELS_MAX && nesting_levels(json) > STATE_LEVELS_MAX
+            json.len() > 2 * STATE_LEVELS_MAX
+                && annals_json::nesting_levels(json) > STATE_LEVELS_MAX
         };
         if is_too_deep(state) || is_too_deep(result) {
             let text = format!(
@@ -681,7 +682,7 @@ fn failed<E>(event: usize, partition: Option<String>, problem: Problem) -> FoldE
 
 /// True if the data is valid JSON. Scripts parse it lazily, and that must not fail.
 fn is_json(data: &[u8]) -> bool {
-    std::str::from_utf8(data).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
+    std::str::from_utf8(data).is_ok_and(|text| annals_json::from_str::<IgnoredAny>(text).is_ok())
 }
 
 /// Returns the partition of an event under `foreachStream()`. A link belongs to the stream that holds
@@ -695,35 +696,6 @@ fn stream_partition(event: &Event) -> String {
             .unwrap_or(&event.stream)
             .to_owned(),
     }
-}
-
-/// Returns the nesting depth of arrays and objects in JSON; 0 for a scalar.
-pub fn nesting_levels(json: &[u8]) -> usize {
-    let mut level = 0_usize;
-    let mut deepest = 0;
-    let mut in_string = false;
-    let mut is_escaped = false;
-    for byte in json {
-        if in_string {
-            match byte {
-                _ if is_escaped => is_escaped = false,
-                b'\\' => is_escaped = true,
-                b'"' => in_string = false,
-                _ => {}
-            }
-            continue;
-        }
-        match byte {
-            b'"' => in_string = true,
-            b'[' | b'{' => {
-                level += 1;
-                deepest = deepest.max(level);
-            }
-            b']' | b'}' => level = level.saturating_sub(1),
-            _ => {}
-        }
-    }
-    deepest
 }
 
 /// Formats a number with thousands separators, as KurrentDB does in its messages.

@@ -22,7 +22,6 @@ use serde_json::value::RawValue;
 
 use crate::cpu_limit::CpuLimit;
 use crate::created;
-use crate::json_field::json_field;
 use crate::messages::{Define, Emitted, Event, Problem, ProblemKind, Source};
 
 /// The memory limit for a script and its states.
@@ -150,7 +149,7 @@ impl Script {
         let Some(source) = source else {
             return Err(Problem::new(ProblemKind::Empty, EMPTY_SCRIPT));
         };
-        let source = serde_json::from_str(&source).map_err(|error| {
+        let source = annals_json::from_str(&source).map_err(|error| {
             Problem::new(
                 ProblemKind::Script,
                 format!("cannot parse the projection definition: {error}"),
@@ -358,7 +357,7 @@ fn link_metadata(event: &Event) -> Option<String> {
 
     let mut json = format!(r#"{{"$o":{}"#, serde_json::Value::from(stream.as_str()));
     let fields: Option<BTreeMap<String, &RawValue>> =
-        written.and_then(|bytes| serde_json::from_slice(bytes).ok());
+        written.and_then(|bytes| annals_json::from_slice(bytes).ok());
     for (key, value) in fields.unwrap_or_default() {
         if key != "$o" {
             json.push_str(&format!(
@@ -482,7 +481,7 @@ impl Cause {
             r#"{{{fields}"$causedBy":{}"#,
             serde_json::Value::from(self.id.as_str())
         );
-        if !is_correlated && let Ok(cause) = serde_json::from_slice::<Metadata<'_>>(&self.metadata)
+        if !is_correlated && let Ok(cause) = annals_json::from_slice::<Metadata<'_>>(&self.metadata)
         {
             metadata.push_str(r#","$correlationId":"#);
             metadata.push_str(cause.correlation_id.get());
@@ -492,10 +491,10 @@ impl Cause {
         // A custom key takes precedence over `$correlationId`, so it must not override the script's choice.
         if !is_correlated
             && let Some(key) = &self.correlation_key
-            && let Some(id) = json_field(&self.metadata, key)
-            && json_field(metadata.as_bytes(), key).is_none()
+            && let Some(id) = annals_json::last_value(&self.metadata, key)
+            && annals_json::last_value(metadata.as_bytes(), key).is_none()
         {
-            let member = format!(",{}:{}", serde_json::Value::from(key.as_str()), id.get());
+            let member = format!(",{}:{id}", serde_json::Value::from(key.as_str()));
             metadata.insert_str(metadata.len() - 1, &member);
         }
         metadata

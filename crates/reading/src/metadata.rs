@@ -117,7 +117,7 @@ mod tests {
             .encode_to_vec(),
         );
         let json: serde_json::Value =
-            serde_json::from_slice(&properties_as_json(&bytes, "T", Content::Json))
+            annals_json::from_slice(&properties_as_json(&bytes, "T", Content::Json))
                 .expect("valid JSON");
         let expected = serde_json::json!({
             "text": "é", "null": null, "list": [1, 2.5], "struct": {"b": true}, "$schema.name": "T", "$schema.format": "Json",
@@ -138,7 +138,7 @@ mod tests {
             Bytes::from_static(b"\xff\xff"),
         ] {
             let json: serde_json::Value =
-                serde_json::from_slice(&properties_as_json(&bytes, "T", Content::Binary))
+                annals_json::from_slice(&properties_as_json(&bytes, "T", Content::Binary))
                     .expect("valid JSON");
             assert!(json[PROPERTIES_ERROR].is_string(), "{json}");
             assert_eq!(json[SCHEMA_NAME], "T");

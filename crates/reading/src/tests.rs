@@ -543,7 +543,7 @@ fn load(store: &Store, as_of: Option<Position>) -> (Vec<u64>, Vec<u64>) {
             let event = event.event.expect("no link");
             match event.stream().as_str() {
                 "a" => behind.push(event.revision()),
-                _ => folded = serde_json::from_slice(&event.data()).expect("revisions"),
+                _ => folded = annals_json::from_slice(&event.data()).expect("revisions"),
             }
         }
         if step.at_end {

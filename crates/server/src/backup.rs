@@ -75,7 +75,7 @@ pub(crate) fn newest(store: &Store, seen: &mut Option<Revision>) -> Option<Vec<C
             .records
             .iter()
             .filter(|record| !record.is_reclaimed() && record.event_type() == Completed::TYPE)
-            .filter_map(|record| serde_json::from_slice(&record.data()).ok())
+            .filter_map(|record| annals_json::from_slice(&record.data()).ok())
             .collect();
         Some(Reports {
             backups,

@@ -667,13 +667,13 @@ mod tests {
 
     #[test]
     fn a_list_may_be_a_comma_separated_string() {
-        let config: Config = serde_json::from_str(r#"{"bootstrap":"a:1, b:2"}"#).expect("reads");
+        let config: Config = annals_json::from_str(r#"{"bootstrap":"a:1, b:2"}"#).expect("reads");
         assert_eq!(config.bootstrap, ["a:1", "b:2"]);
     }
 
     #[test]
     fn the_connection_string_for_another_machine_has_keepalive() {
-        let url = |json| serde_json::from_str::<Config>(json).expect("reads").url();
+        let url = |json| annals_json::from_str::<Config>(json).expect("reads").url();
         assert_eq!(
             url(r#"{"listen":"127.0.0.1:2113"}"#),
             "kurrentdb://127.0.0.1:2113?tls=false"
@@ -686,7 +686,7 @@ mod tests {
 
     #[test]
     fn metrics_compat_accepts_only_known_products() {
-        let read = serde_json::from_str::<Config>;
+        let read = annals_json::from_str::<Config>;
         let config = read(r#"{"metrics_compat":"kurrentdb, eventstore"}"#).expect("reads");
         assert_eq!(
             config.metrics_compat,
@@ -705,7 +705,7 @@ mod tests {
 
     #[test]
     fn an_unknown_option_is_rejected() {
-        assert!(serde_json::from_str::<Config>(r#"{"lisen":"127.0.0.1:1"}"#).is_err());
+        assert!(annals_json::from_str::<Config>(r#"{"lisen":"127.0.0.1:1"}"#).is_err());
     }
 
     #[test]

@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::marker::PhantomData;
 
+use annals_json::Parser;
 use bytes::Bytes;
 use serde::de::{
     self, DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer as _, Visitor,
 };
 use serde::{Serialize, forward_to_deserialize_any};
+use serde_json::de::StrRead;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
@@ -57,10 +59,10 @@ impl NewEvent {
         let json = serde_json::to_string(event).map_err(CodecError::Encode)?;
         // Serde writes `"Name"` for a variant without fields, and `{"Name": body}` for the others.
         let parts = if json.starts_with('"') {
-            serde_json::from_str(&json).ok().map(|name| (name, "{}"))
+            annals_json::from_str(&json).ok().map(|name| (name, "{}"))
         } else {
             let mut fields: BTreeMap<String, &RawValue> =
-                serde_json::from_str(&json).unwrap_or_default();
+                annals_json::from_str(&json).unwrap_or_default();
             if fields.len() == 1 {
                 fields.pop_first().map(|(name, body)| (name, body.get()))
             } else {
@@ -98,7 +100,7 @@ impl Recorded {
     /// # Errors
     /// The body does not match `T`.
     pub fn body<T: DeserializeOwned>(&self) -> Result<T, CodecError> {
-        serde_json::from_slice(&self.data).map_err(|source| self.undecodable(source))
+        annals_json::from_slice(&self.data).map_err(|source| self.undecodable(source))
     }
 
     fn undecodable(&self, source: serde_json::Error) -> CodecError {
@@ -202,11 +204,9 @@ struct Variant<'de> {
 impl<'de> Variant<'de> {
     fn fields<T>(
         self,
-        read: impl FnOnce(
-            &mut serde_json::Deserializer<serde_json::de::StrRead<'de>>,
-        ) -> serde_json::Result<T>,
+        read: impl FnOnce(&mut Parser<StrRead<'de>>) -> serde_json::Result<T>,
     ) -> serde_json::Result<T> {
-        let mut json = serde_json::Deserializer::from_str(self.body);
+        let mut json = Parser::of_str(self.body);
         let fields = read(&mut json)?;
         json.end().map(|()| fields)
     }
@@ -237,7 +237,7 @@ impl<'de> de::VariantAccess<'de> for Variant<'de> {
         self,
         seed: S,
     ) -> serde_json::Result<S::Value> {
-        self.fields(|json| seed.deserialize(json))
+        self.fields(|json| seed.deserialize(json.document()))
     }
 
     fn tuple_variant<V: Visitor<'de>>(
@@ -245,7 +245,7 @@ impl<'de> de::VariantAccess<'de> for Variant<'de> {
         len: usize,
         visitor: V,
     ) -> serde_json::Result<V::Value> {
-        self.fields(|json| json.deserialize_tuple(len, visitor))
+        self.fields(|json| json.document().deserialize_tuple(len, visitor))
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -253,7 +253,7 @@ impl<'de> de::VariantAccess<'de> for Variant<'de> {
         _: &'static [&'static str],
         visitor: V,
     ) -> serde_json::Result<V::Value> {
-        self.fields(|json| json.deserialize_map(visitor))
+        self.fields(|json| json.document().deserialize_map(visitor))
     }
 }
 

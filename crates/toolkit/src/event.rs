@@ -6,7 +6,6 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use uuid::Uuid;
 
 use crate::Decider;
@@ -102,9 +101,8 @@ impl Recorded {
 
     /// Returns a field of the metadata, if it is a string.
     pub fn meta(&self, name: &str) -> Option<String> {
-        let metadata: Value = serde_json::from_slice(&self.metadata).ok()?;
-        let value = metadata.get(name)?.as_str()?;
-        Some(value.to_owned())
+        let value = annals_json::last_value(&self.metadata, name)?;
+        annals_json::from_str(value).ok()
     }
 }
 

@@ -41,6 +41,7 @@ pub mod web;
 
 #[cfg(feature = "kurrent")]
 pub use annals_client as client;
+pub use annals_json as json;
 pub use codec::{CodecError, Decoder};
 pub use decider::{Decider, Snapshot};
 pub use envelope::Envelope;

@@ -70,7 +70,7 @@ impl<D: Snapshot> Loaded<D> {
             state,
             position,
             commands,
-        } = serde_json::from_slice(&saved.state)?;
+        } = annals_json::from_slice(&saved.state)?;
         Ok(Loaded {
             state,
             revision: Some(saved.through),

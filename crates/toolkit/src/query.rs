@@ -115,7 +115,7 @@ impl NewEvent {
         let mut fields = if self.metadata.is_empty() {
             Fields::new()
         } else {
-            serde_json::from_slice(&self.metadata).map_err(CodecError::Encode)?
+            annals_json::from_slice(&self.metadata).map_err(CodecError::Encode)?
         };
         fields.insert(TAGS_KEY.to_owned(), &list);
         let metadata = serde_json::to_vec(&fields).map_err(CodecError::Encode)?;
@@ -133,8 +133,8 @@ impl Recorded {
 
 /// Returns the tags in the metadata of an event, or `None` if `$tags` is not a list of strings.
 pub(crate) fn tags_in(metadata: &[u8]) -> Option<Vec<String>> {
-    let fields: Fields<'_> = serde_json::from_slice(metadata).unwrap_or_default();
+    let fields: Fields<'_> = annals_json::from_slice(metadata).unwrap_or_default();
     let list = fields.get(TAGS_KEY).map_or("null", |list| list.get());
-    let tags: Option<Vec<String>> = serde_json::from_str(list).ok()?;
+    let tags: Option<Vec<String>> = annals_json::from_str(list).ok()?;
     Some(tags.unwrap_or_default())
 }

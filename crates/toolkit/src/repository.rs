@@ -395,7 +395,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
             return Ok(None);
         }
         let document = view(&loaded.state)?;
-        let decoded = serde_json::from_slice(&document.data);
+        let decoded = annals_json::from_slice(&document.data);
         Ok(Some(decoded.map_err(CodecError::Encode)?))
     }
 

@@ -60,7 +60,7 @@ pub fn given_inputs<'a, P: Process>(
     GivenProcess(inputs.into_iter().fold(P::default(), |mut state, input| {
         state.react(input);
         serde_json::to_value(&state)
-            .and_then(serde_json::from_value)
+            .and_then(annals_json::from_value)
             .expect("the state can be stored and read")
     }))
 }

@@ -47,7 +47,7 @@ impl Upcasts {
             "the upcasts from {} form a cycle",
             U::FROM
         );
-        let convert = |old: &[u8]| serde_json::to_vec(&U::up(serde_json::from_slice(old)?));
+        let convert = |old: &[u8]| serde_json::to_vec(&U::up(annals_json::from_slice(old)?));
         self.0.push(Conversion {
             from: U::FROM,
             to: U::TO,

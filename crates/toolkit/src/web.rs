@@ -15,6 +15,7 @@ use std::convert::Infallible;
 use std::fmt::Display;
 use std::time::Duration;
 
+use annals_json::Guarded;
 use axum::extract::{FromRequest, FromRequestParts, Path, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
@@ -168,7 +169,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
         match Json::from_request(request, state).await {
-            Ok(Json(body)) => Ok(Body(body)),
+            Ok(Json(Guarded(body))) => Ok(Body(body)),
             Err(wrong) if wrong.status() == StatusCode::UNPROCESSABLE_ENTITY => {
                 Err(Problem::invalid(wrong.body_text()))
             }

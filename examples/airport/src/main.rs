@@ -123,7 +123,7 @@ async fn delays(app: State<App>) -> Result<Json<Vec<Value>>, Problem> {
 
     let mut legs = Vec::new();
     for row in selected.collect().await? {
-        legs.push(serde_json::from_slice(&row.state).map_err(BoxError::from)?);
+        legs.push(annals_es::json::tree(&row.state).map_err(BoxError::from)?);
     }
     Ok(Json(legs))
 }

@@ -161,7 +161,7 @@ async fn monitor(listener: &Listener, handle: &SessionHandle, control: &mut Unix
                 let Ok(Some(line)) = line else {
                     return Ending::Exited;
                 };
-                match serde_json::from_str(&line) {
+                match annals_json::from_str(&line) {
                     Ok(Report::Busy { timeout }) => {
                         work_deadline = Some((Instant::now() + timeout + GRACE, KillReason::Timeout));
                     }

@@ -95,7 +95,7 @@ fn inherited(stream: impl AsFd) -> io::Result<UnixStream> {
 fn read_handoff(orders: &mut BufReader<UnixStream>) -> io::Result<Handoff> {
     let mut line = String::new();
     orders.read_line(&mut line)?;
-    Ok(serde_json::from_str(&line)?)
+    Ok(annals_json::from_str(&line)?)
 }
 
 /// Makes this process the first to yield. Threads inherit the priority, so none may exist yet.

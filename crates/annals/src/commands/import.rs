@@ -531,7 +531,7 @@ fn load_state(arguments: &Arguments, source: &str) -> Result<SavedState, Failure
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SavedState::default()),
         Err(error) => return Err(error.into()),
     };
-    let state: SavedState = serde_json::from_str(&text).map_err(|error| {
+    let state: SavedState = annals_json::from_str(&text).map_err(|error| {
         Failure::usage(format!(
             "{} does not contain the state of an import: {error}",
             path.display()

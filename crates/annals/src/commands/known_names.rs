@@ -50,7 +50,7 @@ impl KnownNames {
         let accounts = client.users().list(None).await?;
         let mut providers = Vec::new();
         if let Some(event) = event_at(client, names::PROVIDERS, Cursor::End).await? {
-            let stored: StoredProviders = serde_json::from_slice(&event.data)
+            let stored: StoredProviders = annals_json::from_slice(&event.data)
                 .map_err(|_| Error::Protocol("the identity providers cannot be read"))?;
             providers.extend(stored.providers.into_iter().map(|one| one.definition));
         }
@@ -82,7 +82,7 @@ impl KnownNames {
 
 /// Warns about the names in a valid document of policies that stand for nobody.
 pub(super) async fn check_policies(client: &Client, document: &str) {
-    let document: Value = serde_json::from_str(document).unwrap_or_default();
+    let document = annals_json::tree(document.as_bytes()).unwrap_or_default();
     let mut unknown = names_in_policies(&document);
     unknown.retain(|name| !BUILT_IN_GROUPS.contains(name));
     if unknown.is_empty() {

@@ -124,7 +124,7 @@ fn print_applied(applied: Applied, format: Format) -> Result<(), Failure> {
 
 fn print_policies(policies: &Policies, format: Format) -> Result<(), Failure> {
     let text = policies.document.as_deref().unwrap_or(NO_POLICIES);
-    let document: Value = serde_json::from_str(text).map_err(std::io::Error::from)?;
+    let document: Value = annals_json::from_str(text).map_err(std::io::Error::from)?;
     if format == Format::Json {
         return Ok(output::json(&ShownPolicies {
             revision: policies.revision,

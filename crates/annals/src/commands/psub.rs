@@ -430,7 +430,7 @@ fn print_parked(resolved: &Resolved, format: Format) -> std::io::Result<()> {
     let Some(link) = resolved.original() else {
         return Ok(());
     };
-    let metadata: serde_json::Value = serde_json::from_slice(&link.metadata).unwrap_or_default();
+    let metadata = annals_json::tree(&link.metadata).unwrap_or_default();
     // Without a separate link, `event` is the unresolved link itself: its target no longer exists.
     let event = if resolved.link.is_some() {
         resolved.event.as_ref()

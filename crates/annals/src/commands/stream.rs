@@ -301,7 +301,7 @@ pub(crate) type Metadata = Map<String, Value>;
 
 /// Parses metadata.
 fn parse_metadata(json: &str) -> Result<Metadata, Failure> {
-    serde_json::from_str(json).map_err(|error| {
+    annals_json::object(json.as_bytes()).map_err(|error| {
         Failure::new(
             Code::Failed,
             anyhow::anyhow!("the metadata is not a JSON object ({error}): {json}"),
@@ -414,7 +414,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                     consent,
                 },
         } => {
-            let metadata = serde_json::from_str::<Metadata>(&json).map_err(|error| {
+            let metadata = annals_json::object(json.as_bytes()).map_err(|error| {
                 Failure::usage(format!("metadata must be a JSON object: {error}"))
             })?;
             if let Some(key) = changed_retention_key(&client, &stream, &metadata).await? {
@@ -755,7 +755,7 @@ async fn changed_retention_key(
         return Ok(None);
     }
     let before = match client.metadata(stream).await? {
-        Some((_, json)) => serde_json::from_slice(&json).unwrap_or_default(),
+        Some((_, json)) => annals_json::object(&json).unwrap_or_default(),
         None => Metadata::new(),
     };
     Ok(RETENTION_KEYS

@@ -162,7 +162,7 @@ impl Ledger {
 
     fn add_request(&mut self, record: &Record) -> Result<(), Error> {
         let position = record.position();
-        let started: Started = serde_json::from_slice(record.data_slice()).map_err(|error| {
+        let started: Started = annals_json::from_slice(record.data_slice()).map_err(|error| {
             Error::Erasures(format!(
                 "the request at position {position} cannot be read: {error}"
             ))
@@ -196,7 +196,7 @@ impl Ledger {
         let erasure = &mut self.erasures[*index];
 
         // Progress that cannot be read counts as unfinished, which is the safe assumption.
-        let progress: Progress = serde_json::from_slice(record.data_slice()).unwrap_or_default();
+        let progress: Progress = annals_json::from_slice(record.data_slice()).unwrap_or_default();
         if let Some(ticks) = progress.originally_requested {
             erasure.request_time = Timestamp::from_ticks(ticks);
         }

@@ -212,7 +212,7 @@ impl Recorder<'_> {
         let last = store.head(&stream).map_err(unreadable)?.last;
         let last = last.expect("the request was ingested");
         let latest = store.record_at(&stream, last).map_err(unreadable)?;
-        let latest = latest.and_then(|record| serde_json::from_slice(record.data_slice()).ok());
+        let latest = latest.and_then(|record| annals_json::from_slice(record.data_slice()).ok());
         let Some(finished) = latest.filter(|progress: &Progress| progress.is_finished) else {
             return Ok(());
         };
@@ -263,7 +263,7 @@ impl Recorder<'_> {
             let record = store.record_at(&stream, Revision::saturating(revision));
             if let Some(record) = record.map_err(unreadable)?
                 && record.event_type() == event_type
-                && let Ok(value) = serde_json::from_slice(record.data_slice())
+                && let Ok(value) = annals_json::from_slice(record.data_slice())
             {
                 values.push(value);
             }

@@ -31,6 +31,6 @@ impl Unrestored {
         if stream != names::UNRESTORED || event_type != Self::TYPE {
             return None;
         }
-        serde_json::from_slice(data).ok()
+        annals_json::from_slice(data).ok()
     }
 }

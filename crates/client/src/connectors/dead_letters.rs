@@ -60,7 +60,8 @@ impl From<&Recorded> for ParkedRecord {
             generation: f64,
         }
 
-        let metadata: RecordMetadata = serde_json::from_slice(&record.metadata).unwrap_or_default();
+        let metadata: RecordMetadata =
+            annals_json::from_slice(&record.metadata).unwrap_or_default();
         ParkedRecord {
             revision: record.revision,
             parked: record.created,

@@ -313,7 +313,7 @@ impl Connectors {
             let mut report = ConnectorReport::default();
             let mut reported_at = SystemTime::now();
             if let Some(event) = self.first_event(&stream, Direction::Backwards).await? {
-                report = serde_json::from_slice(&event.data)
+                report = annals_json::from_slice(&event.data)
                     .map_err(|_| invalid(&format!("the last event of {stream} is not a report")))?;
                 reported_at = event.created;
             }
@@ -396,7 +396,7 @@ impl Connectors {
 
         let mut old_reports = 0;
         for event in &events {
-            let report: ConnectorReport = serde_json::from_slice(&event.data).unwrap_or_default();
+            let report: ConnectorReport = annals_json::from_slice(&event.data).unwrap_or_default();
             if report.history.is_some() {
                 continue;
             }

@@ -68,7 +68,7 @@ impl TryFrom<Recorded> for Redaction {
     fn try_from(record: Recorded) -> Result<Self, Error> {
         // An administrator may have written other events before the stream was reserved.
         let data = if record.event_type == REDACTED {
-            serde_json::from_slice(&record.data)
+            annals_json::from_slice(&record.data)
                 .map_err(|_| Error::Protocol("a redaction cannot be decoded"))?
         } else {
             RedactionData::default()

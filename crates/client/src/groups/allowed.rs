@@ -16,13 +16,13 @@ impl Groups {
         let Some((_, metadata)) = self.client.metadata(&group.consumers_stream()).await? else {
             return Ok(None);
         };
-        let metadata: Value = serde_json::from_slice(&metadata).unwrap_or_default();
+        let metadata = annals_json::tree(&metadata).unwrap_or_default();
         // As on the server, a list that is invalid allows nobody.
         Ok(match metadata.get("$acl") {
             None => None,
             Some(Value::Object(acl)) => acl.get("$r").map(|names| match names.as_str() {
                 Some(name) => vec![name.to_owned()],
-                None => serde_json::from_value(names.clone()).unwrap_or_default(),
+                None => annals_json::from_value(names.clone()).unwrap_or_default(),
             }),
             Some(_) => Some(Vec::new()),
         })

@@ -44,7 +44,7 @@ impl Groups {
 
         // Use the default name, unless the group's definition has an alias.
         let definitions: Option<GroupDefinitions> =
-            latest.and_then(|event| serde_json::from_slice(&event.data).ok());
+            latest.and_then(|event| annals_json::from_slice(&event.data).ok());
         let entries = definitions.map_or_else(Vec::new, |definitions| definitions.entries);
         let entry = entries
             .into_iter()

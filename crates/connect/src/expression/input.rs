@@ -111,7 +111,7 @@ fn parse(json: &str, path: FieldPath, gaps: &mut Vec<InputGap>) -> Val {
     // Narrow the gap down to the members of an object that cause it. Of duplicate keys the last one applies, as in jq.
     if path.len() < GAP_DEPTH_MAX
         && gaps.len() < GAPS_MAX
-        && let Ok(members) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
+        && let Ok(members) = annals_json::from_str::<BTreeMap<String, &RawValue>>(json)
     {
         let known_gaps = gaps.len();
         let mut fields = Vec::new();

@@ -141,7 +141,7 @@ mod tests {
     fn a_message_names_the_event_and_is_no_duplicate_of_it() {
         let definition = http_sink("", "body = '.data'\non_erase = 'message'");
         let message = erasure(&definition).expect("there is a message");
-        let body: serde_json::Value = serde_json::from_slice(&message.body).expect("it is JSON");
+        let body: serde_json::Value = annals_json::from_slice(&message.body).expect("it is JSON");
         let expected = json!({ "stream": "order-1", "revision": 0, "position": 1, "id": Uuid::nil(), "type": "Placed" });
         assert_eq!(body, expected);
         assert!(

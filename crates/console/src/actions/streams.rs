@@ -64,7 +64,7 @@ pub(super) async fn append<'a>(context: &'a RequestContext, form: &mut ActionFor
     let event_type = params.required("type")?;
     let data = data.trim();
     let metadata = metadata.trim();
-    if let Err(error) = serde_json::from_str::<&RawValue>(data) {
+    if let Err(error) = annals_json::from_str::<&RawValue>(data) {
         return Err(HttpProblem::invalid(format!(
             "the data is not valid JSON: {error}"
         )));
@@ -265,7 +265,7 @@ fn can_hide_events(metadata: &str) -> Result<bool> {
 }
 
 fn parse_metadata(json: &str) -> Result<BTreeMap<String, Box<RawValue>>> {
-    serde_json::from_str(json).map_err(|error| {
+    annals_json::from_str(json).map_err(|error| {
         HttpProblem::invalid(format!("the metadata is not a JSON object: {error}"))
     })
 }

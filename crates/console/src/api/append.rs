@@ -150,18 +150,18 @@ fn parse_body(body: &[u8]) -> Result<Vec<ApiNewEvent<'_>>> {
         ))
     };
     if !body.trim_ascii_start().starts_with(b"[") {
-        let event = serde_json::from_slice(body).map_err(invalid)?;
+        let event = annals_json::from_slice(body).map_err(invalid)?;
         return Ok(vec![event]);
     }
 
     // Count the elements first. `IgnoredAny` has size zero, so this allocates nothing.
-    let elements: Vec<IgnoredAny> = serde_json::from_slice(body).map_err(invalid)?;
+    let elements: Vec<IgnoredAny> = annals_json::from_slice(body).map_err(invalid)?;
     if !(1..=EVENTS_MAX).contains(&elements.len()) {
         return Err(HttpProblem::invalid(format!(
             "an array must contain between 1 and {EVENTS_MAX} events"
         )));
     }
-    serde_json::from_slice(body).map_err(invalid)
+    annals_json::from_slice(body).map_err(invalid)
 }
 
 /// Converts an event that was parsed from `body`. JSON is shared with `body`, not copied, unless it
@@ -204,7 +204,7 @@ pub(super) fn new_event(
 
 fn decode_binary(data: &RawValue) -> Result<Bytes> {
     let invalid = || HttpProblem::invalid(r#"binary data must have the form {"base64": "…"}"#);
-    let data: Base64Data = serde_json::from_str(data.get()).map_err(|_| invalid())?;
+    let data: Base64Data = annals_json::from_str(data.get()).map_err(|_| invalid())?;
     let bytes = STANDARD.decode(data.base64).map_err(|_| invalid())?;
     Ok(bytes.into())
 }

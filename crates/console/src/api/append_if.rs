@@ -145,7 +145,7 @@ pub(super) async fn append(
 }
 
 fn parse_body(body: &Bytes, idempotency_key: Option<&str>) -> Result<ConditionalAppend> {
-    let request: ApiConditionalAppend<'_> = serde_json::from_slice(body).map_err(|error| {
+    let request: ApiConditionalAppend<'_> = annals_json::from_slice(body).map_err(|error| {
         HttpProblem::invalid(format!("the body is not a valid append: {error}"))
     })?;
     if request.events.is_empty() {
@@ -204,7 +204,7 @@ fn parse_expected(json: &RawValue) -> Result<Expected> {
     if json.get().len() > EXPECTED_BYTES_MAX {
         return Err(invalid());
     }
-    match serde_json::from_str(json.get()).map_err(|_| invalid())? {
+    match annals_json::from_str(json.get()).map_err(|_| invalid())? {
         ApiExpected::Revision(REVISION_END..) => Err(invalid()),
         ApiExpected::Revision(revision) => Ok(Expected::Exactly(revision)),
         ApiExpected::State(ApiStreamState::NoStream) => Ok(Expected::NoStream),

@@ -419,7 +419,7 @@ async fn receive<T: DeserializeOwned>(
     // Unauthenticated callers must not use up the memory budget. Any request verifies the credentials.
     client.events().locate(Place::Position(0), None).await?;
     let body = console.budget.receive(client, body, BODY_BYTES_MAX).await?;
-    serde_json::from_slice(&body)
+    annals_json::from_slice(&body)
         .map_err(|error| HttpProblem::invalid(format!("the body is invalid: {error}")))
 }
 
@@ -452,7 +452,7 @@ mod tests {
     use super::*;
 
     fn subject(json: &str) -> Option<Subject> {
-        let body: ApiNewErasure = serde_json::from_str(json).ok()?;
+        let body: ApiNewErasure = annals_json::from_str(json).ok()?;
         Some(body.into_request().ok()?.subject)
     }
 

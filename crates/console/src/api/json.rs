@@ -129,9 +129,9 @@ pub(super) struct ApiStates<'a> {
 
 impl<'a> ApiState<'a> {
     pub(super) fn of(stored: &'a PartitionState) -> Self {
-        let state = serde_json::from_slice(&stored.state).ok();
+        let state = annals_json::from_slice(&stored.state).ok();
         let result = match &stored.result {
-            Some(result) => serde_json::from_slice(result).ok(),
+            Some(result) => annals_json::from_slice(result).ok(),
             None => None,
         };
         ApiState {
@@ -176,7 +176,7 @@ impl<'a> ApiEvent<'a> {
 impl<'a> ApiContent<'a> {
     /// Content that is labelled as JSON is not validated on append, so it can be anything.
     fn json_or_base64(bytes: &'a [u8]) -> Self {
-        match serde_json::from_slice(bytes) {
+        match annals_json::from_slice(bytes) {
             Ok(json) => ApiContent::Json(json),
             Err(_) => ApiContent::base64(bytes),
         }

@@ -113,7 +113,7 @@ pub(super) async fn read(
 }
 
 fn parse_body(body: &[u8]) -> Result<ApiQueryRequest> {
-    serde_json::from_slice(body)
+    annals_json::from_slice(body)
         .map_err(|error| HttpProblem::invalid(format!("the body is not a valid query: {error}")))
 }
 

@@ -68,7 +68,7 @@ pub(super) async fn run(
         .budget
         .receive(client, body, STATEMENT_BYTES_MAX)
         .await?;
-    let body: ApiStatement = serde_json::from_slice(&body).map_err(|error| {
+    let body: ApiStatement = annals_json::from_slice(&body).map_err(|error| {
         HttpProblem::invalid(format!(
             "the body must be {{\"statement\": \"SELECT …\"}}: {error}"
         ))

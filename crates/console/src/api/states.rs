@@ -153,7 +153,7 @@ fn found<'a>(columns: &'a [Column], row: &'a Row) -> ApiFoundState<'a> {
             .map(|(column, value)| (column.name.as_str(), value.to_json()))
             .collect(),
         // The state is empty if it was not requested.
-        state: serde_json::from_slice(&row.state).ok(),
+        state: annals_json::from_slice(&row.state).ok(),
         as_of: row.as_of,
     }
 }

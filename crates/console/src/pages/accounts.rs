@@ -73,7 +73,7 @@ fn describe_policies(document: &[u8]) -> Markup {
         stream_rules: Vec<IgnoredAny>,
         default_stream_rules: Option<IgnoredAny>,
     }
-    let Ok(outline) = serde_json::from_slice::<Outline>(document) else {
+    let Ok(outline) = annals_json::from_slice::<Outline>(document) else {
         return html! {};
     };
     html! {

@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use annals_json::Parser;
 use maud::{Markup, html};
 use serde::Deserializer as _;
 use serde::de::{MapAccess, SeqAccess, Visitor};
@@ -54,7 +55,7 @@ pub(crate) fn show(bytes: &[u8], view: ContentView) -> Markup {
     let content = if is_hex {
         html! { pre.hex tabindex="0" { (hex_dump(shown)) } }
     } else if view == ContentView::Auto
-        && let Ok(json) = serde_json::from_slice(shown)
+        && let Ok(json) = annals_json::from_slice(shown)
     {
         let mut members_left = MEMBERS_MAX;
         html! { .tree { (tree("", json, 0, &mut members_left)) } }
@@ -72,7 +73,7 @@ pub(crate) fn show(bytes: &[u8], view: ContentView) -> Markup {
 /// Returns a field of a JSON object, clipped to 1,000 characters, if it is a string or a number.
 pub(crate) fn json_field(json: &[u8], name: &str) -> Option<String> {
     let value = raw_json_field(json, name)?.get();
-    let text = if let Ok(string) = serde_json::from_str::<String>(value) {
+    let text = if let Ok(string) = annals_json::from_str::<String>(value) {
         string
     } else if value.parse::<f64>().is_ok() {
         value.to_owned()
@@ -89,8 +90,6 @@ pub(crate) fn first_id<'k>(metadata: &[u8], keys: impl Iterator<Item = &'k str>)
 }
 
 /// Returns a field of a JSON object, unparsed. Of duplicate fields, the last one counts.
-///
-/// Never parse untrusted JSON as a `serde_json::Value`: a special key resets its recursion limit.
 pub(crate) fn raw_json_field<'a>(json: &'a [u8], name: &str) -> Option<&'a RawValue> {
     if json.len() > SEARCHED_BYTES_MAX {
         return None;
@@ -104,8 +103,8 @@ pub(crate) fn object_fields(json: &[u8]) -> Option<Vec<(String, &RawValue)>> {
     if json.len() > TEXT_BYTES_MAX || !json.trim_ascii_start().starts_with(b"{") {
         return None;
     }
-    let mut deserializer = serde_json::Deserializer::from_slice(json);
-    deserializer.deserialize_map(MembersInOrder).ok()
+    let mut parser = Parser::of_bytes(json);
+    parser.document().deserialize_map(MembersInOrder).ok()
 }
 
 fn prefix(bytes: &[u8], length_max: usize) -> &[u8] {
@@ -167,7 +166,8 @@ fn hex_dump(bytes: &[u8]) -> String {
 
 /// Returns the unparsed members of an object or an array, in document order. Other values have none.
 fn members(json: &[u8]) -> Vec<(String, &RawValue)> {
-    serde_json::Deserializer::from_slice(json)
+    Parser::of_bytes(json)
+        .document()
         .deserialize_any(MembersInOrder)
         .unwrap_or_default()
 }

@@ -56,7 +56,7 @@ pub fn delegates_in(account: &[u8]) -> Vec<String> {
     struct Delegating {
         delegates: Vec<String>,
     }
-    serde_json::from_slice::<Delegating>(account)
+    annals_json::from_slice::<Delegating>(account)
         .map(|account| account.delegates)
         .unwrap_or_default()
 }

@@ -1,5 +1,6 @@
 //! Access control lists (ACLs), and the defaults in `$settings`.
 
+use annals_json::for_each_field;
 use bytes::{Buf, BufMut};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -7,7 +8,6 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
 use super::Permission;
-use crate::json_object::for_each_field;
 
 /// An access control list: the users and groups that have each permission. An entry is `None` if
 /// the ACL does not mention that permission.
@@ -51,7 +51,7 @@ impl Acl {
 
     /// The value of `$acl` in a stream's metadata, if it has the key.
     pub fn in_metadata(json: &[u8]) -> Option<Self> {
-        crate::json_object::last_value(json, "$acl").map(Acl::parse)
+        annals_json::last_value(json, "$acl").map(Acl::parse)
     }
 
     /// Rejects metadata whose `$acl` would be ignored in whole or in part: the ACL has an unknown
@@ -106,7 +106,7 @@ impl Acl {
             rest.push(':');
             rest.push_str(value);
         };
-        crate::json_object::for_each_field(metadata, copy_others).ok()?;
+        annals_json::for_each_field(metadata, copy_others).ok()?;
         rest.push('}');
         has_acl.then_some(rest)
     }
@@ -116,7 +116,7 @@ impl Acl {
         if json.len() > Self::BYTES_MAX {
             return Self::closed();
         }
-        let Ok(fields) = serde_json::from_str::<BTreeMap<String, Names>>(json) else {
+        let Ok(fields) = annals_json::from_str::<BTreeMap<String, Names>>(json) else {
             return Self::closed();
         };
         let mut acl = Acl::default();
@@ -136,7 +136,7 @@ impl Acl {
             return Err(format!("an ACL must not exceed {} bytes", Self::BYTES_MAX));
         }
         let fields: BTreeMap<String, Names> =
-            serde_json::from_str(json).map_err(|_| "an ACL must be a JSON object".to_owned())?;
+            annals_json::from_str(json).map_err(|_| "an ACL must be a JSON object".to_owned())?;
         for (key, names) in fields {
             if !Permission::ALL
                 .iter()
@@ -221,7 +221,7 @@ impl Defaults {
     /// Parses the defaults from the latest event of `$settings`. As with stream metadata, invalid
     /// JSON is treated as absent.
     pub fn parse(json: &[u8]) -> Self {
-        let Ok(fields) = serde_json::from_slice::<BTreeMap<String, Box<RawValue>>>(json) else {
+        let Ok(fields) = annals_json::from_slice::<BTreeMap<String, Box<RawValue>>>(json) else {
             return Defaults::default();
         };
         let of = |key: &str| {
@@ -244,7 +244,7 @@ impl Defaults {
     /// The string names the part that would be ignored.
     pub fn check(json: &[u8]) -> Result<(), String> {
         let fields: BTreeMap<String, Box<RawValue>> =
-            serde_json::from_slice(json).map_err(|_| "expected a JSON object".to_owned())?;
+            annals_json::from_slice(json).map_err(|_| "expected a JSON object".to_owned())?;
         for (key, value) in &fields {
             match key.as_str() {
                 USER | SYSTEM => Acl::check(value.get())?,

@@ -113,7 +113,7 @@ impl Holds {
     /// Parses the data of the latest event of `$holds`. Anything else that was written there before the
     /// stream was reserved counts as no holds.
     pub fn parse(json: &[u8]) -> Holds {
-        serde_json::from_slice(json).unwrap_or_default()
+        annals_json::from_slice(json).unwrap_or_default()
     }
 
     /// Returns the first hold that covers a stream.

@@ -51,7 +51,7 @@ impl Redacted {
         {
             return None;
         }
-        let redacted: Redacted = serde_json::from_slice(data).ok()?;
+        let redacted: Redacted = annals_json::from_slice(data).ok()?;
         let earlier = 1..position.get();
         let is_valid = redacted.events.len() <= super::EVENTS_MAX
             && redacted

@@ -119,7 +119,8 @@ impl Inline {
                 "a definition must not exceed {DEFINITION_BYTES_MAX} bytes"
             ));
         }
-        let json: DefinitionJson = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        let json: DefinitionJson =
+            annals_json::from_str(text).map_err(|error| error.to_string())?;
         let InlineJson {
             category,
             key,
@@ -261,7 +262,7 @@ impl Handler {
         }
         let usage = r#"expected "remove", or one of set, set_once, add, min and max for each field: {"n": {"add": 1}}"#;
         let fields: BTreeMap<String, BTreeMap<Operator, &RawValue>> =
-            serde_json::from_str(json).map_err(|_| usage)?;
+            annals_json::from_str(json).map_err(|_| usage)?;
         if fields.len() > OPERATIONS_MAX {
             return Err(format!(
                 "an event type must not have more than {OPERATIONS_MAX} operations"

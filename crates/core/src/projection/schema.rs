@@ -138,7 +138,7 @@ impl Schema {
             #[serde(borrow)]
             indexes: &'a RawValue,
         }
-        let parts: Parts<'_> = serde_json::from_str(text).ok()?;
+        let parts: Parts<'_> = annals_json::from_str(text).ok()?;
         Schema::declared(Some(parts.columns.get()), Some(parts.indexes.get())).ok()?
     }
 
@@ -148,7 +148,7 @@ impl Schema {
         struct Declaring {
             schema: Option<String>,
         }
-        let declaring: Declaring = serde_json::from_slice(definition).ok()?;
+        let declaring: Declaring = annals_json::from_slice(definition).ok()?;
         Schema::from_json(&declaring.schema?).map(Arc::new)
     }
 
@@ -238,7 +238,7 @@ impl<'de> Deserialize<'de> for Members {
 }
 
 fn parse_columns(json: &str) -> Result<Vec<Column>, String> {
-    let Members(members) = serde_json::from_str(json)
+    let Members(members) = annals_json::from_str(json)
         .map_err(|_| r#"expected an object such as {"status": "text"}"#)?;
     if members.len() > COLUMNS_MAX {
         return Err(format!("a projection may have at most {COLUMNS_MAX}"));
@@ -306,7 +306,7 @@ fn parse_column(name: &str, declaration: &serde_json::Value) -> Result<Column, S
 }
 
 fn parse_indexes(json: &str, columns: &[Column]) -> Result<Vec<Vec<usize>>, String> {
-    let declared: Vec<Vec<String>> = serde_json::from_str(json).map_err(
+    let declared: Vec<Vec<String>> = annals_json::from_str(json).map_err(
         |_| r#"expected lists of column names, such as [["status", "delay"], ["gate"]]"#,
     )?;
     if declared.len() > INDEXES_MAX {

@@ -137,7 +137,7 @@ impl Log {
 
     fn started(&self, id: u128) -> Started {
         let Ok(data) = self.newest_data(&erasure::stream_of(Uuid::from_u128(id)));
-        serde_json::from_slice(&data).expect("the first event of an erasure")
+        annals_json::from_slice(&data).expect("the first event of an erasure")
     }
 
     fn at(&self, position: Position) -> &(Placed, Timestamp) {

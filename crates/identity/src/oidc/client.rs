@@ -130,7 +130,7 @@ impl Http {
         let url = format!("{base}/.well-known/openid-configuration");
         let body = self.get(&url, bearer).await?;
         let discovery: Discovery =
-            serde_json::from_slice(&body).map_err(|_| FetchError::NotDiscovery { url })?;
+            annals_json::from_slice(&body).map_err(|_| FetchError::NotDiscovery { url })?;
         discovery.check(issuer)?;
         Ok(discovery)
     }
@@ -276,7 +276,7 @@ mod tests {
 
     fn check(issuer: &str, jwks_uri: &str) -> Result<(), FetchError> {
         let document = serde_json::json!({ "issuer": issuer, "jwks_uri": jwks_uri });
-        let discovery: Discovery = serde_json::from_value(document).expect("a document");
+        let discovery: Discovery = annals_json::from_value(document).expect("a document");
         discovery.check("https://idp")
     }
 

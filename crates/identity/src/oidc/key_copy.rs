@@ -52,7 +52,7 @@ impl KeyCopy {
     /// Returns the keys and the time at which they were fetched, unless the file is missing, damaged
     /// or from another source.
     pub(super) fn read(&self) -> Option<(KeySet, u64)> {
-        let content: Content = serde_json::from_slice(&fs::read(&self.path).ok()?).ok()?;
+        let content: Content = annals_json::from_slice(&fs::read(&self.path).ok()?).ok()?;
         if content.source != self.source {
             return None;
         }

@@ -146,11 +146,11 @@ impl KeySet {
             keys: Vec<serde_json::Value>,
         }
         let document: Document =
-            serde_json::from_slice(document).map_err(|_| KeySetError::Malformed)?;
+            annals_json::from_slice(document).map_err(|_| KeySetError::Malformed)?;
 
         let mut keys: Vec<Arc<Key>> = Vec::new();
         for entry in document.keys {
-            let Some(key) = serde_json::from_value(entry).ok().and_then(Key::from_jwk) else {
+            let Some(key) = annals_json::from_value(entry).ok().and_then(Key::from_jwk) else {
                 continue;
             };
             if keys.iter().any(|listed| listed.is_same(&key)) {

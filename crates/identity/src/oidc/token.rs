@@ -122,7 +122,7 @@ fn decode_object(part: &str) -> Result<Map<String, Value>, TokenError> {
     let json = URL_SAFE_NO_PAD
         .decode(part)
         .map_err(|_| TokenError::Malformed)?;
-    serde_json::from_slice(&json).map_err(|_| TokenError::Malformed)
+    annals_json::from_slice(&json).map_err(|_| TokenError::Malformed)
 }
 
 fn header_string<'a>(

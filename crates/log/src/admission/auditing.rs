@@ -6,15 +6,12 @@
 //!   that.
 //! - No entry is dropped for lack of memory: the command waits for capacity in the queue.
 
-use std::collections::BTreeMap;
-
 use annals_core::access::ACCOUNT_PREFIX;
 use annals_core::erasure;
 use annals_core::projection::{Answer, Change};
 use annals_core::system_streams::{StreamKind, SystemStream, names};
 use annals_core::{Append, Command, Expected, Housekeeping, Outcome, Permission, Role, StreamName};
 use annals_store::Store;
-use serde_json::Value;
 
 use super::author::{Author, Component};
 use super::wait::Wait;
@@ -284,8 +281,8 @@ async fn connector_actions(store: &Store, append: &Append, index: u32) -> Vec<Ac
 
 /// Compares two documents of `annals_client::connectors`. None if one of them cannot be parsed.
 fn connector_changes(before: &[u8], after: &[u8]) -> Option<Vec<Action>> {
-    let before: BTreeMap<String, Value> = serde_json::from_slice(before).ok()?;
-    let after: BTreeMap<String, Value> = serde_json::from_slice(after).ok()?;
+    let before = annals_json::object(before).ok()?;
+    let after = annals_json::object(after).ok()?;
     let mut actions = Vec::new();
     for (name, new) in &after {
         let Some(old) = before.get(name) else {

@@ -153,7 +153,7 @@ impl History {
             let Some(record) = store.record_at(&stream, run.definition)? else {
                 continue;
             };
-            if let Ok(definition) = serde_json::from_slice::<Definition>(record.data_slice())
+            if let Ok(definition) = annals_json::from_slice::<Definition>(record.data_slice())
                 && let Ok(script) = Script::of(store, &definition)
             {
                 let script = Arc::new(script);

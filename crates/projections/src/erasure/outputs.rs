@@ -49,7 +49,7 @@ pub(super) fn shared_stream(source: &Source) -> Option<&str> {
 
 /// Returns the partition of a result that a correction has written to a shared stream.
 pub(super) fn corrected_partition(result: &Record) -> Option<String> {
-    let mark: CorrectionMark = serde_json::from_slice(result.metadata_slice()).ok()?;
+    let mark: CorrectionMark = annals_json::from_slice(result.metadata_slice()).ok()?;
     mark.partition
 }
 
@@ -115,7 +115,7 @@ pub(super) fn correction_of(
     visit_backwards(store, &stream, after, |record| {
         if result_writer(record).is_some_and(|(writer, _)| writer == entry.id)
             && record.marks().author == Author::Projection
-            && let Ok(mark) = serde_json::from_slice::<CorrectionMark>(record.metadata_slice())
+            && let Ok(mark) = annals_json::from_slice::<CorrectionMark>(record.metadata_slice())
             && mark.generation == entry.live.number
             && mark.redactions >= redacted_at.get()
             && mark.partition.is_none_or(|name| name == partition.as_str())

@@ -504,5 +504,5 @@ fn first_missing_in(batch: &[Refolding]) -> Option<Position> {
 /// The output of an engine is untrusted.
 fn is_json(view: &View) -> bool {
     let mut parts = std::iter::once(&view.state).chain(&view.result);
-    parts.all(|json| serde_json::from_slice::<serde::de::IgnoredAny>(json).is_ok())
+    parts.all(|json| annals_json::from_slice::<serde::de::IgnoredAny>(json).is_ok())
 }

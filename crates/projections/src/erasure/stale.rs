@@ -212,7 +212,7 @@ impl StaleSearch {
         if !is_own {
             return None;
         }
-        let written = serde_json::from_slice::<Written>(record.metadata_slice());
+        let written = annals_json::from_slice::<Written>(record.metadata_slice());
         Some(written.map_or(record.position(), |written| Position::new(written.cause)))
     }
 
@@ -265,7 +265,7 @@ impl StaleSearch {
             if record.is_reclaimed() || record.position() > self.clean_after {
                 return Ok(());
             }
-            let letter = serde_json::from_slice::<DeadLetter>(record.metadata_slice());
+            let letter = annals_json::from_slice::<DeadLetter>(record.metadata_slice());
             let partition = letter.ok().and_then(|letter| letter.partition);
             let is_unaffected = reach.obstacle.is_none()
                 && partition

@@ -310,7 +310,7 @@ fn meets(conditions: &Conditions, record: &Record) -> bool {
     let category = stream.find('-').map(|end| &stream[..end]);
     let category = category.filter(|category| !category.is_empty() && !is_system);
     let metadata: serde_json::Value =
-        serde_json::from_slice(record.metadata_slice()).unwrap_or_default();
+        annals_json::from_slice(record.metadata_slice()).unwrap_or_default();
     let allows = |names: &BTreeSet<String>, value: Option<&str>| {
         names.is_empty() || names.iter().any(|name| Some(name.as_str()) == value)
     };

@@ -539,7 +539,7 @@ fn tags_in_string(value: &Value) -> Option<Vec<String>> {
 
     match &value.kind {
         Some(Kind::StringValue(json)) if json.len() <= JSON_BYTES_MAX => {
-            serde_json::from_str(json).ok()
+            annals_json::from_str(json).ok()
         }
         _ => None,
     }

@@ -227,7 +227,7 @@ impl History {
             .projection_views(PROJECTION, generation, "", None, EVERYTHING);
         let mut states = BTreeMap::new();
         for (partition, view) in page.expect("readable").views {
-            let state = serde_json::from_slice(&view.state).expect("JSON");
+            let state = annals_json::from_slice(&view.state).expect("JSON");
             states.insert(partition.as_str().to_owned(), state);
         }
         states

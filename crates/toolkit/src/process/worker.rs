@@ -274,7 +274,7 @@ impl<P: Process, S: Store> Worker<P, S> {
             let event = NewEvent::json(&self.step_type, &step)?;
 
             // Verify that the step can be decoded. One that cannot would block the process permanently.
-            serde_json::from_slice::<Step<P, Vec<P::Command>>>(&event.data)?;
+            annals_json::from_slice::<Step<P, Vec<P::Command>>>(&event.data)?;
 
             let expected = Expected::at(end.revision());
             if self.append(&stream, expected, event).await? {

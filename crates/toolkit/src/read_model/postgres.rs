@@ -9,12 +9,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_json::Guarded;
 use bytes::BytesMut;
 use deadpool_postgres::{Manager, Object, Pool, Runtime};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::types::Json;
 use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 use tokio_postgres::{Client, Config, NoTls, Row, Statement};
 
@@ -116,7 +118,7 @@ impl Postgres {
             .await?;
         let documents = rows
             .iter()
-            .map(|row| row.try_get(0))
+            .map(|row| row.try_get(0).map(|Json(Guarded(document))| document))
             .collect::<Result<_, _>>()?;
         // Rows keep their statement open.
         drop(rows);

@@ -4,7 +4,6 @@ mod queries;
 
 use annals_client::system_streams::names;
 use annals_client::{Client, InvalidConnectionString};
-use serde_json::Value;
 
 use crate::{
     Appended, Kurrent, Part, Position, Recorded, SavedState, Store, StoreError, StreamEnd,
@@ -113,9 +112,8 @@ impl Store for Annals {
             return Ok((None, events));
         }
         let snapshot = events.remove(0);
-        let through = serde_json::from_slice::<Value>(&snapshot.metadata)
-            .ok()
-            .and_then(|fields| fields["$through"].as_u64());
+        let through = annals_json::last_value(&snapshot.metadata, "$through")
+            .and_then(|revision| annals_json::from_str::<u64>(revision).ok());
         let through = through.ok_or(annals_client::Error::Protocol(
             "a snapshot has no valid $through in its metadata",
         ))?;

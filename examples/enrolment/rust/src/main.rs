@@ -125,7 +125,7 @@ async fn dashboard(app: State<App>, filter: Query<Filter>) -> Result<Json<Vec<Va
         .await?;
     let mut courses = Vec::new();
     for row in rows {
-        courses.push(serde_json::from_slice(&row.state).map_err(BoxError::from)?);
+        courses.push(annals_es::json::tree(&row.state).map_err(BoxError::from)?);
     }
     Ok(Json(courses))
 }

@@ -267,7 +267,7 @@ impl Accumulator {
     /// Adds a state that was saved.
     pub(crate) fn merge(&mut self, aggregate: &Aggregate, saved: &str) -> Result<()> {
         let (count, rows): (i64, Vec<Vec<Option<String>>>) =
-            serde_json::from_str(saved).map_err(Error::internal)?;
+            annals_json::from_str(saved).map_err(Error::internal)?;
         let is_running_sum = count > 0 && matches!(aggregate.fold, Fold::Sum | Fold::Average);
         for texts in rows {
             let mut row = Vec::new();

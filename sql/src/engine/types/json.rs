@@ -54,7 +54,7 @@ impl Kind {
 /// Checks the syntax, at any depth. As for PostgreSQL's `json`, numbers have no range, and `\u`
 /// escapes need not be characters.
 pub(crate) fn is_valid(text: &str) -> bool {
-    serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
+    annals_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
 }
 
 /// Returns the length of the value at the start of a text.
@@ -142,7 +142,7 @@ pub(crate) fn unquote(string: &str) -> Result<Cow<'_, str>> {
     if !string.contains('\\') {
         return Ok(Cow::Borrowed(&string[1..string.len() - 1]));
     }
-    let Ok(content) = serde_json::from_str::<String>(string) else {
+    let Ok(content) = annals_json::from_str::<String>(string) else {
         let message = "invalid input syntax for type json: a string has half of a surrogate pair";
         return Err(Error::new(code::INVALID_TEXT, message));
     };

@@ -134,7 +134,7 @@ impl Delegate {
         if line.is_empty() {
             return Err(anyhow!("{PROGRAM} exited before it responded").into());
         }
-        let response = serde_json::from_str(&line)
+        let response = annals_json::from_str(&line)
             .map_err(|error| anyhow!("{PROGRAM} sent a malformed response: {error}"))?;
         Ok(response)
     }

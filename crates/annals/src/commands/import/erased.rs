@@ -21,7 +21,7 @@ use annals_backup::history::{self, ErasedEvents, IdsByStream};
 use annals_backup::import::Placing;
 use annals_backup::line::PortableEvent;
 use annals_client::Client;
-use serde_json::{Value, json};
+use serde_json::json;
 use uuid::Uuid;
 
 use crate::failure::Failure;
@@ -130,22 +130,18 @@ impl ErasedFilter {
     /// Returns what the file of skipped events gets for a line. That is only its stream and id if it is an
     /// erased event or a snapshot of one. Without a type, such a line cannot be imported by mistake.
     pub(super) fn without_erased_content(&self, line: Vec<u8>) -> Vec<u8> {
-        /// The line may be invalid in any other respect.
-        #[derive(serde::Deserialize)]
-        struct Identity {
-            #[serde(default)]
-            stream: Value,
-            #[serde(default)]
-            id: Value,
-        }
-        let Ok(Identity { stream, id }) = serde_json::from_slice(&line) else {
-            return line;
+        // The line may be invalid in any other respect.
+        let string_field = |key| {
+            let json = annals_json::last_value(&line, key)?;
+            annals_json::from_str::<String>(json).ok()
         };
+        let stream = string_field("stream");
+        let id = string_field("id");
 
-        let parsed_id = id.as_str().and_then(|id| Uuid::parse_str(id).ok());
+        let parsed_id = id.as_deref().and_then(|id| Uuid::parse_str(id).ok());
         let is_erased = parsed_id.is_some_and(|id| self.ids.contains(&id));
         let is_stale_snapshot = stream
-            .as_str()
+            .as_deref()
             .is_some_and(|stream| self.covers_erased_event(stream));
         if !is_erased && !is_stale_snapshot {
             return line;

@@ -12,7 +12,7 @@ use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::folding::{FoldEffects, Folding};
 use super::{gaps, problem, read, selection};
@@ -111,9 +111,7 @@ pub(super) async fn run(command: DryRun, client: &Client, format: Format) -> Res
 
     // Load the script. Inline projections are JSON and can only run on a server.
     let script = read(&file).await?;
-    if serde_json::from_str::<serde_json::Value>(&script)
-        .is_ok_and(|json| json.get("inline").is_some())
-    {
+    if annals_json::last_value(script.as_bytes(), "inline").is_some() {
         let instead = format!("annals projection query --file {}", file.display());
         return Err(problem::failure(
             "an inline projection is not a script; test it with: ",
@@ -235,7 +233,7 @@ fn described(source: &Source, event: Event, effects: FoldEffects) -> std::io::Re
 fn partition_state(source: &Source, stored: &StoredState) -> std::io::Result<PartitionState> {
     let json = |json: &Option<bytes::Bytes>| {
         Ok::<_, serde_json::Error>(match json {
-            Some(json) => serde_json::from_slice(&plain_json(json))?,
+            Some(json) => annals_json::from_slice(&plain_json(json))?,
             None => RawValue::NULL.to_owned(),
         })
     };
@@ -252,7 +250,7 @@ fn partition_state(source: &Source, stored: &StoredState) -> std::io::Result<Par
 
 fn emitted(event: &Emitted) -> std::io::Result<EmittedEvent> {
     let data = if event.is_json {
-        serde_json::from_slice(&event.data)?
+        annals_json::from_slice(&event.data)?
     } else {
         to_raw_value(&String::from_utf8_lossy(&event.data))?
     };
@@ -260,7 +258,7 @@ fn emitted(event: &Emitted) -> std::io::Result<EmittedEvent> {
         stream: event.stream.clone(),
         event_type: event.r#type.clone(),
         data,
-        metadata: serde_json::from_slice(&event.metadata)?,
+        metadata: annals_json::from_slice(&event.metadata)?,
     })
 }
 
@@ -325,9 +323,7 @@ fn text(json: &Option<bytes::Bytes>) -> String {
 
 /// Formats a state change: the whole state if it is new, otherwise only the changed fields.
 fn difference(before: &Option<bytes::Bytes>, after: &Option<bytes::Bytes>) -> String {
-    let fields = |json: &Option<bytes::Bytes>| {
-        serde_json::from_slice::<Map<String, Value>>(json.as_deref()?).ok()
-    };
+    let fields = |json: &Option<bytes::Bytes>| annals_json::object(json.as_deref()?).ok();
     let (Some(old), Some(new)) = (fields(before), fields(after)) else {
         return text(after);
     };

@@ -179,7 +179,7 @@ fn found(summary: &Summary, row: Row, with_state: bool) -> io::Result<FoundLine>
         columns.insert(column.name.clone(), value.to_json());
     }
     let state = if with_state {
-        Some(serde_json::from_slice(&row.state)?)
+        Some(annals_json::from_slice(&row.state)?)
     } else {
         None
     };

@@ -72,7 +72,7 @@ pub(super) fn warn_for_file(text: &str, is_read: impl Fn(&str) -> bool) {
     let mut lengths: HashMap<String, u64> = HashMap::new();
     for Line { stream, revision } in text
         .lines()
-        .filter_map(|line| serde_json::from_str(line).ok())
+        .filter_map(|line| annals_json::from_str(line).ok())
     {
         let next = lengths.get(&stream).copied().unwrap_or(0);
         let revision = revision.unwrap_or(next);

@@ -55,7 +55,7 @@ pub(super) async fn run(
     let (expected, mut metadata): (Expected, Map<String, Value>) =
         match client.metadata(&stream).await? {
             Some((revision, json)) => {
-                let metadata = serde_json::from_slice(&json);
+                let metadata = annals_json::object(&json);
                 (
                     Expected::Exactly(revision),
                     metadata.with_context(|| format!("the metadata of {stream} is invalid"))?,

@@ -150,7 +150,7 @@ fn indexed_stream(entry: &Recorded, target: &Recorded) -> String {
         #[serde(rename = "$o")]
         stream: String,
     }
-    match serde_json::from_slice::<EntryMetadata>(&entry.metadata) {
+    match annals_json::from_slice::<EntryMetadata>(&entry.metadata) {
         Ok(metadata) => metadata.stream,
         Err(_) => target.stream.clone(),
     }
@@ -206,7 +206,7 @@ fn deletion(event: &Event) -> Option<(String, EventKind)> {
         return Some((event.stream.clone(), EventKind::Tombstoned));
     }
     let described = event.stream.strip_prefix("$$")?;
-    let Metadata { truncate_before } = serde_json::from_slice(&event.data).ok()?;
+    let Metadata { truncate_before } = annals_json::from_slice(&event.data).ok()?;
     (truncate_before == TOMBSTONE).then(|| (described.to_owned(), EventKind::SoftDeleted))
 }
 
@@ -298,7 +298,7 @@ fn parse_line(
         position: Option<u64>,
         json: Option<bool>,
     }
-    let optional = serde_json::from_str(line).unwrap_or(OptionalFields {
+    let optional = annals_json::from_str(line).unwrap_or(OptionalFields {
         id: None,
         position: None,
         json: None,

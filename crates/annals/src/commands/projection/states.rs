@@ -149,7 +149,7 @@ fn print(
 ) -> Result<(), Failure> {
     let first_missing = Some(first_missing).filter(|first| *first > 0);
     let json = |bytes: &[u8]| {
-        serde_json::from_slice::<Box<RawValue>>(bytes).context("a state is not valid JSON")
+        annals_json::from_slice::<Box<RawValue>>(bytes).context("a state is not valid JSON")
     };
     for PartitionState {
         partition,

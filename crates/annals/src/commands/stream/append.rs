@@ -105,7 +105,7 @@ pub(super) async fn append(
     };
     let json = !command.binary && !data.is_empty();
     if json {
-        serde_json::from_slice::<&RawValue>(&data).map_err(|error| {
+        annals_json::from_slice::<&RawValue>(&data).map_err(|error| {
             Failure::usage(format!(
                 "the data is not JSON ({error}); use --binary for other data"
             ))
@@ -238,7 +238,7 @@ async fn append_lines(
                 "with a condition, the input is one append and must not exceed {CONDITIONAL_BYTES_MAX} bytes"
             )));
         }
-        let line: InputLine = serde_json::from_str(&line)
+        let line: InputLine = annals_json::from_str(&line)
             .map_err(|error| Failure::usage(format!("line {number}: {error}")))?;
         let bytes = |value: Option<Box<RawValue>>| {
             value.map_or_else(Bytes::new, |value| {

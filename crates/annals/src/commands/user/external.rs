@@ -182,7 +182,7 @@ async fn stored(client: &Client, name: &str) -> Result<Option<User>, Error> {
         return Ok(None);
     };
     // The server also treats an event that it cannot read as a revocation.
-    let state: Value = serde_json::from_slice(&event.data).unwrap_or_default();
+    let state: Value = annals_json::from_slice(&event.data).unwrap_or_default();
     Ok(Some(User {
         login: name.to_owned(),
         full_name: String::new(),

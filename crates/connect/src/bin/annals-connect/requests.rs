@@ -28,7 +28,7 @@ pub(crate) async fn serve(settings: Settings) -> Result<(), CommandError> {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Some(line) = lines.next_line().await? {
         // The parser's message is omitted, because it may quote a definition.
-        let request = serde_json::from_str(&line).map_err(|_| usage("malformed request"))?;
+        let request = annals_json::from_str(&line).map_err(|_| usage("malformed request"))?;
         let response = respond(&client, request).await;
         writeln!(std::io::stdout(), "{}", json!(response))?;
     }

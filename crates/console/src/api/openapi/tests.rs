@@ -57,7 +57,7 @@ fn every_reference_in_the_document_resolves() {
 fn the_document_is_the_one_in_the_manual() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/openapi.json");
     let checked_in = std::fs::read(path).expect("docs/openapi.json exists");
-    let checked_in: Value = serde_json::from_slice(&checked_in).expect("valid JSON");
+    let checked_in: Value = annals_json::from_slice(&checked_in).expect("valid JSON");
     let document = openapi();
     assert!(
         document == checked_in,

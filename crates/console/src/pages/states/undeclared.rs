@@ -171,7 +171,7 @@ fn show_field(value: Option<&RawValue>) -> Markup {
     let json = value.map_or("null", RawValue::get);
     html! {
         @if json == "null" { span.quiet { (NO_VALUE) } }
-        @else if let Ok(text) = serde_json::from_str::<String>(json) { (clip(&text, VALUE_CHARS_MAX)) }
+        @else if let Ok(text) = annals_json::from_str::<String>(json) { (clip(&text, VALUE_CHARS_MAX)) }
         @else if json.starts_with(['{', '[']) { code { (clip(json, VALUE_CHARS_MAX)) } }
         @else { (clip(json, VALUE_CHARS_MAX)) }
     }

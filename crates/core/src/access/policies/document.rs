@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use annals_json::for_each_field;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
@@ -15,7 +16,6 @@ use super::{
     Rule, SYSTEM_PREFIXES, may_have_rule,
 };
 use crate::access::Acl;
-use crate::json_object::for_each_field;
 use crate::limits::STREAM_NAME_BYTES_MAX;
 
 /// The reason why a document is rejected. Rules are numbered from 1.
@@ -197,12 +197,12 @@ fn parse_rules(json: &str, policies: &PoliciesByName) -> Result<Vec<Rule>, Inval
     let not_a_list = |_| malformed("streamRules", "expected a JSON array");
 
     // Counting allocates nothing, because the elements have no size.
-    let counted: Vec<IgnoredAny> = serde_json::from_str(json).map_err(not_a_list)?;
+    let counted: Vec<IgnoredAny> = annals_json::from_str(json).map_err(not_a_list)?;
     if counted.len() > RULES_MAX {
         return Err(Invalid::TooMany);
     }
 
-    let elements: Vec<&RawValue> = serde_json::from_str(json).map_err(not_a_list)?;
+    let elements: Vec<&RawValue> = annals_json::from_str(json).map_err(not_a_list)?;
     let mut rules = Vec::with_capacity(elements.len());
     for (number, element) in (1..).zip(elements) {
         let part = || format!("rule {number}");
@@ -300,7 +300,7 @@ fn object<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, String> {
     if !json.trim_start().starts_with('{') {
         return Err("expected a JSON object".to_owned());
     }
-    serde_json::from_str(json).map_err(|error| error.to_string())
+    annals_json::from_str(json).map_err(|error| error.to_string())
 }
 
 fn malformed(part: impl Into<String>, why: impl Into<String>) -> Invalid {

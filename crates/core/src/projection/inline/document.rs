@@ -36,7 +36,7 @@ pub(super) struct Scalar(String);
 impl Document {
     /// Reads a document. Of other JSON it takes the fields that a document can have.
     pub fn decode(json: &[u8]) -> Document {
-        let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(json).unwrap_or_default();
+        let fields: BTreeMap<String, &RawValue> = annals_json::from_slice(json).unwrap_or_default();
         Document(
             fields
                 .into_iter()
@@ -132,7 +132,7 @@ impl Scalar {
     pub(super) fn text(&self) -> Option<String> {
         self.0
             .starts_with('"')
-            .then(|| serde_json::from_str(&self.0).ok())?
+            .then(|| annals_json::from_str(&self.0).ok())?
     }
 
     /// Returns it as the name of a partition.

@@ -27,7 +27,7 @@ pub(crate) fn values_at<'j>(json: &'j [u8], paths: &[&[String]]) -> Vec<Option<&
     let Ok(json) = std::str::from_utf8(json) else {
         return found;
     };
-    if serde_json::from_str::<IgnoredAny>(json).is_err() {
+    if annals_json::from_str::<IgnoredAny>(json).is_err() {
         return found;
     }
 
@@ -89,7 +89,7 @@ impl Scanner<'_, '_> {
             let quoted = &self.json[start..self.at];
             let matching = if quoted.contains('\\') {
                 // No path has a name with half a surrogate pair.
-                serde_json::from_str::<String>(quoted)
+                annals_json::from_str::<String>(quoted)
                     .map_or(0..0, |name| self.through(wanted, depth, &name))
             } else {
                 self.through(wanted, depth, &quoted[1..quoted.len() - 1])
@@ -236,10 +236,10 @@ mod tests {
         ) {
             let paths: Vec<&[String]> = paths.iter().map(Vec::as_slice).collect();
             let padded = format!(" {json} ");
-            let parsed: Value = serde_json::from_str(&json).expect("valid");
+            let parsed: Value = annals_json::from_str(&json).expect("valid");
             for (path, found) in paths.iter().zip(values_at(padded.as_bytes(), &paths)) {
                 let pointer: String = path.iter().flat_map(|segment| ["/", segment]).collect();
-                let found: Option<Value> = found.map(|text| serde_json::from_str(text).expect("a value"));
+                let found: Option<Value> = found.map(|text| annals_json::from_str(text).expect("a value"));
                 prop_assert_eq!(found.as_ref(), parsed.pointer(&pointer), "{}", pointer);
             }
         }

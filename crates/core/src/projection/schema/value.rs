@@ -89,8 +89,8 @@ impl ColumnType {
     fn parse_json(self, json: &str) -> Option<Value> {
         match self {
             // A string with half a surrogate pair is not text.
-            ColumnType::Text => serde_json::from_str(json).ok().map(Value::Text),
-            ColumnType::Timestamptz => timestamptz(&serde_json::from_str::<String>(json).ok()?),
+            ColumnType::Text => annals_json::from_str(json).ok().map(Value::Text),
+            ColumnType::Timestamptz => timestamptz(&annals_json::from_str::<String>(json).ok()?),
             // JSON writes these as people do.
             ColumnType::Bigint | ColumnType::Double | ColumnType::Boolean => {
                 self.parse_literal(json)

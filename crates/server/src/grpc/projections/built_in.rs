@@ -73,7 +73,7 @@ fn with_source(current: &Conventions, name: &str, source: &str) -> Result<Conven
     if name == BY_CATEGORY {
         category = parse_category_source(source).map_err(invalid)?;
     } else {
-        let parsed: CorrelationSource = serde_json::from_str(source).map_err(|_| {
+        let parsed: CorrelationSource = annals_json::from_str(source).map_err(|_| {
             let example = r#"{"correlationIdProperty": "correlationId"}"#;
             Failure::invalid("query", format!("{name}: expected JSON such as {example}"))
         })?;

@@ -548,7 +548,7 @@ async fn read_versions(context: &Shared, name: &str) -> Result<VersionsReply, Fa
             records.extend(store.record_at(&stream.stream, projection.definition)?);
         }
         let versions = records.iter().filter_map(|record| {
-            let definition: Definition = serde_json::from_slice(record.data_slice()).ok()?;
+            let definition: Definition = annals_json::from_slice(record.data_slice()).ok()?;
             Some(versions_reply::Version {
                 revision: record.revision().get(),
                 created: definition.saved_at.unwrap_or(record.created().ticks()),

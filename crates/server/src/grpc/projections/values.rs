@@ -58,6 +58,10 @@ pub(super) fn response_frame(json: Option<&[u8]>) -> Result<Vec<u8>, Failure> {
     };
     encoder.out.put_bytes(0, FRAME_HEADER_BYTES);
 
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the encoder builds no `Value`, and must pass on every key"
+    )]
     let mut parser = serde_json::Deserializer::from_slice(json);
     let encoded = encoder
         .field(FIRST_FIELD)

@@ -400,7 +400,7 @@ mod tests {
             [&b"{}"[..], b"[7]", b"{}"]
         );
         let told: serde_json::Value =
-            serde_json::from_slice(&parts[1].custom_metadata).expect("JSON");
+            annals_json::from_slice(&parts[1].custom_metadata).expect("JSON");
         assert!(
             told["$propertiesError"]
                 .as_str()

@@ -379,7 +379,7 @@ async fn properties_are_read_as_json_metadata() {
         .expect("appended");
     let answers = read(&channel, forwards(&stream)).await.expect("readable");
     let metadata = |n: usize| -> serde_json::Value {
-        serde_json::from_slice(&original(events_of(&answers)[n]).custom_metadata).expect("JSON")
+        annals_json::from_slice(&original(events_of(&answers)[n]).custom_metadata).expect("JSON")
     };
     assert_eq!(
         metadata(0),

@@ -10,7 +10,6 @@ use annals_core::{EventType, Expected, Position, Revision, Role, StreamName, Tar
 use annals_store::{IndexName, Store};
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
-use serde_json::Value;
 
 use super::Reference;
 
@@ -23,8 +22,8 @@ pub(super) fn tags_of(placed: &Placed, version: ClusterVersion) -> Vec<String> {
     if version < ClusterVersion::THIRD || placed.stream.is_system() {
         return Vec::new();
     }
-    let metadata: Value = serde_json::from_slice(placed.event.metadata()).unwrap_or_default();
-    serde_json::from_value(metadata["$tags"].clone()).unwrap_or_default()
+    let metadata = annals_json::tree(placed.event.metadata()).unwrap_or_default();
+    annals_json::from_value(metadata["$tags"].clone()).unwrap_or_default()
 }
 
 impl Reference {
