@@ -302,8 +302,14 @@ fn write_marks(command: &Command, version: ClusterVersion) -> (WriteMark, WriteM
     if version < ClusterVersion::SECOND {
         return (WriteMark::Unknown, WriteMark::Unknown);
     }
-    // The batches of an import are cut at arbitrary places, and each event has its own time.
-    if matches!(command, Command::Import(_)) {
+    // The batches of an import are cut at arbitrary places, and each event has its own time. Nodes of
+    // release 0.2 overlook an account's import, and all replicas must write the same marks.
+    let is_import = if version < ClusterVersion::THIRD {
+        matches!(command, Command::Import(_))
+    } else {
+        author_of(command) == Author::Import
+    };
+    if is_import {
         return (WriteMark::Ends, WriteMark::Ends);
     }
     (WriteMark::Continues, WriteMark::Ends)

@@ -80,6 +80,29 @@ fn accounts_survive_imported_retention_and_a_scavenge() {
 }
 
 #[test]
+fn history_that_an_account_has_imported_can_be_read_as_of_a_time() {
+    let nodes = Fixture::start(1, true);
+    let key = create_service(&nodes, "shop", "orders");
+    let mut lines = String::new();
+    for hour in 1..=3 {
+        let id = format!("00000000-0000-4000-8000-{hour:012}");
+        let created = format!("2024-01-15T0{hour}:00:00Z");
+        let line = json!({ "stream": "s", "id": id, "type": "T", "created": created });
+        lines += &format!("{line}\n");
+    }
+    let file = nodes.cluster.path("history.ndjson");
+    fs::write(&file, lines).expect("written");
+    nodes.admin(&["import", "--file", file.to_str().expect("UTF-8")]);
+
+    for hour in 1..=3 {
+        let time = format!("2024-01-15T0{hour}:30:00Z");
+        let read = ["stream", "read", "s", "--at", &time, "-o", "json"];
+        let ran = nodes.run(Some(("shop", &key)), &read).exits(0);
+        assert_eq!(ran.lines().len(), hour, "{ran:#?}");
+    }
+}
+
+#[test]
 fn an_appended_account_is_listed_and_another_event_does_not_occupy_a_login() {
     let nodes = Fixture::start(1, true);
     let account = json!({
