@@ -1,8 +1,9 @@
 //! Sits between a deserializer and the type that it decodes, whatever that type is.
 //!
-//! It rejects two things: decoding the value of [`RESERVED_KEY`], and too many untyped values. Everything
-//! else is forwarded unchanged. Each deserializer, visitor and seed that passes through is wrapped
-//! in turn, so the rules hold at every depth.
+//! It rejects a string under [`RESERVED_KEY`] that could reach a `Value`. That is so if the object or the
+//! string is decoded without a type: `Value` does that, and so does serde when it buffers a document for
+//! `flatten`, `tag` or `untagged`. Everything else is forwarded unchanged. Each deserializer, visitor and
+//! seed that passes through is wrapped in turn, so the rule holds at every depth.
 
 use std::cell::Cell;
 use std::fmt;
@@ -15,26 +16,42 @@ use serde::de::{
 /// of a newtype, to ask for the text of a value.
 pub(crate) const RESERVED_KEY: &str = "$serde_json::private::RawValue";
 
+/// The place of the value that is being decoded.
+#[derive(Clone, Copy, Default)]
+enum Place {
+    #[default]
+    Ordinary,
+    /// Directly under the reserved key of a map or a struct.
+    ReservedInTypedObject,
+    /// Directly under the reserved key of an object that is decoded without a type.
+    ReservedInUntypedObject,
+}
+
 /// What all guards of one document share.
+#[derive(Default)]
 pub(crate) struct GuardState {
+    place: Cell<Place>,
+    /// True if the value that is being decoded was requested with `deserialize_any`.
+    is_untyped: Cell<bool>,
     /// True if the last string that was visited is [`RESERVED_KEY`].
     saw_reserved_key: Cell<bool>,
-    /// How many more values may be decoded without a type, as a tree does.
-    untyped_values_left: Cell<usize>,
 }
 
 impl GuardState {
-    #[inline]
-    pub(crate) fn new(untyped_values_max: usize) -> Self {
-        GuardState {
-            saw_reserved_key: Cell::new(false),
-            untyped_values_left: Cell::new(untyped_values_max),
-        }
-    }
-
-    #[inline]
-    fn note_string(&self, text: &[u8]) {
+    /// Notes a string, which may be a key, and rejects it if it could be parsed as a document.
+    fn check_string<E: Error>(&self, text: &[u8]) -> Result<(), E> {
         self.saw_reserved_key.set(text == RESERVED_KEY.as_bytes());
+        let could_be_parsed = match self.place.get() {
+            Place::Ordinary => false,
+            Place::ReservedInTypedObject => self.is_untyped.get(),
+            Place::ReservedInUntypedObject => true,
+        };
+        if could_be_parsed {
+            return Err(E::custom(
+                "a string under the key $serde_json::private::RawValue cannot be decoded",
+            ));
+        }
+        Ok(())
     }
 }
 
@@ -54,6 +71,7 @@ impl<'s, T> Guard<'s, T> {
 macro_rules! forward_deserialize {
     ($($method:ident($($argument:ident: $type:ty),*))*) => {$(
         fn $method<V: Visitor<'de>>(self, $($argument: $type,)* visitor: V) -> Result<V::Value, D::Error> {
+            self.state.is_untyped.set(false);
             self.inner.$method($($argument,)* Guard::new(visitor, self.state))
         }
     )*};
@@ -63,10 +81,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Guard<'_, D> {
     type Error = D::Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        let Some(left) = self.state.untyped_values_left.get().checked_sub(1) else {
-            return Err(D::Error::custom(crate::too_many_values()));
-        };
-        self.state.untyped_values_left.set(left);
+        self.state.is_untyped.set(true);
         self.inner.deserialize_any(Guard::new(visitor, self.state))
     }
 
@@ -114,7 +129,7 @@ macro_rules! forward_scalars {
 macro_rules! forward_strings {
     ($($method:ident($type:ty))*) => {$(
         fn $method<E: Error>(self, value: $type) -> Result<V::Value, E> {
-            self.state.note_string(value.as_ref());
+            self.state.check_string::<E>(value.as_ref())?;
             self.inner.$method(value)
         }
     )*};
@@ -156,6 +171,7 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Guard<'_, V> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, elements: A) -> Result<V::Value, A::Error> {
+        self.state.place.set(Place::Ordinary);
         self.inner.visit_seq(Guard::new(elements, self.state))
     }
 
@@ -163,6 +179,7 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Guard<'_, V> {
         self.inner.visit_map(GuardedFields {
             inner: fields,
             state: self.state,
+            is_untyped: self.state.is_untyped.get(),
             is_at_reserved_key: false,
         })
     }
@@ -243,6 +260,8 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Guard<'_, A> {
 struct GuardedFields<'s, A> {
     inner: A,
     state: &'s GuardState,
+    /// True if the object is decoded without a type.
+    is_untyped: bool,
     is_at_reserved_key: bool,
 }
 
@@ -253,6 +272,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for GuardedFields<'_, A> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
+        self.state.place.set(Place::Ordinary);
         self.state.saw_reserved_key.set(false);
         let key = self.inner.next_key_seed(Guard::new(seed, self.state))?;
         self.is_at_reserved_key = self.state.saw_reserved_key.get();
@@ -260,54 +280,18 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for GuardedFields<'_, A> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {
-        if self.is_at_reserved_key {
-            return self.inner.next_value_seed(Opaque(seed));
-        }
-        self.inner.next_value_seed(Guard::new(seed, self.state))
+        let place = match (self.is_at_reserved_key, self.is_untyped) {
+            (false, _) => Place::Ordinary,
+            (true, false) => Place::ReservedInTypedObject,
+            (true, true) => Place::ReservedInUntypedObject,
+        };
+        self.state.place.set(place);
+        let value = self.inner.next_value_seed(Guard::new(seed, self.state));
+        self.state.place.set(Place::Ordinary);
+        value
     }
 
     fn size_hint(&self) -> Option<usize> {
         self.inner.size_hint()
-    }
-}
-
-/// Wraps the seed and the deserializer for a value that may only be skipped, or kept as a `RawValue`.
-struct Opaque<T>(T);
-
-impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Opaque<S> {
-    type Value = S::Value;
-
-    fn deserialize<D: Deserializer<'de>>(self, content: D) -> Result<S::Value, D::Error> {
-        self.0.deserialize(Opaque(content))
-    }
-}
-
-impl<'de, D: Deserializer<'de>> Deserializer<'de> for Opaque<D> {
-    type Error = D::Error;
-
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, D::Error> {
-        Err(D::Error::custom(format_args!(
-            "the key {RESERVED_KEY} cannot be decoded"
-        )))
-    }
-
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        self.0.deserialize_ignored_any(visitor)
-    }
-
-    fn deserialize_newtype_struct<V: Visitor<'de>>(
-        self,
-        name: &'static str,
-        visitor: V,
-    ) -> Result<V::Value, D::Error> {
-        if name == RESERVED_KEY {
-            return self.0.deserialize_newtype_struct(name, visitor);
-        }
-        self.deserialize_any(visitor)
-    }
-
-    serde::forward_to_deserialize_any! {
-        bool char f32 f64 i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 str string bytes byte_buf identifier
-        option unit unit_struct seq tuple tuple_struct map struct enum
     }
 }

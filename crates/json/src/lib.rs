@@ -7,16 +7,16 @@
 //!
 //! | to get | use | depth | memory |
 //! |---|---|---|---|
-//! | some fields or elements, as text | [`for_each_field`], [`last_value`], [`for_each_element`] | any | none |
-//! | a type of your own | [`from_slice`], [`from_str`], [`from_value`], [`Guarded`] | [`DEPTH_MAX`] | the type's, with at most [`VALUES_MAX`] untyped values |
+//! | some fields or elements, as text | [`for_each_field`], [`last_value`], [`salvage_value`], [`for_each_element`] | any | none |
+//! | a type of your own | [`from_slice`], [`from_str`], [`from_value`], [`Guarded`] | [`DEPTH_MAX`] | the type's |
 //! | the whole document | [`tree`], [`object`] | [`DEPTH_MAX`] | at most [`VALUES_MAX`] values |
 //! | a call for each value | [`Parser`] | [`DEPTH_MAX`] | the visitor's |
 //!
 //! Invariants:
 //!
 //! - No string is ever parsed as a document.
-//! - The limits apply only to what is decoded. A field that is ignored or kept as a `RawValue` may
-//!   have any content, so event data stays opaque.
+//! - The limits apply only to what is decoded. A field that a struct ignores or keeps as a `RawValue` may
+//!   have any content, so event data stays opaque. With `flatten`, `tag` or `untagged`, serde decodes all fields.
 
 #![expect(
     clippy::disallowed_methods,
@@ -33,13 +33,15 @@ use serde_json::de::{Read, SliceRead, StrRead};
 use serde_json::{Error, Value};
 
 use crate::guard::{Guard, GuardState};
-pub use crate::scan::{WrongShape, for_each_element, for_each_field, last_value, nesting_levels};
+pub use crate::scan::{
+    WrongShape, for_each_element, for_each_field, last_value, nesting_levels, salvage_value,
+};
 pub use crate::tree::{object, tree};
 
 /// The deepest nesting of arrays and objects that is decoded. It is the limit of `serde_json`.
 pub const DEPTH_MAX: usize = 127;
 
-/// The most values that one document may decode into trees. A value takes at least 32 bytes of
+/// The most values that a [`tree`] may have. A value takes at least 32 bytes of
 /// memory, but as little as two bytes of text.
 pub const VALUES_MAX: usize = 1 << 20;
 
@@ -56,8 +58,8 @@ pub const VALUES_MAX: usize = 1 << 20;
 /// ```
 ///
 /// # Errors
-/// The text is not JSON, does not match `T`, or exceeds a limit. It is also an error if `T` decodes the
-/// value of the key `$serde_json::private::RawValue`. Use [`tree`] for content of any shape.
+/// The text is not JSON, does not match `T`, or exceeds [`DEPTH_MAX`]. It is also an error if a string under
+/// the key `$serde_json::private::RawValue` could reach a `Value`. Use [`tree`] for content of any shape.
 pub fn from_slice<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Error> {
     serde_json::from_slice(json).map(|Guarded(value)| value)
 }
@@ -84,13 +86,12 @@ pub struct Guarded<T>(pub T);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Guarded<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let state = GuardState::new(VALUES_MAX);
+        let state = GuardState::default();
         T::deserialize(Guard::new(deserializer, &state)).map(Guarded)
     }
 }
 
-/// Passes one document to a visitor or a seed. The number of values is not limited, because a
-/// visitor need not keep them.
+/// Passes one document to a visitor or a seed, with the checks of [`from_slice`].
 pub struct Parser<R> {
     inner: serde_json::Deserializer<R>,
     state: GuardState,
@@ -114,7 +115,7 @@ impl<'a, R: Read<'a>> Parser<R> {
     fn new(input: R) -> Self {
         Parser {
             inner: serde_json::Deserializer::new(input),
-            state: GuardState::new(usize::MAX),
+            state: GuardState::default(),
         }
     }
 
@@ -130,11 +131,6 @@ impl<'a, R: Read<'a>> Parser<R> {
     pub fn end(&mut self) -> Result<(), Error> {
         self.inner.end()
     }
-}
-
-/// Returns the message for a document that exceeds [`VALUES_MAX`].
-fn too_many_values() -> String {
-    format!("the document has more than {VALUES_MAX} values")
 }
 
 #[cfg(test)]

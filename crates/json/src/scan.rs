@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use serde::Deserialize;
-use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 /// The text is not one JSON document of the expected kind.
@@ -40,6 +40,18 @@ pub fn last_value<'a>(json: &'a [u8], wanted: &str) -> Option<&'a str> {
         }
     };
     for_each_field(json, keep_last).ok()?;
+    found
+}
+
+/// Like [`last_value`], but for an object that may be damaged: other fields need not be UTF-8, and a field
+/// before a syntax error counts. Use it where overlooking a field is worse than finding one in invalid JSON.
+pub fn salvage_value<'a>(json: &'a [u8], wanted: &str) -> Option<&'a str> {
+    let mut found = None;
+    let salvager = Salvager {
+        wanted,
+        found: &mut found,
+    };
+    let _ = serde_json::Deserializer::from_slice(json).deserialize_map(salvager);
     found
 }
 
@@ -105,6 +117,53 @@ impl<'a, F: FnMut(&str, &'a str)> Visitor<'a> for FieldVisitor<F> {
     }
 }
 
+struct Salvager<'s, 'a> {
+    wanted: &'s str,
+    found: &'s mut Option<&'a str>,
+}
+
+impl<'a> Visitor<'a> for Salvager<'_, 'a> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<(), A::Error> {
+        while let Some(is_wanted) = map.next_key_seed(KeyEquals(self.wanted))? {
+            if is_wanted {
+                *self.found = Some(map.next_value::<&'a RawValue>()?.get());
+            } else {
+                map.next_value::<IgnoredAny>()?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Compares a key as bytes, so that it need not be UTF-8.
+struct KeyEquals<'s>(&'s str);
+
+impl<'a> DeserializeSeed<'a> for KeyEquals<'_> {
+    type Value = bool;
+
+    fn deserialize<D: Deserializer<'a>>(self, key: D) -> Result<bool, D::Error> {
+        key.deserialize_bytes(self)
+    }
+}
+
+impl Visitor<'_> for KeyEquals<'_> {
+    type Value = bool;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a key")
+    }
+
+    fn visit_bytes<E>(self, key: &[u8]) -> Result<bool, E> {
+        Ok(key == self.0.as_bytes())
+    }
+}
+
 struct ElementVisitor<F>(F);
 
 impl<'a, F: FnMut(&'a str)> Visitor<'a> for ElementVisitor<F> {
@@ -129,6 +188,20 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_value_is_salvaged_from_a_damaged_object() {
+        let damaged: [&[u8]; 3] = [
+            b"{\"by\": \"Jos\xe9\", \"a\": 1}",
+            b"{\"\xe9\\ud800\": 0, \"\\u0061\": 1}",
+            br#"{"a": 0, "a": 1, "b": ["#,
+        ];
+        for json in damaged {
+            assert_eq!(last_value(json, "a"), None);
+            assert_eq!(salvage_value(json, "a"), Some("1"));
+            assert_eq!(salvage_value(json, "c"), None);
+        }
+    }
 
     proptest! {
         /// Logs were decided with a map of the fields, so the two must agree on every input.

@@ -82,6 +82,7 @@ fn no_type_that_contains_a_value_parses_a_string_again() {
         assert_rejects_the_key::<Untagged>(json);
         assert_rejects_the_key::<Field>(&format!(r#"{{"a":{json}}}"#));
         assert_rejects_the_key::<Flattened>(&format!(r#"{{"a":{json}}}"#));
+        assert_rejects_the_key::<Flattened>(&format!(r#"{{"{RESERVED_KEY}":"1"}}"#));
         assert_rejects_the_key::<Tagged>(&format!(r#"{{"a":{json},"type":"A"}}"#));
         assert_rejects_the_key::<Variants>(&format!(r#"{{"Newtype":{json}}}"#));
         assert_rejects_the_key::<Variants>(&format!(r#"{{"Tuple":[1,{json}]}}"#));
@@ -140,14 +141,20 @@ fn the_limits_are_exact() {
     // The array is a value too.
     let wide = |values: usize| format!("[{}0]", "0,".repeat(values - 2));
 
-    for (json, is_accepted) in [
-        (nested(DEPTH_MAX), true),
-        (nested(DEPTH_MAX + 1), false),
-        (wide(VALUES_MAX), true),
-        (wide(VALUES_MAX + 1), false),
-    ] {
-        assert_eq!(tree(json.as_bytes()).is_ok(), is_accepted);
-        assert_eq!(from_str::<Value>(&json).is_ok(), is_accepted);
+    for (levels, is_accepted) in [(DEPTH_MAX, true), (DEPTH_MAX + 1, false)] {
+        assert_eq!(tree(nested(levels).as_bytes()).is_ok(), is_accepted);
+        assert_eq!(from_str::<Value>(&nested(levels)).is_ok(), is_accepted);
     }
-    assert!(from_str::<Vec<u8>>(&wide(VALUES_MAX + 2)).is_ok());
+    assert!(tree(wide(VALUES_MAX).as_bytes()).is_ok());
+    assert!(tree(wide(VALUES_MAX + 1).as_bytes()).is_err());
+}
+
+/// An application may use a string from its users as a key, and must be able to read what it wrote.
+#[test]
+fn a_typed_map_may_have_the_reserved_key() {
+    let json = format!(r#"[{{"{RESERVED_KEY}":"1"}},"a",{{"{RESERVED_KEY}":["b"]}}]"#);
+    let (strings, _, trees): (BTreeMap<String, String>, Value, BTreeMap<String, Value>) =
+        from_str(&json).expect("no string can reach a Value under the key");
+    assert_eq!(strings[RESERVED_KEY], "1");
+    assert_eq!(trees[RESERVED_KEY], json!(["b"]));
 }

@@ -3,14 +3,14 @@
 use std::fmt;
 
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde_json::{Error, Map, Value};
+use serde_json::{Error, Map, Number, Value};
 
 use crate::VALUES_MAX;
 
+/// With the feature `arbitrary_precision`, `serde_json` presents a number as an object with this key.
+const NUMBER_KEY: &str = "$serde_json::private::Number";
+
 /// Parses one document of any shape. Of duplicate keys, the last one counts.
-///
-/// It requires that the feature `arbitrary_precision` of `serde_json` is off, which presents numbers
-/// as objects.
 ///
 /// # Errors
 /// The text is not JSON, or exceeds [`DEPTH_MAX`](crate::DEPTH_MAX) or [`VALUES_MAX`].
@@ -33,6 +33,11 @@ pub fn object(json: &[u8]) -> Result<Map<String, Value>, Error> {
     }
 }
 
+/// Any dependency of an application can enable that feature, so it is detected at run time.
+fn has_arbitrary_precision() -> bool {
+    "1e999".parse::<Number>().is_ok()
+}
+
 /// Builds the next value. It holds the number of values that the document may still have.
 struct TreeBuilder<'a>(&'a mut usize);
 
@@ -41,7 +46,9 @@ impl<'de> DeserializeSeed<'de> for TreeBuilder<'_> {
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Value, D::Error> {
         let Some(values_left) = self.0.checked_sub(1) else {
-            return Err(de::Error::custom(crate::too_many_values()));
+            return Err(de::Error::custom(format_args!(
+                "the document has more than {VALUES_MAX} values"
+            )));
         };
         *self.0 = values_left;
         json.deserialize_any(self)
@@ -89,7 +96,11 @@ impl<'de> Visitor<'de> for TreeBuilder<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Value, A::Error> {
         let mut fields = Map::new();
-        while let Some(key) = object.next_key()? {
+        while let Some(key) = object.next_key::<String>()? {
+            if key == NUMBER_KEY && fields.is_empty() && has_arbitrary_precision() {
+                let digits: String = object.next_value()?;
+                return digits.parse().map(Value::Number).map_err(de::Error::custom);
+            }
             let value = object.next_value_seed(TreeBuilder(self.0))?;
             fields.insert(key, value);
         }
