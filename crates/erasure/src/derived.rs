@@ -343,7 +343,7 @@ pub(crate) fn describe(record: &Record) -> RedactedEvent {
 
 /// Returns the streams that [`DERIVED_FROM`] names in JSON metadata.
 fn derived_from(metadata: &[u8]) -> Vec<String> {
-    let Some(sources) = annals_json::last_value(metadata, DERIVED_FROM) else {
+    let Some(sources) = annals_json::salvage_value(metadata, DERIVED_FROM) else {
         return Vec::new();
     };
 

@@ -269,3 +269,16 @@ fn what_was_derived_from_a_link_to_an_erased_event_is_found() {
     };
     assert_eq!(causes.relation_of(&view.record()), Some(Relation::Suspect));
 }
+
+#[test]
+fn no_other_content_hides_a_source_and_no_string_is_parsed_again() {
+    let deep = "[".repeat(1_000) + &"]".repeat(1_000);
+    let beside_a_deep_item = format!(r#"{{"$derivedFrom":[{deep},"a"]}}"#);
+    assert_eq!(derived_from(beside_a_deep_item.as_bytes()), ["a"]);
+
+    let beside_latin_1 = b"{\"by\":\"Jos\xe9\",\"$derivedFrom\":\"a\"}";
+    assert_eq!(derived_from(beside_latin_1), ["a"]);
+
+    let inside_a_string = br#"{"$derivedFrom":{"$serde_json::private::RawValue":"\"a\""}}"#;
+    assert!(derived_from(inside_a_string).is_empty());
+}

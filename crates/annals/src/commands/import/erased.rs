@@ -132,7 +132,7 @@ impl ErasedFilter {
     pub(super) fn without_erased_content(&self, line: Vec<u8>) -> Vec<u8> {
         // The line may be invalid in any other respect.
         let string_field = |key| {
-            let json = annals_json::last_value(&line, key)?;
+            let json = annals_json::salvage_value(&line, key)?;
             annals_json::from_str::<String>(json).ok()
         };
         let stream = string_field("stream");

@@ -11,8 +11,8 @@ use anyhow::Context as _;
 use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::value::{RawValue, to_raw_value};
 use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::folding::{FoldEffects, Folding};
 use super::{gaps, problem, read, selection};
