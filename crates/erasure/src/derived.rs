@@ -350,8 +350,8 @@ fn derived_from(metadata: &[u8]) -> Vec<String> {
     // One invalid item must not hide the others.
     let mut names = Vec::new();
     let mut add_if_string = |json| names.extend(annals_json::from_str::<String>(json).ok());
-    if annals_json::for_each_element(sources, &mut add_if_string).is_err() {
-        add_if_string(sources);
+    if annals_json::for_each_element(&sources, &mut add_if_string).is_err() {
+        add_if_string(&sources);
     }
     names
 }

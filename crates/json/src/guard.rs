@@ -1,36 +1,28 @@
 //! Sits between a deserializer and the type that it decodes, whatever that type is.
 //!
-//! It rejects a string under [`RESERVED_KEY`] that could reach a `Value`. That is so if the object or the
-//! string is decoded without a type: `Value` does that, and so does serde when it buffers a document for
+//! It rejects a string under [`RESERVED_KEY`] that a `Value` is about to parse, or that could reach a `Value`
+//! later. The second is so if the string is decoded without a type, as when serde buffers a document for
 //! `flatten`, `tag` or `untagged`. Everything else is forwarded unchanged. Each deserializer, visitor and
 //! seed that passes through is wrapped in turn, so the rule holds at every depth.
 
+use std::any::type_name;
 use std::cell::Cell;
 use std::fmt;
 
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
+use serde_json::value::RawValue;
 
 /// The key whose string `serde_json::Value` parses as a document. `RawValue` also passes it as the name
 /// of a newtype, to ask for the text of a value.
 pub(crate) const RESERVED_KEY: &str = "$serde_json::private::RawValue";
 
-/// The place of the value that is being decoded.
-#[derive(Clone, Copy, Default)]
-enum Place {
-    #[default]
-    Ordinary,
-    /// Directly under the reserved key of a map or a struct.
-    ReservedInTypedObject,
-    /// Directly under the reserved key of an object that is decoded without a type.
-    ReservedInUntypedObject,
-}
-
 /// What all guards of one document share.
 #[derive(Default)]
 pub(crate) struct GuardState {
-    place: Cell<Place>,
+    /// True if the value that is being decoded is directly under [`RESERVED_KEY`].
+    is_under_reserved_key: Cell<bool>,
     /// True if the value that is being decoded was requested with `deserialize_any`.
     is_untyped: Cell<bool>,
     /// True if the last string that was visited is [`RESERVED_KEY`].
@@ -38,15 +30,16 @@ pub(crate) struct GuardState {
 }
 
 impl GuardState {
-    /// Notes a string, which may be a key, and rejects it if it could be parsed as a document.
-    fn check_string<E: Error>(&self, text: &[u8]) -> Result<(), E> {
+    /// Notes a string that becomes a `Target`, and rejects it if it could be parsed as a document.
+    fn check_string<Target, E: Error>(&self, text: &[u8]) -> Result<(), E> {
         self.saw_reserved_key.set(text == RESERVED_KEY.as_bytes());
-        let could_be_parsed = match self.place.get() {
-            Place::Ordinary => false,
-            Place::ReservedInTypedObject => self.is_untyped.get(),
-            Place::ReservedInUntypedObject => true,
-        };
-        if could_be_parsed {
+        if !self.is_under_reserved_key.get() {
+            return Ok(());
+        }
+
+        // Only a `Value` makes a `RawValue` from the content of a string. `TypeId` would need `'static`.
+        let is_for_value = type_name::<Target>() == type_name::<Box<RawValue>>();
+        if is_for_value || self.is_untyped.get() {
             return Err(E::custom(
                 "a string under the key $serde_json::private::RawValue cannot be decoded",
             ));
@@ -129,7 +122,7 @@ macro_rules! forward_scalars {
 macro_rules! forward_strings {
     ($($method:ident($type:ty))*) => {$(
         fn $method<E: Error>(self, value: $type) -> Result<V::Value, E> {
-            self.state.check_string::<E>(value.as_ref())?;
+            self.state.check_string::<V::Value, E>(value.as_ref())?;
             self.inner.$method(value)
         }
     )*};
@@ -171,7 +164,7 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Guard<'_, V> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, elements: A) -> Result<V::Value, A::Error> {
-        self.state.place.set(Place::Ordinary);
+        self.state.is_under_reserved_key.set(false);
         self.inner.visit_seq(Guard::new(elements, self.state))
     }
 
@@ -179,12 +172,12 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Guard<'_, V> {
         self.inner.visit_map(GuardedFields {
             inner: fields,
             state: self.state,
-            is_untyped: self.state.is_untyped.get(),
             is_at_reserved_key: false,
         })
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, variant: A) -> Result<V::Value, A::Error> {
+        self.state.is_under_reserved_key.set(false);
         self.inner.visit_enum(Guard::new(variant, self.state))
     }
 }
@@ -260,8 +253,6 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Guard<'_, A> {
 struct GuardedFields<'s, A> {
     inner: A,
     state: &'s GuardState,
-    /// True if the object is decoded without a type.
-    is_untyped: bool,
     is_at_reserved_key: bool,
 }
 
@@ -272,7 +263,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for GuardedFields<'_, A> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        self.state.place.set(Place::Ordinary);
+        self.state.is_under_reserved_key.set(false);
         self.state.saw_reserved_key.set(false);
         let key = self.inner.next_key_seed(Guard::new(seed, self.state))?;
         self.is_at_reserved_key = self.state.saw_reserved_key.get();
@@ -280,14 +271,11 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for GuardedFields<'_, A> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {
-        let place = match (self.is_at_reserved_key, self.is_untyped) {
-            (false, _) => Place::Ordinary,
-            (true, false) => Place::ReservedInTypedObject,
-            (true, true) => Place::ReservedInUntypedObject,
-        };
-        self.state.place.set(place);
+        self.state
+            .is_under_reserved_key
+            .set(self.is_at_reserved_key);
         let value = self.inner.next_value_seed(Guard::new(seed, self.state));
-        self.state.place.set(Place::Ordinary);
+        self.state.is_under_reserved_key.set(false);
         value
     }
 

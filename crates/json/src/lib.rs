@@ -72,10 +72,10 @@ pub fn from_str<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, Error> {
     serde_json::from_str(json).map(|Guarded(value)| value)
 }
 
-/// Decodes a `T` from a tree.
+/// Decodes a `T` from a tree. Its depth is not checked again.
 ///
 /// # Errors
-/// Those of [`from_slice`].
+/// The others of [`from_slice`].
 pub fn from_value<T: DeserializeOwned>(tree: Value) -> Result<T, Error> {
     serde_json::from_value(tree).map(|Guarded(value)| value)
 }

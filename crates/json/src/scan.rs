@@ -43,16 +43,17 @@ pub fn last_value<'a>(json: &'a [u8], wanted: &str) -> Option<&'a str> {
     found
 }
 
-/// Like [`last_value`], but for an object that may be damaged: other fields need not be UTF-8, and a field
-/// before a syntax error counts. Use it where overlooking a field is worse than finding one in invalid JSON.
-pub fn salvage_value<'a>(json: &'a [u8], wanted: &str) -> Option<&'a str> {
+/// Like [`last_value`], but for an object that may be damaged: bytes that are not UTF-8 are replaced, and
+/// a field before a syntax error counts. Use it where overlooking a field is worse than finding one in invalid JSON.
+pub fn salvage_value(json: &[u8], wanted: &str) -> Option<String> {
+    let text = String::from_utf8_lossy(json);
     let mut found = None;
     let salvager = Salvager {
         wanted,
         found: &mut found,
     };
-    let _ = serde_json::Deserializer::from_slice(json).deserialize_map(salvager);
-    found
+    let _ = serde_json::Deserializer::from_str(&text).deserialize_map(salvager);
+    found.map(str::to_owned)
 }
 
 /// Calls `visit` with the JSON text of each element, in their order.
@@ -141,7 +142,7 @@ impl<'a> Visitor<'a> for Salvager<'_, 'a> {
     }
 }
 
-/// Compares a key as bytes, so that it need not be UTF-8.
+/// Compares a key as bytes, so that it may have half a surrogate pair.
 struct KeyEquals<'s>(&'s str);
 
 impl<'a> DeserializeSeed<'a> for KeyEquals<'_> {
@@ -192,13 +193,13 @@ mod tests {
     #[test]
     fn a_value_is_salvaged_from_a_damaged_object() {
         let damaged: [&[u8]; 3] = [
-            b"{\"by\": \"Jos\xe9\", \"a\": 1}",
+            b"{\"a\": \"Jos\xe9\", \"a\": 1}",
             b"{\"\xe9\\ud800\": 0, \"\\u0061\": 1}",
             br#"{"a": 0, "a": 1, "b": ["#,
         ];
         for json in damaged {
             assert_eq!(last_value(json, "a"), None);
-            assert_eq!(salvage_value(json, "a"), Some("1"));
+            assert_eq!(salvage_value(json, "a").as_deref(), Some("1"));
             assert_eq!(salvage_value(json, "c"), None);
         }
     }

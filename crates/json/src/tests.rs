@@ -1,6 +1,8 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
@@ -76,13 +78,34 @@ fn no_type_that_contains_a_value_parses_a_string_again() {
         Struct { a: Value },
     }
 
+    /// Accepts only an object, and passes it on to a `Value`.
+    struct OnlyObject;
+    impl<'de> Deserialize<'de> for OnlyObject {
+        fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
+            json.deserialize_map(OnlyObject)
+        }
+    }
+    impl<'de> Visitor<'de> for OnlyObject {
+        type Value = Self;
+
+        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.write_str("an object")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<Self, A::Error> {
+            Value::deserialize(MapAccessDeserializer::new(fields)).map(|_| self)
+        }
+    }
+    let flat = format!(r#"{{"{RESERVED_KEY}":"1"}}"#);
+    assert_rejects_the_key::<OnlyObject>(&flat);
+    assert_rejects_the_key::<Flattened>(&flat);
+
     with_each_attack(|json| {
         assert_rejects_the_key::<Value>(json);
         assert_rejects_the_key::<Newtype>(json);
         assert_rejects_the_key::<Untagged>(json);
         assert_rejects_the_key::<Field>(&format!(r#"{{"a":{json}}}"#));
         assert_rejects_the_key::<Flattened>(&format!(r#"{{"a":{json}}}"#));
-        assert_rejects_the_key::<Flattened>(&format!(r#"{{"{RESERVED_KEY}":"1"}}"#));
         assert_rejects_the_key::<Tagged>(&format!(r#"{{"a":{json},"type":"A"}}"#));
         assert_rejects_the_key::<Variants>(&format!(r#"{{"Newtype":{json}}}"#));
         assert_rejects_the_key::<Variants>(&format!(r#"{{"Tuple":[1,{json}]}}"#));

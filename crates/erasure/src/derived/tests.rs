@@ -276,8 +276,8 @@ fn no_other_content_hides_a_source_and_no_string_is_parsed_again() {
     let beside_a_deep_item = format!(r#"{{"$derivedFrom":[{deep},"a"]}}"#);
     assert_eq!(derived_from(beside_a_deep_item.as_bytes()), ["a"]);
 
-    let beside_latin_1 = b"{\"by\":\"Jos\xe9\",\"$derivedFrom\":\"a\"}";
-    assert_eq!(derived_from(beside_latin_1), ["a"]);
+    let beside_latin_1 = b"{\"by\":\"\xe9\",\"$derivedFrom\":[\"a\",\"\xe9\"]}";
+    assert_eq!(derived_from(beside_latin_1), ["a", "\u{fffd}"]);
 
     let inside_a_string = br#"{"$derivedFrom":{"$serde_json::private::RawValue":"\"a\""}}"#;
     assert!(derived_from(inside_a_string).is_empty());

@@ -133,7 +133,7 @@ impl ErasedFilter {
         // The line may be invalid in any other respect.
         let string_field = |key| {
             let json = annals_json::salvage_value(&line, key)?;
-            annals_json::from_str::<String>(json).ok()
+            annals_json::from_str::<String>(&json).ok()
         };
         let stream = string_field("stream");
         let id = string_field("id");
