@@ -316,9 +316,8 @@ fn dependencies_point_one_way() {
 #[test]
 fn every_clippy_configuration_has_the_shared_rules() {
     let shared = std::fs::read_to_string(root().join("crates/clippy.toml")).expect("the rules");
-    let crates = std::fs::read_dir(root().join("crates")).expect("the crates");
-    for directory in crates {
-        let path = directory.expect("an entry").path().join("clippy.toml");
+    for directory in crate_directories() {
+        let path = directory.join("clippy.toml");
         let Ok(rules) = std::fs::read_to_string(&path) else {
             continue;
         };
@@ -488,6 +487,7 @@ fn crate_directories() -> Vec<PathBuf> {
     for entry in std::fs::read_dir(root().join("crates")).expect("the crates are there") {
         directories.push(entry.expect("an entry").path());
     }
+    directories.retain(|path| path.is_dir());
     directories
 }
 

@@ -18,6 +18,7 @@
 //! - The limits apply only to what is decoded. A field that a struct ignores or keeps as a `RawValue` may
 //!   have any content, so event data stays opaque. With `flatten`, `tag` or `untagged`, serde decodes all fields.
 
+#![forbid(unsafe_code)]
 #![expect(
     clippy::disallowed_methods,
     reason = "this crate is the one caller of these functions"
