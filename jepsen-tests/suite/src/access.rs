@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use annals_checker::access::{self, Outcome};
+use annals_checker::access::{self, Call, Outcome};
 use annals_testbed::nemesis::{Move, Shape as Cutting, Target};
 use annals_testbed::{Cut, nemesis};
 use annals_workload::{ADMIN, AccessSeen, start_access};
@@ -15,6 +15,8 @@ use crate::scenario::Amount;
 
 /// The minimum number of requests of each kind for a conclusive run.
 const SEEN_MIN: usize = 30;
+/// How many faults may follow the requested ones, until the run is conclusive.
+const EXTRA_FAULTS_MAX: usize = 10;
 
 pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     let mut harness = Harness::prepare(job, Shape::default()).await?;
@@ -32,8 +34,12 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     let mut rng = StdRng::seed_from_u64(harness.job.seed);
     let begin = tokio::time::Instant::now();
     tokio::time::sleep(Duration::from_secs(3)).await;
-    for _ in 0..amount.faults {
-        if begin.elapsed() > harness.job.duration {
+    for injected in 0..amount.faults + EXTRA_FAULTS_MAX {
+        // A fault can block the administrator while both users are disabled, and then nothing else is seen.
+        let kinds = count_by_kind(&load.calls());
+        let is_conclusive = kinds.iter().all(|(_, count)| *count >= SEEN_MIN);
+        let is_due = injected >= amount.faults || begin.elapsed() > harness.job.duration;
+        if is_due && is_conclusive {
             break;
         }
         let fault = match rng.random_range(0..3) {
@@ -85,9 +91,29 @@ fn judge(harness: &mut Harness, seen: &AccessSeen) -> Result<()> {
         .map(|call| json(serde_json::to_string(call)))
         .collect();
     std::fs::write(harness.directory.join("calls.jsonl"), lines(calls))?;
-    let count =
-        |is: fn(&Outcome) -> bool| seen.calls.iter().filter(|call| is(&call.outcome)).count();
-    let kinds = [
+    let kinds = count_by_kind(&seen.calls);
+    let told: Vec<String> = kinds
+        .iter()
+        .map(|(kind, count)| format!("{count} {kind}"))
+        .collect();
+    println!("  {} events; calls: {}", seen.log.len(), told.join(", "));
+    for (kind, count) in kinds {
+        if count < SEEN_MIN {
+            harness.complain(format!(
+                "only {count} calls were {kind}: that proves nothing"
+            ));
+        }
+    }
+    for wrong in access::judge(&seen.log, &seen.calls) {
+        harness.complain(wrong);
+    }
+    Ok(())
+}
+
+/// Returns the number of calls with each outcome that a conclusive run needs.
+fn count_by_kind(calls: &[Call]) -> [(&'static str, usize); 5] {
+    let count = |is: fn(&Outcome) -> bool| calls.iter().filter(|call| is(&call.outcome)).count();
+    [
         (
             "written",
             count(|outcome| matches!(outcome, Outcome::Written(_))),
@@ -108,21 +134,5 @@ fn judge(harness: &mut Harness, seen: &AccessSeen) -> Result<()> {
             "nobody",
             count(|outcome| matches!(outcome, Outcome::Nobody)),
         ),
-    ];
-    let told: Vec<String> = kinds
-        .iter()
-        .map(|(kind, count)| format!("{count} {kind}"))
-        .collect();
-    println!("  {} events; calls: {}", seen.log.len(), told.join(", "));
-    for (kind, count) in kinds {
-        if count < SEEN_MIN {
-            harness.complain(format!(
-                "only {count} calls were {kind}: that proves nothing"
-            ));
-        }
-    }
-    for wrong in access::judge(&seen.log, &seen.calls) {
-        harness.complain(wrong);
-    }
-    Ok(())
+    ]
 }

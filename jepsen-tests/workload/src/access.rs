@@ -403,6 +403,11 @@ fn query(stream_option: StreamOption, direction: ReadDirection, count: u64) -> R
 }
 
 impl AccessLoad {
+    /// Returns the calls that have ended so far.
+    pub fn calls(&self) -> Vec<Call> {
+        self.calls.lock().clone()
+    }
+
     /// Ends the work and reads the whole log.
     ///
     /// # Errors
