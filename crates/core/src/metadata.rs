@@ -167,8 +167,17 @@ pub fn correlation_id(json: &[u8]) -> Option<String> {
     // Most metadata does not have the key; looking for its bytes is cheaper
     // than parsing.
     KEY.find(json)?;
-    let id: String = annals_json::from_str(last_value(json, CORRELATION_ID)?).ok()?;
+    let id = string_in(last_value(json, CORRELATION_ID)?)?;
     (!id.is_empty()).then_some(id)
+}
+
+/// Returns the content of a valid JSON value, if it is a string. Only one with escapes is parsed again.
+fn string_in(value: &str) -> Option<String> {
+    let content = value.strip_prefix('"')?.strip_suffix('"')?;
+    if content.contains('\\') {
+        return annals_json::from_str(value).ok();
+    }
+    Some(content.to_owned())
 }
 
 /// True if metadata has the bytes of a key. That holds for JSON and for a protobuf `Struct` with this key.
