@@ -189,9 +189,6 @@ async fn write(
     account: &Account,
     previous: Option<&StoredAccount>,
 ) -> Result<(), Failure> {
-    if !account.keys.is_empty() || !account.delegates.is_empty() {
-        check_keys_supported(log)?;
-    }
     let login = &account.login_name;
     let data = serde_json::to_vec(account)
         .map_err(|error| Failure::broken("writing an account", &error))?;

@@ -31,7 +31,6 @@ pub use self::authority::{Grant, grant, holds_secrets, is_implied};
 pub use self::verdict::{Guarded, Source, Verdict, judge};
 
 use self::policies::Applicable;
-use crate::cluster_version::ClusterVersion;
 use crate::command::{Append, Command, Role};
 use crate::decide::Heads;
 use crate::head::State;
@@ -50,10 +49,6 @@ pub const EVERYBODY: &str = "$all";
 pub const SNAPSHOT_WRITERS: &str = "$snapshots";
 /// The stream with the default permissions.
 pub const SETTINGS: &str = annals_system_streams::names::SETTINGS;
-
-/// The cluster version from which `apply` derives a missing `$mw` from the other permissions, and a
-/// soft delete keeps the ACL.
-pub const STRICT_ACL_VERSION: ClusterVersion = ClusterVersion::SECOND;
 
 /// A kind of access to a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -129,8 +124,7 @@ pub enum Proof {
     /// authorizes a command in the log.
     LocalToken,
     /// A node of the cluster vouches for the principal. Nodes may propose any command, so `apply`
-    /// checks no permission. In the log, this proof only names the author of the events, and appears
-    /// from [`crate::origin::MIN_CLUSTER_VERSION`] on.
+    /// checks no permission. In the log, this proof only names the author of the events.
     Node,
     /// An identity provider has authenticated the principal ([`external`]).
     External {
@@ -196,7 +190,7 @@ pub fn asked(stream: &StreamName, permission: Permission) -> (StreamName, Permis
     (stream.snapshot_of().unwrap_or(stream), permission)
 }
 
-/// As [`asked`], but without the rule for snapshots, as in cluster version 1.
+/// Maps an access to a metastream to the matching access to the metadata of its stream.
 fn of_described(stream: &StreamName, permission: Permission) -> (StreamName, Permission) {
     match stream.described() {
         None => (stream.clone(), permission),
@@ -245,33 +239,6 @@ pub fn needed(
     (subject, permissions)
 }
 
-/// Looks one permission up: in the stream's own ACL, then in the defaults, then in the built-in
-/// rule. Below [`STRICT_ACL_VERSION`] this is all that `apply` checks.
-fn is_listed<E>(
-    principal: &Principal,
-    stream: &StreamName,
-    permission: Permission,
-    stream_acl: Option<&Acl>,
-    defaults: impl FnOnce() -> Result<Defaults, E>,
-) -> Result<bool, E> {
-    if principal.is_admin() {
-        return Ok(true);
-    }
-    if let Some(names) = stream_acl.and_then(|acl| acl.names(permission)) {
-        return Ok(principal.is_among(names));
-    }
-    let defaults = defaults()?;
-    let of_kind = if stream.is_system() {
-        &defaults.system
-    } else {
-        &defaults.user
-    };
-    Ok(match of_kind.names(permission) {
-        Some(names) => principal.is_among(names),
-        None => principal.is_known() && !stream.is_system(),
-    })
-}
-
 /// The reason why a principal may not execute a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Denied {
@@ -283,9 +250,8 @@ pub enum Denied {
         stream: StreamName,
         /// The missing permission.
         permission: Permission,
-        /// The [`Verdict`] as a sentence. `None` below [`policies::MIN_CLUSTER_VERSION`], because members
-        /// of earlier releases could not decode it.
-        reason: Option<Box<str>>,
+        /// The [`Verdict`] as a sentence.
+        reason: Box<str>,
     },
     /// The principal's [`Proof`] is out of date: its account, the identity providers or its revocations
     /// have changed since the proposer read them. Nothing was applied; they have to be read again.
@@ -302,41 +268,17 @@ pub(crate) fn denies<H: Heads>(
     command: &Command,
 ) -> Result<Option<Denied>, H::Error> {
     let as_of = heads.tail();
-    if principal.proof == Proof::Node
-        && heads.registers().cluster_version() >= crate::origin::MIN_CLUSTER_VERSION
-    {
+    if principal.proof == Proof::Node {
         return Ok(None);
     }
     if !is_current(heads, principal)? {
         return Ok(Some(Denied::Account { as_of }));
     }
-    let version = heads.registers().cluster_version();
-    let is_strict = version >= STRICT_ACL_VERSION;
     let lacks = |stream: &StreamName, permission: Permission| -> Result<Option<Denied>, H::Error> {
         if principal.is_admin() {
             return Ok(None);
         }
-        if !is_strict {
-            let (stream, permission) = of_described(stream, permission);
-            let stream_acl = heads.head(&stream)?.metadata.acl;
-            let permitted = is_listed(
-                principal,
-                &stream,
-                permission,
-                stream_acl.as_deref(),
-                || default_permissions(heads),
-            )?;
-            return Ok((!permitted).then_some(Denied::Permission {
-                as_of,
-                stream,
-                permission,
-                reason: None,
-            }));
-        }
-        // Members of earlier releases do not know this rule.
-        if is_implied(principal, stream, permission)
-            && version >= crate::erasure::MIN_CLUSTER_VERSION
-        {
+        if is_implied(principal, stream, permission) {
             return Ok(None);
         }
         let (stream, permissions) = needed(principal, stream, permission);
@@ -348,8 +290,7 @@ pub(crate) fn denies<H: Heads>(
             policies: Applicable::of(policies.as_deref(), &stream),
         };
         // Whoever may read an index may check it. An index cannot be written.
-        let is_index =
-            crate::query::is_index(&stream) && version >= crate::tag::MIN_CLUSTER_VERSION;
+        let is_index = crate::query::is_index(&stream);
         for &permission in permissions {
             let grant = if is_index && permission == Permission::Read {
                 Grant::AclOrAnyAccount
@@ -359,12 +300,11 @@ pub(crate) fn denies<H: Heads>(
             let settings = || default_permissions(heads);
             let verdict = judge(principal, guarded, permission, grant, settings)?;
             if !verdict.is_allowed {
-                let has_reason = version >= policies::MIN_CLUSTER_VERSION;
                 return Ok(Some(Denied::Permission {
                     as_of,
                     stream: stream.clone(),
                     permission,
-                    reason: has_reason.then(|| verdict.to_string().into()),
+                    reason: verdict.to_string().into(),
                 }));
             }
         }

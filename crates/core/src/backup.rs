@@ -21,8 +21,7 @@ pub struct Completed {
     pub began: u64,
     /// The time at which it ended, in ticks.
     pub ended: u64,
-    /// It has the events after this position. Tools before release 0.3 report neither this nor the
-    /// following fields.
+    /// It has the events after this position.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
     /// The directory or bucket that has it.

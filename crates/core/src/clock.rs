@@ -16,7 +16,6 @@
 //!   also covers system streams that are added later.
 //! - A redaction always has the current time. The pause of snapshots is measured from it, and its
 //!   erasure reports that time as evidence.
-//! - The rule holds from [`crate::cluster_version::ClusterVersion::SECOND`] on.
 //! - [`crate::decide::Heads::time`] is always the present. Leases and scavenges are not affected.
 
 use crate::decide::Placed;

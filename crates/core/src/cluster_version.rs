@@ -2,24 +2,18 @@
 //!
 //! Replicas reach the same state only if they use the same rules, and an old log must be replayed
 //! with the rules of its time. So the log itself records which rules apply. Its *cluster version*
-//! starts at 1 and increases with each [`RAISED`] event in the stream [`STREAM`]. Everything
-//! after that event is decided and indexed by the rules of the new version, whether a node applies
-//! the log, catches up, restores a backup or verifies one.
+//! starts at [`ClusterVersion::OLDEST`] and is set by each [`RAISED`] event in the stream [`STREAM`].
+//! Everything after that event is decided and indexed by the rules of the new version, whether a node
+//! applies the log, catches up, restores a backup or verifies one.
 //!
-//! - A new rule must check the version ([`crate::Registers::cluster_version`]) before it changes any
-//!   behaviour. A rule without such a check applies to every log.
-//! - The version increases by one at a time. Only the first event of a log may skip versions.
+//! - After a release, a new rule must check the version ([`crate::Registers::cluster_version`]) before it
+//!   changes any behaviour. A rule without such a check applies to every log. No rule has one yet.
+//! - The first event of a new cluster records its version, even if that is the oldest. From then on the
+//!   version increases by one at a time.
 //! - The version never decreases. A node accepts nothing that follows a version it does not
 //!   support.
 //! - Only [`crate::Housekeeping::RaiseClusterVersion`] writes that event. Its id is derived from
-//!   its position, which distinguishes it from events that a client wrote before the stream was
-//!   reserved.
-//!
-//! | version | since release | what is new |
-//! |---|---|---|
-//! | 1 | 0.1 | |
-//! | 2 | 0.2 | [snapshots](crate::snapshot), [projections](crate::projection), deletions in `$ce-…` and `$et-$deleted`, records mark the end of each atomic write, [a held clock](crate::clock), imports that must keep their times, [stricter ACLs](crate::access::STRICT_ACL_VERSION) |
-//! | 3 | 0.3 | [columns and indexes](crate::projection::schema) of projections, [the author of each event](crate::origin), [erasures and legal holds](crate::erasure), [permissions by prefix](crate::access::policies), [naming conventions](crate::conventions) |
+//!   its position, so no other event can pass for one.
 
 use std::fmt;
 
@@ -32,31 +26,25 @@ use crate::wire::{DecodeError, Input};
 use crate::{EventId, Outcome, Position, StreamName, Timestamp};
 
 /// The stream that records the cluster version. Clients cannot write to it.
-pub const STREAM: &str = annals_system_streams::names::RULES;
+pub const STREAM: &str = annals_system_streams::names::CLUSTER_VERSION;
 
 /// The type of the events that raise the cluster version.
-pub const RAISED: &str = "$rulesRaised";
+pub const RAISED: &str = "$clusterVersionRaised";
 
 /// A cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClusterVersion(u16);
 
 impl ClusterVersion {
-    /// The version of a log that was never raised.
-    pub const FIRST: ClusterVersion = ClusterVersion(1);
-
-    /// The version that adds snapshots and projections.
-    pub const SECOND: ClusterVersion = ClusterVersion(2);
-
-    /// The version that adds columns and indexes to projections, authors, erasures and legal holds.
-    pub const THIRD: ClusterVersion = ClusterVersion(3);
+    /// The earliest version that this release supports, and that of an empty log.
+    pub const OLDEST: ClusterVersion = ClusterVersion(3);
 
     /// The latest version that this release supports.
-    pub const NEWEST: ClusterVersion = ClusterVersion::THIRD;
+    pub const NEWEST: ClusterVersion = ClusterVersion(3);
 
-    /// Returns the version with this number, or `None` for 0.
+    /// Returns the version with this number, or `None` below [`ClusterVersion::OLDEST`].
     pub const fn new(number: u16) -> Option<ClusterVersion> {
-        if number == 0 {
+        if number < Self::OLDEST.0 {
             None
         } else {
             Some(ClusterVersion(number))
@@ -90,8 +78,7 @@ impl ClusterVersion {
     }
 
     pub(crate) fn read(input: &mut Input) -> Result<ClusterVersion, DecodeError> {
-        ClusterVersion::new(input.u16()?)
-            .ok_or(DecodeError::Invalid("cluster version 0 is not valid"))
+        ClusterVersion::new(input.u16()?).ok_or(DecodeError::Invalid("unsupported cluster version"))
     }
 }
 
@@ -108,13 +95,13 @@ pub struct ClusterVersions {
     pub log: ClusterVersion,
     /// The latest version that the node supports.
     pub newest: ClusterVersion,
+    /// True if the node's log has no event, so that its first event has yet to record the version.
+    pub is_log_empty: bool,
 }
 
 /// The data of an event [`RAISED`].
 #[derive(Deserialize)]
 struct Raised {
-    /// The stored JSON key keeps its original name.
-    #[serde(rename = "level")]
     version: u16,
 }
 
@@ -137,15 +124,14 @@ pub fn raised_by(
 /// the cluster is already past that version, or if a log with events would skip a version.
 pub(crate) fn decide_raise<H: Heads>(heads: &H, to: ClusterVersion) -> Result<Decision, H::Error> {
     let version = heads.registers().cluster_version();
-    // A new log starts with one event, however many versions there are. Elsewhere nothing is skipped,
-    // because release 0.2 would ignore such a command instead of stopping at it.
-    let starts_log = heads.tail() == Position::START && to > version;
+    // A new log starts with one event, however many versions there are.
+    let starts_log = heads.tail() == Position::START;
     if to != version.next() && !starts_log {
         return Ok(Decision::of(Outcome::ClusterVersion(version)));
     }
     let stream = StreamName::new(STREAM).expect("the name of a stream");
     let mut place = Placing::new(heads);
-    let data = format!(r#"{{"level":{to}}}"#);
+    let data = format!(r#"{{"version":{to}}}"#);
     let event = own_event(
         &stream,
         place.next_position(),

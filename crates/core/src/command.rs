@@ -65,8 +65,7 @@ pub struct Append {
     /// The events in the order in which they get their positions, each with
     /// the index of its stream in `targets`.
     pub events: Vec<(u32, Event)>,
-    /// The condition on the whole log, from [`crate::tag::MIN_CLUSTER_VERSION`] on. Boxed, so that it
-    /// barely increases the size of every command.
+    /// The condition on the whole log. Boxed, so that it barely increases the size of every command.
     pub condition: Option<Box<Condition>>,
 }
 
@@ -115,7 +114,7 @@ pub struct Batch {
     pub commands: Vec<Command>,
 }
 
-const BATCH_VERSION: u8 = 1;
+const BATCH_VERSION: u8 = 2;
 
 impl Batch {
     /// Encodes a batch from commands that are already encoded.

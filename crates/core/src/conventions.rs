@@ -9,8 +9,7 @@
 //!   the log has such an event, so no index is ever rebuilt or partly filled.
 //! - The conventions do not change while a projection exists, or after a connector was defined. Both
 //!   read them once, when they start.
-//! - From [`MIN_CLUSTER_VERSION`] on, every event of [`STREAM`] is a valid document, and is never
-//!   reclaimed. Earlier events of that stream have no effect.
+//! - Every event of [`STREAM`] is a valid document, and is never reclaimed.
 
 use annals_system_streams::conventions::{CAUSATION_KEY, CORRELATION_KEY};
 pub use annals_system_streams::conventions::{
@@ -20,7 +19,6 @@ use annals_system_streams::names;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster_version::ClusterVersion;
 use crate::command::put_bytes;
 use crate::decide::{Heads, Placed};
 use crate::wire::{DecodeError, Input};
@@ -28,9 +26,6 @@ use crate::{Position, Revision, StreamName};
 
 /// The stream whose latest event has the conventions.
 pub const STREAM: &str = names::CONVENTIONS;
-
-/// The cluster version from which an event of [`STREAM`] has an effect.
-pub const MIN_CLUSTER_VERSION: ClusterVersion = ClusterVersion::THIRD;
 
 /// The maximum size of a document, in bytes. `apply` parses it.
 pub const DOCUMENT_BYTES_MAX: usize = 4096;
@@ -159,11 +154,11 @@ pub(crate) fn forbids<H: Heads>(
     heads: &H,
     events: &[Placed],
 ) -> Result<Option<Rejection>, H::Error> {
-    let registers = heads.registers();
-    if registers.cluster_version() < MIN_CLUSTER_VERSION || !events.iter().any(is_document) {
+    if !events.iter().any(is_document) {
         return Ok(None);
     }
 
+    let registers = heads.registers();
     let mut current = Conventions::default();
     if registers.conventions.is_some() {
         let json = heads.newest_data(&stream())?;

@@ -408,7 +408,7 @@ pub(crate) fn state_of<H: Heads>(
     head: &Head,
 ) -> Result<State, H::Error> {
     if stream.is_system()
-        && let Some(parent) = snapshot::parent(stream, heads.registers().cluster_version())
+        && let Some(parent) = snapshot::parent(stream)
         && heads.head(&parent)?.tombstoned
     {
         return Ok(State::Tombstoned);
@@ -733,9 +733,7 @@ impl<'a, H: Heads> Placing<'a, H> {
     pub(crate) fn soft_delete(&mut self, stream: &StreamName, head: &Head) -> Result<(), H::Error> {
         // The events stay in the log until a scavenge, and new metadata can show them again. So the ACL
         // stays too.
-        let keeps_acl = head.metadata.acl.is_some()
-            && self.known.registers().cluster_version() >= access::STRICT_ACL_VERSION;
-        let json = if keeps_acl {
+        let json = if head.metadata.acl.is_some() {
             metadata::soft_delete_keeping_acl(&self.known.newest_data(&stream.metastream())?)
         } else {
             Bytes::from_static(Metadata::SOFT_DELETE)

@@ -12,7 +12,6 @@
 //! - A command redacts all its events or none.
 //! - No event that a [`Hold`] covers is redacted or reclaimed.
 //! - The events of `$redactions` and `$holds` are never reclaimed, so rules may read their data.
-//! - All of this starts with [`MIN_CLUSTER_VERSION`].
 
 mod change;
 mod hold;
@@ -35,10 +34,6 @@ pub use self::protection::{
 pub use self::redacted::{Redacted, RedactedEvent};
 pub use self::rejection::{Answer, Protection, Rejection};
 use crate::StreamName;
-use crate::cluster_version::ClusterVersion;
-
-/// The cluster version that introduced erasures and legal holds.
-pub const MIN_CLUSTER_VERSION: ClusterVersion = ClusterVersion::THIRD;
 
 /// The maximum number of events that one command redacts. Each is read and rewritten while the entry is
 /// applied.

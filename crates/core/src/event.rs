@@ -99,43 +99,14 @@ pub enum Properties {
     /// A serialised `google.protobuf.Struct`
     /// (docs/reference/protocol.md#appends-to-several-streams).
     Struct,
-    /// As `Opaque`, with an integer `$correlationId`, which is indexed as a string.
-    OpaqueNumericId,
-    /// As `Struct`, with such a number.
-    StructNumericId,
 }
 
 impl Properties {
-    /// The same kind of bytes, with or without a correlation id that is a number.
-    ///
-    /// Earlier releases did not index such events. This flag is stored in the log, so that old
-    /// events stay out of the indexes and all nodes agree.
-    pub fn with_numeric_id(self, yes: bool) -> Self {
-        match (self.is_struct(), yes) {
-            (false, false) => Properties::Opaque,
-            (true, false) => Properties::Struct,
-            (false, true) => Properties::OpaqueNumericId,
-            (true, true) => Properties::StructNumericId,
-        }
-    }
-
-    /// True if the event is indexed by a correlation id that is a number.
-    pub fn has_numeric_id(self) -> bool {
-        matches!(
-            self,
-            Properties::OpaqueNumericId | Properties::StructNumericId
-        )
-    }
-
     /// True if the bytes are a serialised `google.protobuf.Struct`.
     pub fn is_struct(self) -> bool {
-        matches!(self, Properties::Struct | Properties::StructNumericId)
+        self == Properties::Struct
     }
 }
-
-/// The latest event format that this release reads. Format 0 lacks [`Properties::has_numeric_id`].
-/// Nodes exchange their formats, because a node stops at an entry that it cannot read.
-pub const FORMAT: u32 = 1;
 
 /// An event that has been accepted but not yet placed in the log.
 ///
@@ -193,28 +164,6 @@ impl Event {
     ) -> Option<Self> {
         let event = Self::new(id, event_type, content, properties, metadata, data);
         (event.checksum == claimed).then_some(event)
-    }
-
-    /// The same event, not indexed by a correlation id that is a number.
-    #[must_use]
-    pub fn without_numeric_id(&self) -> Self {
-        let Event {
-            id,
-            event_type,
-            content,
-            properties,
-            metadata,
-            data,
-            ..
-        } = self.clone();
-        Self::new(
-            id,
-            event_type,
-            content,
-            properties.with_numeric_id(false),
-            metadata,
-            data,
-        )
     }
 
     /// The client's id.
@@ -279,14 +228,12 @@ pub fn checksum(
 
 /// Both labels in one byte, as commands and records store them.
 pub fn flags(content: Content, properties: Properties) -> u8 {
-    u8::from(content == Content::Json)
-        | u8::from(properties.is_struct()) << 1
-        | u8::from(properties.has_numeric_id()) << 2
+    u8::from(content == Content::Json) | u8::from(properties.is_struct()) << 1
 }
 
 /// The labels in such a byte, or none where other bits are set.
 pub fn labels(flags: u8) -> Option<(Content, Properties)> {
-    if flags & !7 != 0 {
+    if flags & !0b11 != 0 {
         return None;
     }
     let content = if flags & 1 != 0 {
@@ -299,5 +246,5 @@ pub fn labels(flags: u8) -> Option<(Content, Properties)> {
     } else {
         Properties::Opaque
     };
-    Some((content, properties.with_numeric_id(flags & 4 != 0)))
+    Some((content, properties))
 }

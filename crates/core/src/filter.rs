@@ -118,16 +118,6 @@ impl Filter {
         Self::compiled(subject, &dotnet::translate(expression))
     }
 
-    /// As [`Filter::regex`], in the dialect of the `regex` crate. Release 0.1 read expressions this
-    /// way, and the consumer groups that it stored keep their meaning.
-    ///
-    /// # Errors
-    /// As [`Filter::regex`].
-    pub fn untranslated_regex(subject: Subject, expression: &str) -> Result<Self, Invalid> {
-        check_length(expression)?;
-        Self::compiled(subject, expression)
-    }
-
     fn compiled(subject: Subject, expression: &str) -> Result<Self, Invalid> {
         let matcher = match compile(expression) {
             Ok(linear) => Matcher::Linear(linear.into()),

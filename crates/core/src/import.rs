@@ -24,7 +24,7 @@ use crate::event::{Content, Event, EventId, EventType, InvalidType, Properties};
 use crate::head::State;
 use crate::limits::EVENT_BYTES_MAX;
 use crate::outcome::{Appended, Outcome};
-use crate::{Expected, Position, Revision, StreamName, Timestamp, metadata, stream_name};
+use crate::{Expected, Position, Revision, StreamName, Timestamp, stream_name};
 
 /// The maximum number of events in one command. With the byte limit, it bounds the work of one
 /// entry.
@@ -36,7 +36,6 @@ pub struct Import {
     /// At least one, at most [`EVENTS_MAX`].
     pub events: Vec<Imported>,
     /// True if the whole command is rejected when a new event would get another time than its own.
-    /// Only for logs from [`crate::cluster_version::ClusterVersion::SECOND`] on.
     pub keeps_times: bool,
 }
 
@@ -128,9 +127,7 @@ impl Candidate {
         }
         let event_type = EventType::new(event_type)?;
         let id = EventId::new(id).ok_or(InvalidCandidate::NilId)?;
-        let has_numeric_id = metadata::correlation_number(&metadata).is_some();
-        let properties = Properties::Opaque.with_numeric_id(has_numeric_id);
-        let event = Event::new(id, event_type, content, properties, metadata, data);
+        let event = Event::new(id, event_type, content, Properties::Opaque, metadata, data);
         let bytes = event.protocol_size();
         if bytes > EVENT_BYTES_MAX {
             Err(InvalidCandidate::TooLarge { bytes })

@@ -127,29 +127,6 @@ pub const CORRELATION_ID: &str = annals_system_streams::conventions::CORRELATION
 
 static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(CORRELATION_ID));
 
-/// The value of `$correlationId` in an event's JSON metadata as text, if it is a whole
-/// number of 64 bits.
-pub fn correlation_number(json: &[u8]) -> Option<String> {
-    // Skip parsing unless a number follows the key.
-    let begins_number = |at: usize| {
-        let mut rest = json[at + KEY.needle().len()..]
-            .iter()
-            .copied()
-            .filter(|byte| !byte.is_ascii_whitespace());
-        rest.next() == Some(b'"')
-            && rest.next() == Some(b':')
-            && rest
-                .next()
-                .is_some_and(|byte| byte == b'-' || byte.is_ascii_digit())
-    };
-    if !KEY.find_iter(json).any(begins_number) {
-        return None;
-    }
-    let number: serde_json::Number =
-        annals_json::from_str(last_value(json, CORRELATION_ID)?).ok()?;
-    (number.is_i64() || number.is_u64()).then(|| number.to_string())
-}
-
 /// The text of a whole number that a double represents unambiguously.
 pub fn whole_number(number: f64) -> Option<String> {
     /// From here on, several integers share a double.
@@ -161,23 +138,28 @@ pub fn whole_number(number: f64) -> Option<String> {
     (number.fract() == 0.0 && number.abs() < INTEGERS).then(|| (number as i64).to_string())
 }
 
-/// The value of `$correlationId` in an event's JSON metadata, if it is a
-/// non-empty string: the key of the `$bc-` index.
+/// The value of `$correlationId` in an event's JSON metadata, as in [`id_under`]: the key of the `$bc-`
+/// index.
 pub fn correlation_id(json: &[u8]) -> Option<String> {
     // Most metadata does not have the key; looking for its bytes is cheaper
     // than parsing.
     KEY.find(json)?;
-    let id = string_in(last_value(json, CORRELATION_ID)?)?;
-    (!id.is_empty()).then_some(id)
+    id_in(last_value(json, CORRELATION_ID)?)
 }
 
-/// Returns the content of a valid JSON value, if it is a string. Only one with escapes is parsed again.
-fn string_in(value: &str) -> Option<String> {
-    let content = value.strip_prefix('"')?.strip_suffix('"')?;
+/// Returns a valid JSON value as an id, if it is a non-empty string or a whole number of 64 bits.
+fn id_in(value: &str) -> Option<String> {
+    let Some(quoted) = value.strip_prefix('"') else {
+        let number: serde_json::Number = annals_json::from_str(value).ok()?;
+        return (number.is_i64() || number.is_u64()).then(|| number.to_string());
+    };
+
+    // Only a string with escapes is parsed again.
+    let content = quoted.strip_suffix('"')?;
     if content.contains('\\') {
         return annals_json::from_str(value).ok();
     }
-    Some(content.to_owned())
+    (!content.is_empty()).then(|| content.to_owned())
 }
 
 /// True if metadata has the bytes of a key. That holds for JSON and for a protobuf `Struct` with this key.
@@ -191,12 +173,7 @@ pub fn id_under(json: &[u8], key: &str) -> Option<String> {
     if !may_have_key(json, key) {
         return None;
     }
-    let value = last_value(json, key)?;
-    if let Ok(id) = annals_json::from_str::<String>(value) {
-        return Some(id).filter(|id| !id.is_empty());
-    }
-    let number: serde_json::Number = annals_json::from_str(value).ok()?;
-    (number.is_i64() || number.is_u64()).then(|| number.to_string())
+    id_in(last_value(json, key)?)
 }
 
 #[cfg(test)]

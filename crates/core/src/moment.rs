@@ -64,28 +64,16 @@ pub struct Cut {
     pub before: Position,
     /// The nearest later position that is between two writes.
     pub after: Position,
-    /// False for events of cluster version 1, which do not record where a write ends. Consecutive
-    /// events with the same time may then be one write or several.
-    pub is_certain: bool,
 }
 
 impl fmt::Display for Cut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Cut {
-            at,
-            before,
-            after,
-            is_certain,
-        } = self;
-        if *is_certain {
-            write!(f, "position {at} is inside an append or a projection step")?;
-        } else {
-            write!(
-                f,
-                "position {at} may be inside an append (cluster version 1 did not record where appends end)"
-            )?;
-        }
-        write!(f, ": the nearest valid positions are {before} and {after}")
+        let Cut { at, before, after } = self;
+        write!(
+            f,
+            "position {at} is inside an append or a projection step: the nearest valid positions are \
+             {before} and {after}"
+        )
     }
 }
 

@@ -2,17 +2,11 @@
 //!
 //! The admission gate wraps a command with both ([`Command::For`]), and `apply` stores them in each
 //! record that the command writes. No client can choose either, and a stub keeps neither.
-//!
-//! Records have an origin from [`MIN_CLUSTER_VERSION`] on.
 
 use sha2::{Digest, Sha256};
 
-use crate::cluster_version::ClusterVersion;
 use crate::projection::Registry;
 use crate::{Command, Position};
-
-/// The cluster version from which records have an author and may have a salt.
-pub const MIN_CLUSTER_VERSION: ClusterVersion = ClusterVersion::THIRD;
 
 /// Precedes the name of a projection in the author of the events that it writes. No login name
 /// starts with `$`.
@@ -53,19 +47,11 @@ pub struct Origin<'a> {
 }
 
 impl<'a> Origin<'a> {
-    /// Returns the origin of the events that a command writes at a cluster version. `projections` is
+    /// Returns the origin of the events that a command writes. `projections` is
     /// called only for the step of a projection.
     #[inline]
-    pub fn of(
-        command: &'a Command,
-        version: ClusterVersion,
-        projections: impl FnOnce() -> Registry,
-    ) -> Origin<'a> {
+    pub fn of(command: &'a Command, projections: impl FnOnce() -> Registry) -> Origin<'a> {
         let mut origin = Origin::default();
-        if version < MIN_CLUSTER_VERSION {
-            return origin;
-        }
-
         let mut unwrapped = command;
         if let Command::For {
             principal,

@@ -258,13 +258,11 @@ impl Outcome {
                 permission,
                 reason,
             }) => {
-                out.put_u8(if reason.is_some() { 7 } else { 5 });
+                out.put_u8(5);
                 out.put_u64_le(as_of.get());
                 out.put_u8(*permission as u8);
                 put_bytes(&mut out, stream.as_bytes());
-                if let Some(reason) = reason {
-                    put_bytes(&mut out, reason.as_bytes());
-                }
+                put_bytes(&mut out, reason.as_bytes());
             }
             Outcome::Denied(Denied::Account { as_of }) => {
                 out.put_u8(6);
@@ -330,7 +328,6 @@ impl Outcome {
                     repeated,
                 })
             }
-            // Tag 2 was a rejection without a position.
             4 => {
                 let as_of = Position::new(input.u64()?);
                 let count = input.count(18)?;
@@ -359,7 +356,7 @@ impl Outcome {
                 Outcome::Rejected(Rejection { as_of, violations })
             }
             3 => Outcome::Node(input.u64()?),
-            kind @ (5 | 7) => {
+            5 => {
                 let as_of = Position::new(input.u64()?);
                 let tag = input.u8()?;
                 let permission = Permission::ALL
@@ -367,11 +364,7 @@ impl Outcome {
                     .ok_or(DecodeError::tag("permission", tag))?;
                 let stream = StreamName::from_utf8(input.bytes()?)
                     .map_err(|_| DecodeError::Invalid("invalid stream name"))?;
-                let reason = if kind == 7 {
-                    Some(Box::from(&*input.text()?))
-                } else {
-                    None
-                };
+                let reason = Box::from(&*input.text()?);
                 Outcome::Denied(Denied::Permission {
                     as_of,
                     stream,

@@ -29,8 +29,6 @@
 //! - An erasure *fences* a projection, which supersedes all steps in flight, and replaces views
 //!   through a *correction*: a step that is applied whatever the projection's status is.
 //! - No decision depends on a view.
-//! - All of this starts with the cluster version
-//!   [`crate::cluster_version::ClusterVersion::SECOND`], and schemas and erasures with the third.
 
 mod change;
 mod emitted;
@@ -99,8 +97,6 @@ pub enum Answer {
     TooMany,
     /// The projection runs. It has to be disabled before it can be deleted.
     Runs,
-    /// The cluster version is too low for projections.
-    ClusterVersionTooLow,
     /// Projections were assigned to nodes.
     Assigned,
     /// The new definition has other indexes than the generation, whose views an update would keep.
@@ -157,7 +153,6 @@ impl Answer {
             Answer::NameTaken => out.put_u8(6),
             Answer::TooMany => out.put_u8(7),
             Answer::Runs => out.put_u8(8),
-            Answer::ClusterVersionTooLow => out.put_u8(9),
             Answer::Assigned => out.put_u8(10),
             Answer::IndexesChanged => out.put_u8(11),
         }
@@ -173,7 +168,6 @@ impl Answer {
             6 => Answer::NameTaken,
             7 => Answer::TooMany,
             8 => Answer::Runs,
-            9 => Answer::ClusterVersionTooLow,
             10 => Answer::Assigned,
             11 => Answer::IndexesChanged,
             other => return Err(DecodeError::tag("projection outcome", other)),

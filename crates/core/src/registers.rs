@@ -32,7 +32,7 @@ pub struct Registers {
     /// The position of the event in `$policies` that is in force ([`crate::access::policies`]). It is
     /// derived from events too.
     pub policies: Option<Position>,
-    /// The cluster version, if it was ever raised. It is derived from
+    /// The cluster version, if an event has recorded it. It is derived from
     /// events: a command changes it only through the event that it writes.
     pub raised_version: Option<ClusterVersion>,
     /// The last scavenge that was started.
@@ -43,8 +43,8 @@ const CONVENTIONS: &str = "conventions";
 const LEASE: &str = "lease";
 const POLICIES: &str = "policies";
 const REDACTION: &str = "redaction";
-const RULES: &str = "rules";
 const SCAVENGE: &str = "scavenge";
+const VERSION: &str = "version";
 
 impl Registers {
     /// The last scavenge that this cluster has started, unlike one that a restore has left
@@ -54,11 +54,11 @@ impl Registers {
     }
 
     /// The names of all registers.
-    pub const NAMES: [&str; 6] = [CONVENTIONS, LEASE, POLICIES, REDACTION, RULES, SCAVENGE];
+    pub const NAMES: [&str; 6] = [CONVENTIONS, LEASE, POLICIES, REDACTION, SCAVENGE, VERSION];
 
     /// Returns the current cluster version.
     pub fn cluster_version(&self) -> ClusterVersion {
-        self.raised_version.unwrap_or(ClusterVersion::FIRST)
+        self.raised_version.unwrap_or(ClusterVersion::OLDEST)
     }
 
     /// Returns the rule by which a stream name yields a category.
@@ -87,7 +87,7 @@ impl Registers {
         let scavenge = self
             .scavenge
             .map(|scavenge| written(|out| scavenge.encode(out)));
-        let rules = self
+        let version = self
             .raised_version
             .map(|version| written(|out| version.encode(out)));
         let redaction = self
@@ -104,8 +104,8 @@ impl Registers {
             (LEASE, lease),
             (POLICIES, policies),
             (REDACTION, redaction),
-            (RULES, rules),
             (SCAVENGE, scavenge),
+            (VERSION, version),
         ];
         values
             .into_iter()
@@ -122,7 +122,7 @@ impl Registers {
             LEASE => self.lease = Some(Lease::decode(value)?),
             POLICIES => self.policies = Some(decode_position(value)?),
             REDACTION => self.last_redaction = Some(decode_position(value)?),
-            RULES => self.raised_version = Some(ClusterVersion::decode(value)?),
+            VERSION => self.raised_version = Some(ClusterVersion::decode(value)?),
             SCAVENGE => self.scavenge = Some(Scavenge::decode(value)?),
             _ => {
                 return Err(DecodeError::Invalid("unknown register"));
@@ -139,80 +139,27 @@ fn decode_position(value: Bytes) -> Result<Position, DecodeError> {
     Ok(position)
 }
 
-/// Layouts of the concatenated values in a snapshot. Registers that earlier releases support keep
-/// the layout of those releases.
-mod layout {
-    pub(super) const NONE: u8 = 1;
-    pub(super) const SCAVENGE: u8 = 2;
-    /// The lease, and then the last scavenge, if there was one.
-    pub(super) const LEASE: u8 = 3;
-    /// Each value is preceded by the name of its register.
-    pub(super) const NAMED: u8 = 4;
-}
-
 impl Registers {
-    /// Returns the number of the snapshot layout, and the values encoded in it.
-    pub fn to_snapshot(&self) -> (u8, Bytes) {
-        // Only the named layout can hold registers other than these two.
-        let Registers {
-            lease, scavenge, ..
-        } = *self;
-        let known_to_old_releases = Registers {
-            lease,
-            scavenge,
-            ..Registers::default()
-        };
-        if *self != known_to_old_releases {
-            let values = written(|out| {
-                for (name, value) in self.encoded() {
-                    put_bytes(out, name.as_bytes());
-                    put_bytes(out, &value);
-                }
-            });
-            return (layout::NAMED, values);
-        }
-        let layout = match (lease, scavenge) {
-            (None, None) => layout::NONE,
-            (None, Some(_)) => layout::SCAVENGE,
-            (Some(_), _) => layout::LEASE,
-        };
-        let values = written(|out| {
-            for (_, value) in self.encoded() {
-                out.extend_from_slice(&value);
+    /// Encodes all values for a snapshot, each preceded by the name of its register.
+    pub fn to_snapshot(&self) -> Bytes {
+        written(|out| {
+            for (name, value) in self.encoded() {
+                put_bytes(out, name.as_bytes());
+                put_bytes(out, &value);
             }
-        });
-        (layout, values)
+        })
     }
 
     /// The registers of a snapshot.
     ///
     /// # Errors
     /// [`DecodeError`]: this version cannot read them.
-    pub fn from_snapshot(layout: u8, mut values: Bytes) -> Result<Registers, DecodeError> {
+    pub fn from_snapshot(values: Bytes) -> Result<Registers, DecodeError> {
         let mut registers = Registers::default();
-        match layout {
-            layout::NONE if values.is_empty() => {}
-            layout::NONE => {
-                return Err(DecodeError::Trailing {
-                    extra: values.len(),
-                });
-            }
-            layout::SCAVENGE => registers.decode(SCAVENGE, values)?,
-            layout::LEASE => {
-                let lease = values.split_to(Lease::ENCODED_LEN.min(values.len()));
-                registers.decode(LEASE, lease)?;
-                if !values.is_empty() {
-                    registers.decode(SCAVENGE, values)?;
-                }
-            }
-            layout::NAMED => {
-                let mut input = Input::new(values);
-                while !input.is_at_end() {
-                    let name = input.text()?;
-                    registers.decode(&name, input.bytes()?)?;
-                }
-            }
-            other => return Err(DecodeError::tag("register layout", other)),
+        let mut input = Input::new(values);
+        while !input.is_at_end() {
+            let name = input.text()?;
+            registers.decode(&name, input.bytes()?)?;
         }
         Ok(registers)
     }
@@ -248,7 +195,7 @@ mod tests {
             }),
             last_redaction: Some(Position::new(13)),
             policies: Some(Position::new(14)),
-            raised_version: Some(ClusterVersion::FIRST.next()),
+            raised_version: Some(ClusterVersion::OLDEST.next()),
             scavenge: Some(Scavenge {
                 id: Uuid::from_u128(5),
                 phase: Phase::Stopped,
@@ -283,38 +230,11 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_read_only_in_full() {
-        let full = full();
-        let known_before = Registers {
-            conventions: None,
-            last_redaction: None,
-            policies: None,
-            raised_version: None,
-            ..full
-        };
-        for registers in [
-            Registers::default(),
-            Registers {
-                lease: None,
-                ..known_before
-            },
-            Registers {
-                scavenge: None,
-                ..known_before
-            },
-            known_before,
-            full,
-        ] {
-            let (layout, values) = registers.to_snapshot();
-            assert_eq!(
-                Registers::from_snapshot(layout, values.clone()),
-                Ok(registers)
-            );
-            assert!(Registers::from_snapshot(0, values.clone()).is_err());
-            if !values.is_empty() {
-                assert!(
-                    Registers::from_snapshot(layout, values.slice(..values.len() - 1)).is_err()
-                );
-            }
+        for registers in [Registers::default(), full()] {
+            let values = registers.to_snapshot();
+            assert_eq!(Registers::from_snapshot(values), Ok(registers));
         }
+        let values = full().to_snapshot();
+        assert!(Registers::from_snapshot(values.slice(..values.len() - 1)).is_err());
     }
 }

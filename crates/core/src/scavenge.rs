@@ -30,8 +30,7 @@ use crate::event::{Content, EventType};
 use crate::head::State;
 use crate::wire::{DecodeError, Input};
 use crate::{
-    Head, Outcome, Position, Registers, Revision, StreamName, Timestamp, cluster_version, erasure,
-    snapshot,
+    Head, Outcome, Position, Registers, Revision, StreamName, Timestamp, erasure, snapshot,
 };
 
 /// The maximum number of events that one command reclaims. Each is read and rewritten while the
@@ -179,15 +178,6 @@ pub fn is_gone(
 /// decides to reclaim the event, and the rules may read the data until then.
 pub fn keeps_data(stream: &StreamName) -> bool {
     stream.is_metastream() || [crate::access::SETTINGS, policies::STREAM].contains(&stream.as_str())
-}
-
-/// True if the bytes of a reclaimed event count in the report of a scavenge. The report is replicated, and
-/// members of earlier releases do not keep the data of `$policies`.
-fn counts_as_freed(stream: &StreamName, registers: Registers) -> bool {
-    if stream.as_str() == policies::STREAM {
-        return registers.cluster_version() < policies::MIN_CLUSTER_VERSION;
-    }
-    !keeps_data(stream)
 }
 
 const VERSION: u8 = 1;
@@ -374,21 +364,15 @@ pub(crate) fn decide_reclaim<H: Heads>(heads: &H, step: &Reclaim) -> Result<Deci
     // The leader only proposes candidates. Check each one against the current heads.
     let mut reclaimed = Vec::with_capacity(step.positions.len());
     let mut examined = step.from;
-    let mut holds = None;
-    if heads.registers().cluster_version() >= erasure::MIN_CLUSTER_VERSION {
-        holds = Some(heads.holds()?);
-    }
+    let holds = heads.holds()?;
     for position in &step.positions {
         if *position <= examined || *position > step.through {
             continue;
         }
         examined = *position;
         let event = heads.event(*position)?;
-        if [cluster_version::STREAM, crate::projection::REGISTRY].contains(&event.stream.as_str())
-            && heads.registers().raised_version.is_some()
-        {
-            // A restore or a catch-up needs these events to derive the cluster version and the
-            // projections.
+        let stream = event.stream.as_str();
+        if erasure::is_permanent(stream) || holds.covering(stream).is_some() {
             continue;
         }
         if heads
@@ -398,20 +382,14 @@ pub(crate) fn decide_reclaim<H: Heads>(heads: &H, step: &Reclaim) -> Result<Deci
             // Its runner reads this event, whatever became of the stream.
             continue;
         }
-        if let Some(holds) = &holds {
-            let stream = event.stream.as_str();
-            if erasure::is_permanent(stream) || holds.covering(stream).is_some() {
-                continue;
-            }
-        }
         let head = heads.head(&event.stream)?;
-        let parent = snapshot::parent(&event.stream, heads.registers().cluster_version());
+        let parent = snapshot::parent(&event.stream);
         let parent = parent
             .map(|parent| self::parent(heads, &parent))
             .transpose()?;
         if is_gone(*position, &event, &head, parent.as_ref(), scavenge.started) {
             scavenge.events += 1;
-            if counts_as_freed(&event.stream, heads.registers()) {
+            if !keeps_data(&event.stream) {
                 scavenge.bytes += event.bytes;
             }
             reclaimed.push(*position);

@@ -18,7 +18,6 @@
 
 use serde::Deserialize;
 
-use crate::cluster_version::ClusterVersion;
 use crate::{Revision, StreamName};
 
 /// The prefix of the streams that hold snapshots.
@@ -26,9 +25,6 @@ pub const PREFIX: &str = annals_system_streams::names::SNAPSHOT;
 
 /// The prefix of the stream names that return a snapshot and the events after it.
 pub const LOAD: &str = annals_system_streams::names::LOAD;
-
-/// The cluster version that introduced snapshots.
-pub const MIN_CLUSTER_VERSION: ClusterVersion = ClusterVersion::SECOND;
 
 /// The snapshot that covers the most events of its stream. Of several that cover the same events,
 /// the one that was written last.
@@ -49,16 +45,10 @@ pub fn split(name: &str) -> Option<(&str, &str)> {
         .filter(|(name, stream)| !name.is_empty() && !stream.is_empty() && !stream.starts_with('$'))
 }
 
-/// Returns the stream whose deletion also deletes `stream`, at a cluster version: the stream that a
-/// metastream describes, or that a snapshot stream covers.
-pub fn parent(stream: &StreamName, version: ClusterVersion) -> Option<StreamName> {
-    if let Some(described) = stream.described() {
-        return Some(described);
-    }
-    if version < MIN_CLUSTER_VERSION {
-        return None;
-    }
-    stream.snapshot_of()
+/// Returns the stream whose deletion also deletes `stream`: the stream that a metastream describes, or
+/// that a snapshot stream covers.
+pub fn parent(stream: &StreamName) -> Option<StreamName> {
+    stream.described().or_else(|| stream.snapshot_of())
 }
 
 /// Returns the last revision that a snapshot covers, from its metadata.

@@ -3,7 +3,7 @@
 //! A client puts them into the event's metadata, as `"$tags": ["course:c1", "student:s7"]`.
 //!
 //! # Invariants
-//! - Only events of application streams have tags, and only from [`MIN_CLUSTER_VERSION`] on.
+//! - Only events of application streams have tags.
 //! - The tags of an event never change. Its stub keeps them, so they outlive an erasure.
 //! - The admission gate rejects a `$tags` that would not be indexed completely. `apply` never rejects:
 //!   it takes the first [`PER_EVENT_MAX`] valid ones.
@@ -18,11 +18,6 @@ use memchr::memmem::Finder;
 use serde::Deserialize;
 
 use crate::StreamName;
-use crate::cluster_version::ClusterVersion;
-
-/// The cluster version from which events have tags, and appends can have conditions and checks on
-/// indexes.
-pub const MIN_CLUSTER_VERSION: ClusterVersion = ClusterVersion::THIRD;
 
 /// The key in the metadata of an event.
 pub const KEY: &str = "$tags";

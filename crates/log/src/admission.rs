@@ -10,7 +10,6 @@
 //!   which the gate wraps the command with its principal ([`Command::For`]).
 //! - If the principal's account has changed, `apply` rejects the command, and the gate admits it again
 //!   with the new account. So a node that lags cannot use a permission that was revoked.
-//! - No command is checked before a new cluster has raised its version, because many checks depend on it.
 //! - The author of the events is derived from the caller ([`origin`]).
 //! - The audit trail is derived from the admitted command ([`auditing`]).
 //!
@@ -94,7 +93,7 @@ impl Log {
     /// # Errors
     /// After [`Failure::TimedOut`] the command may have been applied. After any other failure it was not:
     /// [`Failure::AccessDenied`] and [`Failure::Unauthenticated`] for the author's permissions,
-    /// [`Failure::Invalid`] and [`Failure::ClusterVersionTooLow`] for the content,
+    /// [`Failure::Invalid`] for the content,
     /// [`Failure::Erasure`] for what a legal hold or an erasure forbids, and those of the node.
     pub async fn propose(
         &self,
@@ -118,7 +117,6 @@ impl Log {
         wait: Wait<'_>,
     ) -> Result<Outcome, Failure> {
         // Wait before the checks, so that their results are not stale when the command is proposed.
-        self.node.settle_version(wait.limits).await?;
         if author.caller().is_some() {
             let is_flushing = || {
                 let store = self.node.store().clone();
@@ -163,8 +161,7 @@ impl Log {
                     permission,
                     reason,
                 }) => {
-                    let why = reason.as_deref().unwrap_or("no permission on the stream");
-                    let failure = permissions::denied(self, author, &stream, permission, why);
+                    let failure = permissions::denied(self, author, &stream, permission, &reason);
                     return Err(match author.caller() {
                         Some(_) => failure.decided(as_of),
                         None => failure,
@@ -220,7 +217,6 @@ impl Log {
         route: Route,
         wait: Wait<'_>,
     ) -> Result<Outcome, Failure> {
-        let command = self.node.readable_by_all(command);
         let step = self.tracer.as_ref().and_then(|tracer| tracer.start());
         let outcome = self
             .node

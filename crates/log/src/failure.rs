@@ -5,7 +5,6 @@
 
 use std::fmt::{self, Write as _};
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::filter::{self, TooCostly};
 use annals_core::group::GroupName;
 use annals_core::projection::select;
@@ -137,13 +136,6 @@ pub enum Failure {
     DiskFull {
         /// The free bytes.
         free: u64,
-    },
-    /// The request needs a higher cluster version.
-    ClusterVersionTooLow {
-        /// The feature that was requested, as a plural noun.
-        what: &'static str,
-        /// The cluster version that it requires.
-        needed: ClusterVersion,
     },
     /// The outcome of an append is unknown: it may or may not be applied.
     TimedOut(String),
@@ -336,7 +328,6 @@ impl Failure {
             Failure::NotReady | Failure::ProviderUnavailable(_) => "not_ready",
             Failure::ShuttingDown => "shutting_down",
             Failure::DiskFull { .. } => "disk_full",
-            Failure::ClusterVersionTooLow { .. } => "invalid",
             Failure::TimedOut(_) => "timed_out",
             Failure::Behind { .. } | Failure::ProjectionBehind { .. } => "behind",
             Failure::Conflict(_) | Failure::Inconsistent(_) => "wrong_expected_version",
@@ -440,11 +431,6 @@ impl Failure {
                     ErrorCode::DiskFull
                 )
             }
-            Failure::ClusterVersionTooLow { what, needed } => format!(
-                "The cluster version is too low: {what} require version {needed}. Run \
-                 `annals cluster raise`. See `annals explain {}`.",
-                ErrorCode::ClusterVersionTooLow
-            ),
             Failure::TimedOut(detail) => format!("Operation timed out: {detail}"),
             Failure::ProjectionBehind { wanted, through } => {
                 format!(
@@ -573,10 +559,6 @@ impl From<erasure::Rejection> for Failure {
     fn from(rejection: erasure::Rejection) -> Self {
         use erasure::Rejection;
         match rejection {
-            Rejection::ClusterVersionTooLow => Failure::ClusterVersionTooLow {
-                what: "erasures and legal holds",
-                needed: erasure::MIN_CLUSTER_VERSION,
-            },
             Rejection::NoEvent { .. }
             | Rejection::NoRevision { .. }
             | Rejection::NoStream { .. }

@@ -89,16 +89,6 @@ impl Log {
         self.node.read_barrier(deadline)
     }
 
-    /// Waits until a new cluster has raised its version. The gate does this itself, so only checks of the
-    /// version that precede the gate need it.
-    ///
-    /// # Errors
-    /// As [`Log::read_barrier`].
-    pub async fn settle_version(&self) -> Result<(), BarrierError> {
-        let limits = self.patience(Deadline::NONE);
-        self.node.settle_version(limits).await
-    }
-
     /// Waits until [`Log::store`] shows the event at a position.
     ///
     /// # Errors

@@ -30,9 +30,6 @@ pub(crate) use messages::{
 };
 
 const VERSION: u8 = 1;
-/// The format version for a membership in which a node has a name, is a replica or replaces another
-/// node.
-const WITH_ATTRIBUTES: u8 = 2;
 /// The memory limit for decoding a structure, far above what any valid one needs. The decoder
 /// trusts a length before it has read the data. Without a limit, a few bytes from a peer or a disk
 /// could make it allocate all available memory.
@@ -122,97 +119,45 @@ impl From<VoteForm> for Vote {
     }
 }
 
-/// A member in format version 1, which has no attributes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct PlainNode {
-    address: String,
-    incarnation: [u8; 16],
-}
-
-impl From<&NodeInfo> for PlainNode {
-    fn from(node: &NodeInfo) -> Self {
-        PlainNode {
-            address: node.address.clone(),
-            incarnation: node.incarnation,
-        }
-    }
-}
-
-impl From<PlainNode> for NodeInfo {
-    fn from(
-        PlainNode {
-            address,
-            incarnation,
-        }: PlainNode,
-    ) -> Self {
-        NodeInfo {
-            address,
-            incarnation,
-            ..NodeInfo::default()
-        }
-    }
-}
-
-impl From<&NodeInfo> for NodeInfo {
-    fn from(node: &NodeInfo) -> Self {
-        node.clone()
-    }
-}
-
-/// The oldest format that can hold the membership, so that earlier releases can read it where
-/// possible.
-fn version_of(membership: &Membership) -> u8 {
-    let says_more = |node: &NodeInfo| !node.name.is_empty() || node.replica || node.replaces != 0;
-    if membership.nodes().any(|(_, node)| says_more(node)) {
-        WITH_ATTRIBUTES
-    } else {
-        VERSION
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct MembershipForm<N> {
+struct MembershipForm {
     configs: Vec<BTreeSet<u64>>,
-    nodes: BTreeMap<u64, N>,
+    nodes: BTreeMap<u64, NodeInfo>,
 }
 
-impl<N: for<'a> From<&'a NodeInfo>> From<&Membership> for MembershipForm<N> {
+impl From<&Membership> for MembershipForm {
     fn from(membership: &Membership) -> Self {
         MembershipForm {
             configs: membership.get_joint_config().clone(),
             nodes: membership
                 .nodes()
-                .map(|(id, node)| (*id, node.into()))
+                .map(|(id, node)| (*id, node.clone()))
                 .collect(),
         }
     }
 }
 
-impl<N: Into<NodeInfo>> TryFrom<MembershipForm<N>> for Membership {
+impl TryFrom<MembershipForm> for Membership {
     type Error = CodecError;
 
-    fn try_from(form: MembershipForm<N>) -> Result<Self, CodecError> {
+    fn try_from(form: MembershipForm) -> Result<Self, CodecError> {
         // The membership of a node that never had one is empty, which the
         // checked constructor rejects.
         if form.configs.is_empty() && form.nodes.is_empty() {
             return Ok(Membership::default());
         }
-        let nodes: BTreeMap<u64, NodeInfo> = form
-            .nodes
-            .into_iter()
-            .map(|(id, node)| (id, node.into()))
-            .collect();
-        Membership::new(form.configs, nodes).map_err(|error| CodecError::Invalid(error.to_string()))
+        Membership::new(form.configs, form.nodes)
+            .map_err(|error| CodecError::Invalid(error.to_string()))
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct StoredMembershipForm<N> {
+struct StoredMembershipForm {
     log_id: Option<LogIdForm>,
-    membership: MembershipForm<N>,
+    membership: MembershipForm,
 }
 
-impl<N: for<'a> From<&'a NodeInfo>> From<&StoredMembership> for StoredMembershipForm<N> {
+impl From<&StoredMembership> for StoredMembershipForm {
     fn from(stored: &StoredMembership) -> Self {
         StoredMembershipForm {
             log_id: stored.log_id().as_ref().map(LogIdForm::from),
@@ -221,10 +166,10 @@ impl<N: for<'a> From<&'a NodeInfo>> From<&StoredMembership> for StoredMembership
     }
 }
 
-impl<N: Into<NodeInfo>> TryFrom<StoredMembershipForm<N>> for StoredMembership {
+impl TryFrom<StoredMembershipForm> for StoredMembership {
     type Error = CodecError;
 
-    fn try_from(form: StoredMembershipForm<N>) -> Result<Self, CodecError> {
+    fn try_from(form: StoredMembershipForm) -> Result<Self, CodecError> {
         Ok(StoredMembership::new(
             form.log_id.map(LogId::from),
             form.membership.try_into()?,
@@ -233,19 +178,15 @@ impl<N: Into<NodeInfo>> TryFrom<StoredMembershipForm<N>> for StoredMembership {
 }
 
 #[derive(Serialize, Deserialize)]
-struct SnapshotMetaForm<N> {
+struct SnapshotMetaForm {
     last: Option<LogIdForm>,
-    membership: StoredMembershipForm<N>,
+    membership: StoredMembershipForm,
 }
 
 // ------------------------------------------------------- small structures --
 
 fn encode(form: &impl Serialize) -> Bytes {
-    encode_as(VERSION, form)
-}
-
-fn encode_as(version: u8, form: &impl Serialize) -> Bytes {
-    let mut out = vec![version];
+    let mut out = vec![VERSION];
     bincode::serde::encode_into_std_write(form, &mut out, BINCODE)
         .expect("a vector takes every byte, and the forms have no unencodable part");
     out.into()
@@ -254,21 +195,6 @@ fn encode_as(version: u8, form: &impl Serialize) -> Bytes {
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     match bytes.split_first() {
         Some((&VERSION, body)) => decode_body(body),
-        Some((version, _)) => Err(CodecError::Version(*version)),
-        None => Err(CodecError::Truncated),
-    }
-}
-
-/// Decodes a structure with a membership, in either format.
-fn decode_either<Plain, Full, T>(bytes: &[u8]) -> Result<T, CodecError>
-where
-    Plain: DeserializeOwned,
-    Full: DeserializeOwned,
-    T: TryFrom<Plain, Error = CodecError> + TryFrom<Full, Error = CodecError>,
-{
-    match bytes.split_first() {
-        Some((&VERSION, body)) => decode_body::<Plain>(body)?.try_into(),
-        Some((&WITH_ATTRIBUTES, body)) => decode_body::<Full>(body)?.try_into(),
         Some((version, _)) => Err(CodecError::Version(*version)),
         None => Err(CodecError::Truncated),
     }
@@ -308,70 +234,39 @@ pub(crate) struct EncodedMembership(Bytes);
 
 impl From<&StoredMembership> for EncodedMembership {
     fn from(membership: &StoredMembership) -> Self {
-        EncodedMembership(match version_of(membership.membership()) {
-            VERSION => encode(&StoredMembershipForm::<PlainNode>::from(membership)),
-            version => encode_as(version, &StoredMembershipForm::<NodeInfo>::from(membership)),
-        })
+        EncodedMembership(encode(&StoredMembershipForm::from(membership)))
     }
 }
 
 /// Encodes what the store keeps with its mark: the applied log id and membership.
 pub(crate) fn encode_mark(applied: &LogId, membership: &EncodedMembership) -> Bytes {
-    // The format comes first, and is the membership's.
-    let (version, membership) = membership.0.split_at(1);
+    // The mark is one structure, so it has one format byte.
+    let membership = &membership.0[1..];
     let applied = encode(&LogIdForm::from(applied));
     let mut mark = BytesMut::with_capacity(applied.len() + membership.len());
-    mark.put_slice(version);
-    mark.put_slice(&applied[1..]);
+    mark.put_slice(&applied);
     mark.put_slice(membership);
     mark.freeze()
 }
 
-/// The contents of a decoded mark.
-struct MarkRead(LogId, StoredMembership);
-
-impl<N: Into<NodeInfo>> TryFrom<(LogIdForm, StoredMembershipForm<N>)> for MarkRead {
-    type Error = CodecError;
-
-    fn try_from(
-        (applied, membership): (LogIdForm, StoredMembershipForm<N>),
-    ) -> Result<Self, CodecError> {
-        Ok(MarkRead(applied.into(), membership.try_into()?))
-    }
-}
-
 pub(crate) fn decode_mark(bytes: &[u8]) -> Result<(LogId, StoredMembership), CodecError> {
-    type Form<N> = (LogIdForm, StoredMembershipForm<N>);
-    let MarkRead(applied, membership) = decode_either::<Form<PlainNode>, Form<NodeInfo>, _>(bytes)?;
-    Ok((applied, membership))
+    let (applied, membership): (LogIdForm, StoredMembershipForm) = decode(bytes)?;
+    Ok((applied.into(), membership.try_into()?))
 }
 
 pub(crate) fn encode_snapshot_meta(meta: &SnapshotMeta) -> Bytes {
-    fn form<N: for<'a> From<&'a NodeInfo>>(meta: &SnapshotMeta) -> SnapshotMetaForm<N> {
-        SnapshotMetaForm {
-            last: meta.last_log_id.as_ref().map(LogIdForm::from),
-            membership: (&meta.last_membership).into(),
-        }
-    }
-    match version_of(meta.last_membership.membership()) {
-        VERSION => encode(&form::<PlainNode>(meta)),
-        version => encode_as(version, &form::<NodeInfo>(meta)),
-    }
-}
-
-impl<N: Into<NodeInfo>> TryFrom<SnapshotMetaForm<N>> for SnapshotMeta {
-    type Error = CodecError;
-
-    fn try_from(form: SnapshotMetaForm<N>) -> Result<Self, CodecError> {
-        Ok(SnapshotMeta {
-            last_log_id: form.last.map(LogId::from),
-            last_membership: form.membership.try_into()?,
-        })
-    }
+    encode(&SnapshotMetaForm {
+        last: meta.last_log_id.as_ref().map(LogIdForm::from),
+        membership: (&meta.last_membership).into(),
+    })
 }
 
 pub(crate) fn decode_snapshot_meta(bytes: &[u8]) -> Result<SnapshotMeta, CodecError> {
-    decode_either::<SnapshotMetaForm<PlainNode>, SnapshotMetaForm<NodeInfo>, _>(bytes)
+    let form: SnapshotMetaForm = decode(bytes)?;
+    Ok(SnapshotMeta {
+        last_log_id: form.last.map(LogId::from),
+        last_membership: form.membership.try_into()?,
+    })
 }
 
 /// Encodes a snapshot for storage: its metadata, its last position and the store's residue.
@@ -409,10 +304,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
         EntryPayload::Blank => (KIND_BLANK, &[]),
         EntryPayload::Normal(proposal) => (KIND_BATCH, &proposal.batch),
         EntryPayload::Membership(membership) => {
-            encoded = match version_of(membership) {
-                VERSION => encode(&MembershipForm::<PlainNode>::from(membership)),
-                version => encode_as(version, &MembershipForm::<NodeInfo>::from(membership)),
-            };
+            encoded = encode(&MembershipForm::from(membership));
             (KIND_MEMBERSHIP, &encoded)
         }
     };
@@ -475,11 +367,7 @@ pub(crate) fn decode_entry(bytes: Bytes) -> Result<Entry, CodecError> {
             encoded: Some(bytes),
             arrived: std::time::Instant::now(),
         }),
-        KIND_MEMBERSHIP => EntryPayload::Membership(decode_either::<
-            MembershipForm<PlainNode>,
-            MembershipForm<NodeInfo>,
-            _,
-        >(&rest)?),
+        KIND_MEMBERSHIP => EntryPayload::Membership(decode::<MembershipForm>(&rest)?.try_into()?),
         other => {
             return Err(CodecError::Invalid(format!(
                 "{other} is not a valid entry kind"

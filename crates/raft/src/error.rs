@@ -31,6 +31,20 @@ pub enum OpenError {
         #[source]
         source: io::Error,
     },
+    /// The data directory has a format that this release does not read. It was not changed.
+    #[error(
+        "the data directory {} has format {found}, but this release reads format {known}: start it \
+         with the program that wrote it, run `annals export`, and import that file into a new cluster",
+        path.display()
+    )]
+    Format {
+        /// The directory.
+        path: PathBuf,
+        /// Its format.
+        found: u32,
+        /// The format that this release reads.
+        known: u32,
+    },
     /// The identity file or the witness is damaged, or one of them is missing.
     #[error("the data directory {} is damaged: {why}", path.display())]
     Damaged {

@@ -21,8 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once, OnceLock};
 use std::time::{Duration, Instant};
 
-use annals_core::event::FORMAT;
-use annals_core::{Command, Position};
+use annals_core::Position;
 use annals_proto::annals::internal::v1 as pb;
 use annals_store::Store;
 use openraft::errors::{InitializeError, RaftError};
@@ -127,41 +126,6 @@ impl Node {
         &self.inner.connector
     }
 
-    /// Rewrites the command into a format that every member can decode, because a node exits at an
-    /// entry that it cannot decode.
-    ///
-    /// While a member runs an earlier release, or has not reported its release yet, numeric
-    /// correlation ids are not indexed, as in earlier releases.
-    pub fn readable_by_all(&self, mut command: Command) -> Command {
-        static WARNED: Once = Once::new();
-        if command
-            .events_mut()
-            .any(|event| event.properties().has_numeric_id())
-            && !self.others_read_latest_format()
-        {
-            WARNED.call_once(|| {
-                tracing::warn!(
-                    "numeric $correlationId values are not indexed while a member may run an \
-                     earlier release"
-                );
-            });
-            for event in command.events_mut() {
-                *event = event.without_numeric_id();
-            }
-        }
-        command
-    }
-
-    fn others_read_latest_format(&self) -> bool {
-        let status = self.status();
-        let others = status
-            .members
-            .iter()
-            .map(|member| member.id)
-            .filter(|id| *id != status.node);
-        self.inner.member_reports.all_read_latest(others)
-    }
-
     /// Waits until the event at `at_least` is visible in [`Node::store`].
     ///
     /// # Errors
@@ -256,50 +220,6 @@ impl Node {
                 result => return result,
             }
         }
-    }
-
-    /// Waits until a new cluster has raised its version, which it does before its first event. Call this
-    /// before a decision that depends on the version. Returns immediately if the log has an event.
-    ///
-    /// # Errors
-    /// [`BarrierError`]: this node cannot tell whether the cluster is new.
-    pub async fn settle_version(&self, limits: WaitLimits) -> Result<(), BarrierError> {
-        let looks_new = || {
-            if self.store().tail() > Position::START {
-                return false;
-            }
-            let versions = self.store().cluster_versions();
-            versions.log < versions.newest
-        };
-        if !looks_new() {
-            return Ok(());
-        }
-
-        // The cluster may still be forming. Wait for a leader as long as an append would.
-        let deadline = limits.outcome;
-        let leader_by = deadline.min(Instant::now() + limits.leader);
-        while self.known_leader().is_none() {
-            if self.inner.stopping.is_cancelled() {
-                return Err(BarrierError::ShuttingDown);
-            }
-            if Instant::now() + RETRY >= leader_by {
-                return Err(BarrierError::NoLeader);
-            }
-            tokio::time::sleep(RETRY).await;
-        }
-
-        // An empty node may have joined an old cluster, whose version only an operator may raise.
-        Box::pin(self.read_barrier(deadline)).await?;
-        if !looks_new() {
-            return Ok(());
-        }
-
-        // The request is rejected if a member has an older release. The current version then applies.
-        let raise = self.administer(AdminRequest::RaiseClusterVersion, deadline);
-        if let Err(error) = Box::pin(raise).await {
-            tracing::debug!(%error, "the version of the new cluster was not raised");
-        }
-        Box::pin(self.read_barrier(deadline)).await
     }
 
     /// Transfers the leadership of this node to `to`. Returns false if this node is not the leader.
@@ -522,7 +442,6 @@ impl Node {
             version: config.version.clone(),
             applied,
             clock: (config.clock)().ticks(),
-            event_format: FORMAT,
             disk: Some(self.disk().status().into()),
             cluster_version: config.store.newest_cluster_version.get().into(),
             announcement: None,

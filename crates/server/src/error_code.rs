@@ -49,7 +49,8 @@ fn open(error: &OpenError) -> ErrorCode {
         OpenError::InUse { .. } | OpenError::Store(StateError::InUse { .. }) => {
             ErrorCode::DataInUse
         }
-        OpenError::Store(StateError::Format { .. } | StateError::ClusterVersion { .. }) => {
+        OpenError::Format { .. }
+        | OpenError::Store(StateError::Format { .. } | StateError::ClusterVersion { .. }) => {
             ErrorCode::UnknownFormat
         }
         OpenError::LogBehindWitness { .. } | OpenError::Outdated { .. } => ErrorCode::OutdatedDisk,

@@ -48,8 +48,8 @@ pub(crate) struct Totals {
 
 const TOTALS_LEN: usize = 48;
 
-/// In place of the layout of registers, which are counted from 1.
-const WITH_PROJECTIONS: u8 = 128;
+/// The format of a residue.
+const RESIDUE_VERSION: u8 = 5;
 
 impl AppliedState {
     /// The state of a log that is empty.
@@ -104,50 +104,28 @@ impl AppliedState {
 
 impl Totals {
     /// Encodes the *residue*: the data that another node needs besides the records, and against
-    /// which it checks its own totals. It consists of the register layout, the numbers and the
-    /// registers. If there ever was a projection, [`WITH_PROJECTIONS`] and the length-prefixed
-    /// registry come first.
+    /// which it checks its own totals. It consists of [`RESIDUE_VERSION`], the numbers, the
+    /// length-prefixed registry of projections and the registers.
     pub(crate) fn residue(&self) -> Bytes {
-        if self.projections.is_untouched() {
-            return self.residue_without_projections();
-        }
         let registry = self.projections.encode();
-        let others = self.residue_without_projections();
-        let mut out = Vec::with_capacity(5 + registry.len() + others.len());
-        out.put_u8(WITH_PROJECTIONS);
+        let registers = self.registers.to_snapshot();
+        let mut out = Vec::with_capacity(5 + TOTALS_LEN + registry.len() + registers.len());
+        out.put_u8(RESIDUE_VERSION);
+        self.put(&mut out);
         out.put_u32_le(u32::try_from(registry.len()).expect("a thousand entries of a KiB or two"));
         out.put_slice(&registry);
-        out.put_slice(&others);
-        Bytes::from(out)
-    }
-
-    fn residue_without_projections(&self) -> Bytes {
-        let (layout, registers) = self.registers.to_snapshot();
-        let mut out = Vec::with_capacity(1 + TOTALS_LEN + registers.len());
-        out.put_u8(layout);
-        self.put(&mut out);
         out.put_slice(&registers);
         Bytes::from(out)
     }
 
     pub(crate) fn from_residue(bytes: &[u8]) -> Option<Totals> {
-        let (layout, bytes) = bytes.split_first()?;
-        if *layout == WITH_PROJECTIONS {
-            let (len, bytes) = bytes.split_first_chunk::<4>()?;
-            let (registry, others) = bytes.split_at_checked(u32::from_le_bytes(*len) as usize)?;
-            let projections = Registry::decode(Bytes::copy_from_slice(registry)).ok()?;
-            let others =
-                Totals::from_residue(others).filter(|others| others.projections.is_untouched())?;
-            return Some(Totals {
-                projections,
-                ..others
-            });
-        }
-        let (mut numbers, registers) = bytes.split_at_checked(TOTALS_LEN)?;
-        let registers =
-            Registers::from_snapshot(*layout, Bytes::copy_from_slice(registers)).ok()?;
+        let bytes = bytes.strip_prefix(&[RESIDUE_VERSION])?;
+        let (mut numbers, bytes) = bytes.split_at_checked(TOTALS_LEN)?;
+        let (len, bytes) = bytes.split_first_chunk::<4>()?;
+        let (registry, registers) = bytes.split_at_checked(u32::from_le_bytes(*len) as usize)?;
         Some(Totals {
-            registers,
+            projections: Registry::decode(Bytes::copy_from_slice(registry)).ok()?,
+            registers: Registers::from_snapshot(Bytes::copy_from_slice(registers)).ok()?,
             ..Totals::take(&mut numbers)
         })
     }

@@ -14,14 +14,13 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use annals_core::access::policies::Policies;
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, decide};
 use annals_core::erasure::{self, Holds};
 use annals_core::origin::Origin;
 use annals_core::projection::Registry;
 use annals_core::query::Indexes;
 use annals_core::scavenge::Facts;
-use annals_core::tag::{self, Tag, TagList};
+use annals_core::tag::{Tag, TagList};
 use annals_core::{
     Batch, Command, EventId, Head, Housekeeping, Outcome, Position, Registers, Revision,
     StreamName, Timestamp, clock,
@@ -237,19 +236,10 @@ impl Writer {
                 effects.fold(*projections)?;
             }
 
-            // The marks on the records depend on the cluster version before this command.
-            let version = registers.cluster_version();
-            let has_marks = version >= ClusterVersion::SECOND;
-            let (inner_mark, last_mark) = write_marks(command, version);
-            let author = if has_marks {
-                author_of(command)
-            } else {
-                Author::Caller
-            };
-            let origin = Origin::of(command, version, || effects.projections());
-            let mut is_clock_held = has_marks
-                && clock::may_stay_held(command, &decision.events)
-                && effects.is_clock_held()?;
+            let author = author_of(command);
+            let origin = Origin::of(command, || effects.projections());
+            let mut is_clock_held =
+                clock::may_stay_held(command, &decision.events) && effects.is_clock_held()?;
 
             // Timestamp each event and write its record.
             let mut original_times = decision.created.into_iter();
@@ -265,7 +255,12 @@ impl Writer {
                     None if is_clock_held => effects.newest_time(),
                     None => created,
                 };
-                let write = if remaining > 0 { inner_mark } else { last_mark };
+                // The batches of an import are cut at arbitrary places, so each event is a write of its own.
+                let write = if remaining > 0 && author != Author::Import {
+                    WriteMark::Continues
+                } else {
+                    WriteMark::Ends
+                };
                 let marks = Marks {
                     write,
                     is_clock_held,
@@ -277,10 +272,10 @@ impl Writer {
                 } else {
                     &mut self.arena
                 };
-                let tags = if version >= tag::MIN_CLUSTER_VERSION && !placed.stream.is_system() {
-                    tags::tags_of(&placed.event)
-                } else {
+                let tags = if placed.stream.is_system() {
                     TagList::default()
+                } else {
+                    tags::tags_of(&placed.event)
                 };
                 let key = self
                     .conventions
@@ -295,24 +290,6 @@ impl Writer {
         }
         Ok(outcomes)
     }
-}
-
-/// Returns the mark for all events of a command but the last, and the mark for the last.
-fn write_marks(command: &Command, version: ClusterVersion) -> (WriteMark, WriteMark) {
-    if version < ClusterVersion::SECOND {
-        return (WriteMark::Unknown, WriteMark::Unknown);
-    }
-    // The batches of an import are cut at arbitrary places, and each event has its own time. Nodes of
-    // release 0.2 overlook an account's import, and all replicas must write the same marks.
-    let is_import = if version < ClusterVersion::THIRD {
-        matches!(command, Command::Import(_))
-    } else {
-        author_of(command) == Author::Import
-    };
-    if is_import {
-        return (WriteMark::Ends, WriteMark::Ends);
-    }
-    (WriteMark::Continues, WriteMark::Ends)
 }
 
 fn author_of(command: &Command) -> Author {

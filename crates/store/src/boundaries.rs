@@ -1,18 +1,17 @@
 //! The boundaries between atomic writes: the positions at which the log can end.
 //!
 //! All events of one command become visible at once. A restore, an export or a read of the past
-//! that ended between two of them would show a state that never existed. From cluster version 2 on,
-//! each record says if its write continues ([`WriteMark`]). For older records only one thing is
-//! known: the events of one write have the same time.
+//! that ended between two of them would show a state that never existed. So each record says if its
+//! write continues ([`WriteMark`]).
 //!
 //! The start of the log and the tail are always boundaries.
 
-use annals_core::{Cut, Position, Timestamp};
+use annals_core::{Cut, Position};
 
 use crate::database::Reach;
 use crate::error::Error;
 use crate::read::{Direction, PageLimit};
-use crate::record::{Record, WriteMark};
+use crate::record::WriteMark;
 use crate::state::State;
 
 /// The limits of one read in the search for the ends of a write.
@@ -21,86 +20,27 @@ const PAGE: PageLimit = PageLimit {
     bytes: 1024 * 1024,
 };
 
-/// The parts of a record that decide if a write ends with it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WriteEdge {
-    /// The mark of the record.
-    pub mark: WriteMark,
-    /// The time of its event.
-    pub created: Timestamp,
-}
-
-impl WriteEdge {
-    /// Takes the parts from a record or a stub.
-    pub fn of(record: &Record) -> WriteEdge {
-        WriteEdge {
-            mark: record.marks().write,
-            created: record.created(),
-        }
-    }
-
-    /// True if this record and the next one certainly belong to different writes.
-    pub fn is_boundary_before(self, next: WriteEdge) -> bool {
-        match self.mark {
-            WriteMark::Ends => true,
-            WriteMark::Continues => false,
-            WriteMark::Unknown => next.mark != WriteMark::Unknown || next.created != self.created,
-        }
-    }
-}
-
 impl State {
     /// See [`crate::Store::is_boundary`].
     pub(crate) fn is_boundary(&self, at: Position) -> Result<bool, Error> {
-        Ok(self.edge_inside_write(at)?.is_none())
+        if at == Position::START || at >= self.tail() {
+            return Ok(true);
+        }
+        Ok(self.record(at, Reach::Disk)?.marks().write == WriteMark::Ends)
     }
 
     /// See [`crate::Store::cut_at`].
     pub(crate) fn cut_at(&self, at: Position) -> Result<Option<Cut>, Error> {
-        let Some(edge) = self.edge_inside_write(at)? else {
+        if self.is_boundary(at)? {
             return Ok(None);
-        };
-        let is_certain = edge.mark == WriteMark::Continues;
-
-        let (before, after) = if is_certain {
-            (
-                self.end_of_write(at, Direction::Backward)?,
-                self.end_of_write(at, Direction::Forward)?,
-            )
-        } else {
-            // Any number of events may have this time, so both ends are found by binary search.
-            let before = match edge.created.ticks().checked_sub(1) {
-                Some(earlier) => self.locate(Timestamp::from_ticks(earlier))?.position,
-                None => Position::START,
-            };
-            (before, self.locate(edge.created)?.position)
-        };
+        }
+        let before = self.end_of_write(at, Direction::Backward)?;
+        let after = self.end_of_write(at, Direction::Forward)?;
         debug_assert!(
             before < at && at < after,
             "{at} is between {before} and {after}"
         );
-        Ok(Some(Cut {
-            at,
-            before,
-            after,
-            is_certain,
-        }))
-    }
-
-    /// Returns the edge of the record at a position, unless that position is a boundary.
-    fn edge_inside_write(&self, at: Position) -> Result<Option<WriteEdge>, Error> {
-        if at == Position::START || at >= self.tail() {
-            return Ok(None);
-        }
-        let edge = WriteEdge::of(&self.record(at, Reach::Disk)?);
-        let is_boundary = match edge.mark {
-            WriteMark::Ends => true,
-            WriteMark::Continues => false,
-            WriteMark::Unknown => {
-                edge.is_boundary_before(WriteEdge::of(&self.record(at.next(), Reach::Disk)?))
-            }
-        };
-        Ok(if is_boundary { None } else { Some(edge) })
+        Ok(Some(Cut { at, before, after }))
     }
 
     /// Returns the nearest position in a direction whose record does not continue. It reads little

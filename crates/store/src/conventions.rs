@@ -4,7 +4,6 @@
 //! which is never reclaimed. Readers of records do not need the correlation key, because each record that
 //! may use it names it.
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::conventions::{self, CategoryRule, Conventions, InForce};
 use annals_core::{Event, Position, Revision, metadata};
 
@@ -44,12 +43,10 @@ impl ConventionsCache {
     }
 }
 
-/// Returns the new value of the register, if a record sets the conventions. `version` is the cluster
-/// version before it.
-pub(crate) fn set_by(record: &Record, version: ClusterVersion) -> Result<Option<InForce>, Error> {
+/// Returns the new value of the register, if a record sets the conventions.
+pub(crate) fn set_by(record: &Record) -> Result<Option<InForce>, Error> {
     let is_document = record.stream_slice() == conventions::STREAM.as_bytes()
-        && record.revision() != Revision::TOMBSTONE
-        && version >= conventions::MIN_CLUSTER_VERSION;
+        && record.revision() != Revision::TOMBSTONE;
     if !is_document {
         return Ok(None);
     }

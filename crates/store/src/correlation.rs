@@ -20,7 +20,7 @@ pub(crate) fn of(record: &Record) -> Option<String> {
     let properties = record.properties();
     if let Some(key) = record.custom_correlation_key() {
         let id = if properties.is_struct() {
-            in_struct(metadata, key).or_else(|| number_in_struct(metadata, key))
+            in_struct(metadata, key)
         } else {
             metadata::id_under(metadata, key)
         };
@@ -30,27 +30,17 @@ pub(crate) fn of(record: &Record) -> Option<String> {
     }
     match properties {
         Properties::Opaque => metadata::correlation_id(metadata),
-        Properties::OpaqueNumericId => metadata::correlation_number(metadata),
         Properties::Struct => in_struct(metadata, CORRELATION_ID),
-        Properties::StructNumericId => number_in_struct(metadata, CORRELATION_ID),
     }
 }
 
-/// The value under the key, if it is a non-empty string.
+/// The value under the key as text, if it is a non-empty string or a whole number.
 fn in_struct(bytes: &[u8], key: &str) -> Option<String> {
-    let (3, text) = value_in(bytes, key)? else {
-        return None;
-    };
-    let id = std::str::from_utf8(text).ok()?;
-    (!id.is_empty()).then(|| id.to_owned())
-}
-
-/// The value under the key as text, if it is a whole number.
-fn number_in_struct(bytes: &[u8], key: &str) -> Option<String> {
-    let (2, number) = value_in(bytes, key)? else {
-        return None;
-    };
-    metadata::whole_number(f64::from_le_bytes(number.try_into().ok()?))
+    match value_in(bytes, key)? {
+        (2, number) => metadata::whole_number(f64::from_le_bytes(number.try_into().ok()?)),
+        (3, text) if !text.is_empty() => std::str::from_utf8(text).ok().map(str::to_owned),
+        _ => None,
+    }
 }
 
 /// The value under the key: the number of the member of `Value` that it is, and its bytes.

@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 use annals_core::access::policies;
 use annals_core::cluster_version::{self, ClusterVersion};
 use annals_core::conventions::CategoryRule;
-use annals_core::erasure::{self, Redacted};
+use annals_core::erasure::Redacted;
 use annals_core::limits::STREAM_NAME_BYTES_MAX;
 use annals_core::projection::{self, IndexKeys, Registry};
 use annals_core::{
-    EventType, Head, Metadata, Position, Registers, Revision, StreamName, Timestamp, snapshot,
+    EventType, Head, Metadata, Position, Registers, Revision, StreamName, Timestamp,
 };
 use bytes::Bytes;
 use hashbrown::HashMap;
@@ -34,7 +34,7 @@ use crate::heads::{IndexHead, StreamHead};
 use crate::index::DELETIONS;
 use crate::keys::{self, Column, ListId, ListKind};
 use crate::list_watch::ListWatches;
-use crate::record::{Record, WriteMark};
+use crate::record::Record;
 use crate::runs::Run;
 use crate::state::State;
 use crate::tags::AddedTags;
@@ -462,25 +462,20 @@ impl<'s> Effects<'s> {
                 .head
                 .set_metadata(Metadata::parse(record.data_slice()));
         }
-        if self.totals.registers.cluster_version() >= snapshot::MIN_CLUSTER_VERSION
-            && record.revision() != Revision::TOMBSTONE
+        if record.revision() != Revision::TOMBSTONE
             && let Some(covered) = stream.snapshot_of()
             && let Some(through) = record.snapshot_through()
         {
             let covered = self.head(&covered)?.clone();
             self.touched(stream)?.head.add_snapshot(through, &covered);
         }
-        if let Some(redacted) = redaction_in(record, self.totals.registers.cluster_version()) {
+        if let Some(redacted) = record.redaction() {
             self.redact(&redacted, record.position())?;
         }
-        if stream.as_str() == policies::STREAM
-            && record.revision() != Revision::TOMBSTONE
-            && self.totals.registers.cluster_version() >= policies::MIN_CLUSTER_VERSION
-        {
+        if stream.as_str() == policies::STREAM && record.revision() != Revision::TOMBSTONE {
             self.totals.registers.policies = Some(record.position());
         }
-        let version = self.totals.registers.cluster_version();
-        if let Some(in_force) = conventions::set_by(record, version)? {
+        if let Some(in_force) = conventions::set_by(record)? {
             self.totals.registers.conventions = Some(in_force);
         }
         Ok(())
@@ -505,9 +500,8 @@ impl<'s> Effects<'s> {
     }
 
     fn add_to_indexes(&mut self, record: &Record, stream: &StreamName) -> Result<(), Error> {
-        let version = self.totals.registers.cluster_version();
         let categories = self.totals.registers.category_rule();
-        indexes_of(record, stream, version, categories, |kind, name| {
+        indexes_of(record, stream, categories, |kind, name| {
             self.add_to_index(kind, name, record.position())
         })
     }
@@ -642,19 +636,13 @@ impl Lists {
 /// Returns the stub that remains of a record.
 pub(crate) fn stub_of(record: &Record) -> Record {
     // A stub must depend only on its record, because a node that catches up makes it at another
-    // point in the log than the others. Write marks and snapshots both start with cluster version 2.
-    let may_be_snapshot = record.marks().write != WriteMark::Unknown;
-    let through = if may_be_snapshot {
-        record.snapshot_through()
-    } else {
-        None
-    };
+    // point in the log than the others.
     record.stub(
         record
             .correlation_id()
             .as_deref()
             .filter(|id| is_valid_index_name(id)),
-        through,
+        record.snapshot_through(),
     )
 }
 
@@ -665,11 +653,10 @@ fn take_list(totals: &mut Totals) -> ListId {
 }
 
 /// Calls `with` for each index that has an entry of this record, in the order in
-/// which they come into being. `stream` is the record's, and `version` and `categories` apply before it.
+/// which they come into being. `stream` is the record's, and `categories` applies before it.
 pub(crate) fn indexes_of(
     record: &Record,
     stream: &StreamName,
-    version: ClusterVersion,
     categories: CategoryRule,
     mut with: impl FnMut(ListKind, &str) -> Result<(), Error>,
 ) -> Result<(), Error> {
@@ -687,7 +674,7 @@ pub(crate) fn indexes_of(
         with(ListKind::EventType, record.event_type())?;
     }
     if let Some(correlation) = record.correlation_id()
-        && !(version >= ClusterVersion::SECOND && is_projection_bookkeeping(record))
+        && !is_projection_bookkeeping(record)
     {
         with(ListKind::Correlation, &correlation)?;
     }
@@ -696,7 +683,6 @@ pub(crate) fn indexes_of(
     }
     let may_delete = stream.is_system() || record.revision() == Revision::TOMBSTONE;
     if may_delete
-        && version >= ClusterVersion::SECOND
         && let Some(deleted) = record.deleted_stream()
         && !deleted.is_system()
     {
@@ -735,14 +721,6 @@ pub(crate) fn cluster_version_raised_by(record: &Record) -> Option<ClusterVersio
         record.event_type(),
         record.data_slice(),
     )
-}
-
-/// Returns the redaction that a record has, if it does. `version` is the cluster version before it.
-pub(crate) fn redaction_in(record: &Record, version: ClusterVersion) -> Option<Redacted> {
-    if version < erasure::MIN_CLUSTER_VERSION {
-        return None;
-    }
-    record.redaction()
 }
 
 /// True if the name fits into a stream name. Other indexes are not stored, because no client could

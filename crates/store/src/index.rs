@@ -8,8 +8,7 @@
 //! | `$bc-X` | each event whose metadata has the correlation id X |
 //! | `$streams` | the first event of each stream that is not a system stream |
 //!
-//! A soft deletion is an event of the metastream. It and `$et-$deleted` are indexed from cluster
-//! version 2 on.
+//! A soft deletion is an event of the metastream.
 //!
 //! An index is a dense list of positions, stored in the same form as a stream's and written in the
 //! same batch as the events. Its entry numbers serve as revisions. A value that cannot be part of a

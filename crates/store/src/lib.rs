@@ -70,7 +70,6 @@ mod view_index;
 mod view_writes;
 pub mod views;
 
-pub use boundaries::WriteEdge;
 pub use catch_up::{CatchUp, CatchUpError};
 pub use chain::ChainHash;
 pub use error::{Error, OpenError};

@@ -111,7 +111,7 @@ impl Mark {
 }
 
 /// True for the current event of an account, of the identity providers or of a revocation. It is in force
-/// even if metadata from an import or from an earlier release hides it, so it is never proposed.
+/// even if metadata from an import hides it, so it is never proposed.
 fn authenticates(event: &Facts, head: &Head) -> bool {
     let kind = system_streams::kind_of(event.stream.as_str());
     matches!(kind, Some(StreamKind::Account | StreamKind::Provider))
@@ -230,7 +230,7 @@ impl State {
     fn heads_of(&self, name: &Bytes) -> Result<(StreamName, Head, Option<Parent>), Option<Error>> {
         let stream = StreamName::from_utf8(name.clone()).map_err(|_| None)?;
         let head = self.head(stream.as_str())?;
-        let parent = snapshot::parent(&stream, self.totals().registers.cluster_version());
+        let parent = snapshot::parent(&stream);
         let parent = parent.map(|parent| self.parent(&parent)).transpose()?;
         Ok((stream, head, parent))
     }

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!  0 version      u8     1
-//!  1 flags        u8     bits 0 to 2: content and properties, as in commands; above them the [`Marks`]
+//!  1 flags        u8     bits 0 and 1: content and properties, as in commands; 2 and 4: unused; others: [`Marks`]
 //!  2 header crc   u32    CRC32C over bytes 0..2 and 6..62 + stream
 //!  6 position     u64
 //! 14 revision     u64
@@ -79,9 +79,9 @@ const STREAM_AT: usize = 62;
 const THROUGH_LEN: usize = 8;
 
 /// The bits of the flags.
-const LABELS: u8 = 0b0000_0111;
+const LABELS: u8 = 0b0000_0011;
+const UNUSED: u8 = 0b0001_0100;
 const CONTINUES: u8 = 0b0000_1000;
-const ENDS: u8 = 0b0001_0000;
 const CLOCK_HELD: u8 = 0b0010_0000;
 const PROJECTED: u8 = 0b0100_0000;
 const IMPORTED: u8 = 0b1000_0000;
@@ -89,20 +89,17 @@ const IMPORTED: u8 = 0b1000_0000;
 /// The place of an event in the atomic write that made it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WriteMark {
-    /// Not recorded: the event was written at cluster version 1.
-    #[default]
-    Unknown,
     /// The next event belongs to the same write.
     Continues,
     /// It is the last event of its write.
+    #[default]
     Ends,
 }
 
 /// The kind of command that made an event. Unlike ids and metadata, no client can choose it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Author {
-    /// An append by a caller or by the server. Also every event that was written at cluster version
-    /// 1.
+    /// An append by a caller or by the server.
     #[default]
     Caller,
     /// A step of a projection.
@@ -112,8 +109,7 @@ pub enum Author {
 }
 
 /// Facts about the command that made an event. They are stored in the record, so that they survive
-/// catch-ups, backups and scavenges. Releases that know only cluster version 1 read only the
-/// default.
+/// catch-ups, backups and scavenges.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Marks {
     /// The place of the event in its write.
@@ -127,9 +123,8 @@ pub struct Marks {
 impl Marks {
     fn bits(self) -> u8 {
         let write = match self.write {
-            WriteMark::Unknown => 0,
             WriteMark::Continues => CONTINUES,
-            WriteMark::Ends => ENDS,
+            WriteMark::Ends => 0,
         };
         let author = match self.author {
             Author::Caller => 0,
@@ -339,8 +334,8 @@ impl Record {
         is_stub(&self.0)
     }
 
-    /// The name of the authenticated author ([`Origin::created_by`]). `None` if there was none, for
-    /// events from before cluster version 3, and for a stub.
+    /// The name of the authenticated author ([`Origin::created_by`]). `None` if there was none, and
+    /// for a stub.
     pub fn created_by(&self) -> Option<&str> {
         let name = self.created_by_slice()?;
         Some(std::str::from_utf8(name).expect("checked when the record was made"))
@@ -394,10 +389,10 @@ impl Record {
 
     /// Facts about the command that made the event. A stub keeps them.
     pub fn marks(&self) -> Marks {
-        let write = match self.0[1] & (CONTINUES | ENDS) {
-            CONTINUES => WriteMark::Continues,
-            ENDS => WriteMark::Ends,
-            _ => WriteMark::Unknown,
+        let write = if self.0[1] & CONTINUES == 0 {
+            WriteMark::Ends
+        } else {
+            WriteMark::Continues
         };
         let author = match self.0[1] & (PROJECTED | IMPORTED) {
             PROJECTED => Author::Projection,
@@ -930,7 +925,7 @@ fn with_valid_header_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
 
 /// The labels in the flags of a record. `None` if the flags name no known author.
 fn labels(flags: u8) -> Option<(Content, Properties)> {
-    if flags & (PROJECTED | IMPORTED) == PROJECTED | IMPORTED {
+    if flags & UNUSED != 0 || flags & (PROJECTED | IMPORTED) == PROJECTED | IMPORTED {
         return None;
     }
     event::labels(flags & LABELS)

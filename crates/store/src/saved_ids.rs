@@ -14,7 +14,7 @@
 //!
 //! # Invariants
 //! - The chunks are a cache. Whatever is missing, damaged or stale is read from the records and
-//!   saved again. So a state of release 0.1, which saves no chunks, yields the same window.
+//!   saved again.
 //! - The checksum covers the seed and the number of the chunk, which are not in the value. A chunk
 //!   from an earlier turn of the ring, or with another seed, does not match it.
 //! - When the state settles, all pairs up to its tail are written with it. So they survive a crash

@@ -46,11 +46,7 @@ use crate::views;
 
 /// The version of the layout of keys and values described in this crate. Part of it:
 /// [`annals_core::limits::REMEMBERED_IDS`].
-pub(crate) const FORMAT: u32 = 1;
-
-/// The format of a state whose cluster version was raised. The layout is the same, but releases
-/// without cluster versions must not open it.
-pub(crate) const RAISED_FORMAT: u32 = 2;
+pub(crate) const FORMAT: u32 = 3;
 
 /// Bytes read ahead when much is read in order.
 pub(crate) const READAHEAD: usize = 1024 * 1024;
@@ -135,12 +131,12 @@ impl State {
             source,
         };
         match read_format(&database).map_err(unreadable)? {
-            Some(FORMAT | RAISED_FORMAT) => {}
+            Some(FORMAT) => {}
             Some(found) => {
                 return Err(OpenError::Format {
                     directory,
                     found,
-                    known: RAISED_FORMAT,
+                    known: FORMAT,
                 });
             }
             None => write_format(&database).map_err(unreadable)?,
@@ -383,13 +379,6 @@ impl State {
                 let before = &newest.settled_projections;
                 let now = &newest.applied.totals.projections;
                 views::put_registry(&columns, &mut batch, before, now);
-                if newest.applied.totals.registers.raised_version.is_some() {
-                    batch.put_cf(
-                        &columns.meta,
-                        Key::Format.encode(),
-                        RAISED_FORMAT.to_le_bytes(),
-                    );
-                }
             }
         }
         let bytes = batch.size_in_bytes();

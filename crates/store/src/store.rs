@@ -276,6 +276,7 @@ impl Store {
         ClusterVersions {
             log: self.registers().cluster_version(),
             newest: self.inner.options.newest_cluster_version,
+            is_log_empty: self.tail() == Position::START,
         }
     }
 

@@ -161,11 +161,11 @@ pub fn verify(
         problems.add(pointer_is_missing(&directory));
     }
     match state::read_format(&database) {
-        Ok(Some(state::FORMAT | state::RAISED_FORMAT)) => {}
+        Ok(Some(state::FORMAT)) => {}
         Ok(Some(other)) => {
             problems.add(format!(
                 "the state has format {other}, but this release reads format {}",
-                state::RAISED_FORMAT
+                state::FORMAT
             ));
             return Ok(nothing);
         }

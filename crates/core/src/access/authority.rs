@@ -53,8 +53,7 @@ pub fn grant(principal: &Principal, stream: &StreamName, permission: Permission)
 
 /// True if a principal has a permission whatever the ACL says.
 ///
-/// Connector workers may read `$redactions`. They cannot run safely without it, and no
-/// administrator has granted it to the connectors of an earlier release.
+/// Connector workers may read `$redactions`. They cannot run safely without it.
 pub fn is_implied(principal: &Principal, stream: &StreamName, permission: Permission) -> bool {
     permission == Permission::Read
         && stream.as_str() == names::REDACTIONS

@@ -11,12 +11,8 @@
 use annals_system_streams::names;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster_version::ClusterVersion;
 use crate::decide::Heads;
 use crate::{Revision, StreamName};
-
-/// The cluster version from which a principal can be an external identity.
-pub const MIN_CLUSTER_VERSION: ClusterVersion = ClusterVersion::THIRD;
 
 /// The maximum length of a provider's name, in bytes.
 pub const PROVIDER_BYTES_MAX: usize = 32;

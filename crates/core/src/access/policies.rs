@@ -18,9 +18,8 @@
 //! ```
 //!
 //! # Invariants
-//! - The document in force is the last one that was written at [`MIN_CLUSTER_VERSION`] or later
-//!   ([`crate::Registers::policies`]). Earlier releases did not validate this stream, so raising the
-//!   cluster version activates nothing. Deletion and retention do not affect the document.
+//! - The document in force is the last one that was written ([`crate::Registers::policies`]). Deletion
+//!   and retention do not affect it.
 //! - No rule is shadowed by an earlier one. So the first match, which KurrentDB uses, is the longest match.
 //! - No rule matches a security-sensitive system stream ([`SYSTEM_PREFIXES`]).
 //! - A stored document that cannot be parsed admits only administrators.
@@ -38,16 +37,12 @@ use annals_system_streams::names;
 pub use self::document::Invalid;
 use super::{Acl, Principal};
 use crate::StreamName;
-use crate::cluster_version::ClusterVersion;
 
 /// The stream whose events are the documents.
 pub const STREAM: &str = names::POLICIES;
 
 /// The type of those events.
 pub const EVENT_TYPE: &str = "$policy-updated";
-
-/// The cluster version from which an event in [`STREAM`] takes effect.
-pub const MIN_CLUSTER_VERSION: ClusterVersion = ClusterVersion::THIRD;
 
 /// The maximum number of rules in a document.
 pub const RULES_MAX: usize = 10_000;

@@ -88,10 +88,6 @@ impl Started {
 }
 
 pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Decision, H::Error> {
-    if heads.registers().cluster_version() < super::MIN_CLUSTER_VERSION {
-        return Ok(rejected(Rejection::ClusterVersionTooLow));
-    }
-
     // Each function places the events of the change, which are discarded if it returns a rejection.
     let mut place = Placing::new(heads);
     let rejection = match change {

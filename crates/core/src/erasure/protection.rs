@@ -46,8 +46,8 @@ pub fn has_server_state(stream: &str) -> bool {
     }
 }
 
-/// True if the events of a stream are never reclaimed or redacted at [`super::MIN_CLUSTER_VERSION`],
-/// because a restore or a catch-up derives state from all of them.
+/// True if the events of a stream are never reclaimed or redacted, because a restore
+/// or a catch-up derives state from all of them.
 pub fn is_permanent(stream: &str) -> bool {
     let permanent = [
         cluster_version::STREAM,
@@ -118,9 +118,6 @@ fn forbids<H: Heads>(
     command: &Command,
     placed: &Placed,
 ) -> Result<Option<Rejection>, H::Error> {
-    if heads.registers().cluster_version() < super::MIN_CLUSTER_VERSION {
-        return Ok(None);
-    }
     if placed.revision == Revision::TOMBSTONE {
         return immutable(heads, &placed.stream);
     }

@@ -20,9 +20,6 @@ pub enum Answer {
 /// The reason why a command was rejected. Its message is for the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejection {
-    /// The cluster version is below [`super::MIN_CLUSTER_VERSION`].
-    #[error("The cluster version is too low for erasures and legal holds.")]
-    ClusterVersionTooLow,
     /// The log has no event at a position.
     #[error("There is no event at position {position}.")]
     NoEvent {

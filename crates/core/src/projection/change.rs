@@ -9,11 +9,9 @@ use bytes::Bytes;
 
 use super::{
     ALL, Answer, Effects, FailedPartition, Folded, Generation, Id, Mode, Name, PROJECTIONS_MAX,
-    Partition, Projection, REGISTRY, Reason, Rebuild, RunStatus, Schema, schema,
+    Partition, Projection, REGISTRY, Reason, Rebuild, RunStatus, Schema,
 };
-use crate::cluster_version::ClusterVersion;
 use crate::decide::{Decision, Heads, Placing, own_event, rejection, violation};
-use crate::erasure;
 use crate::event::Content;
 use crate::head::State;
 use crate::{Expected, Outcome, Position, Revision, StreamName};
@@ -213,13 +211,6 @@ impl Change {
 
 pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Decision, H::Error> {
     let unchanged = |answer| Ok(Decision::of(Outcome::Projection(answer)));
-    if heads.registers().cluster_version() < ClusterVersion::SECOND {
-        return unchanged(Answer::ClusterVersionTooLow);
-    }
-    let has_erasures = heads.registers().cluster_version() >= erasure::MIN_CLUSTER_VERSION;
-    if change.is_for_erasure() && !has_erasures {
-        return unchanged(Answer::ClusterVersionTooLow);
-    }
     if let Change::Assign(nodes) = change {
         return Ok(assign(heads, nodes));
     }
@@ -265,12 +256,9 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
         defined = place.event(&stream, event)?;
     }
 
-    // Earlier cluster versions know no schemas, whatever the definition says.
-    let has_schemas = heads.registers().cluster_version() >= schema::MIN_CLUSTER_VERSION;
-    let schema = match change.definition() {
-        Some(definition) if has_schemas => Schema::in_definition(definition),
-        Some(_) | None => None,
-    };
+    let schema = change
+        .definition()
+        .and_then(|json| Schema::in_definition(json));
 
     // Compute the new registry entry.
     let before = if let Change::End { projection, .. }
@@ -320,11 +308,7 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
     if !change.is_for_erasure() {
         let event_type = if is_deleted { DELETED } else { CHANGED };
         // These events are permanent, and a script's error can quote an event that is erased later.
-        let entry = if has_erasures {
-            next.without_reasons().encode()
-        } else {
-            next.encode()
-        };
+        let entry = next.without_reasons().encode();
         write(&mut place, heads, REGISTRY, event_type, entry)?;
     }
 

@@ -161,7 +161,7 @@ impl Inline {
         let columns = columns.as_deref().map(RawValue::get);
         let indexes = indexes.as_deref().map(RawValue::get);
         let schema = Schema::declared(columns, indexes).map_err(|error| error.to_string())?;
-        // Release 0.2 cannot decode a definition with these keys, and only a schema is kept from it.
+        // These keys would have no effect.
         if schema.is_none() && (columns.is_some() || indexes.is_some()) {
             return Err(
                 "columns: declare at least one, or leave out columns and indexes".to_owned(),
@@ -194,14 +194,6 @@ impl Inline {
     /// The types of the events that it folds.
     pub fn event_types(&self) -> impl Iterator<Item = &str> {
         self.handlers.keys().map(String::as_str)
-    }
-
-    /// True if the definition has a pointer to the author. It may then be proposed only from
-    /// [`crate::origin::MIN_CLUSTER_VERSION`] on.
-    pub fn reads_author(&self) -> bool {
-        let operands = self.handlers.values().flat_map(Handler::pointers);
-        let mut pointers = self.key.iter().chain(operands);
-        pointers.any(|pointer| *pointer == Pointer::CreatedBy)
     }
 
     /// Returns the handler for an event, if the projection selects it. `category` is that of the stream.

@@ -366,10 +366,8 @@ pub struct Projection {
     pub schema: Option<Arc<Schema>>,
 }
 
-/// The format of an entry without a schema, which is that of cluster version 2.
-const VERSION: u8 = 1;
-/// The format in which the schemas of both generations follow.
-const SCHEMA_VERSION: u8 = 2;
+/// The format of an entry.
+const VERSION: u8 = 2;
 
 impl Projection {
     /// True if its steps are applied.
@@ -448,9 +446,8 @@ impl Projection {
     /// Its bytes, for the disk and for snapshots.
     pub fn encode(&self) -> Bytes {
         let rebuilt_schema = self.rebuild.as_ref().and_then(|new| new.schema.as_deref());
-        let has_schema = self.schema.is_some() || rebuilt_schema.is_some();
         let mut out = BytesMut::new();
-        out.put_u8(if has_schema { SCHEMA_VERSION } else { VERSION });
+        out.put_u8(VERSION);
         out.put_u32_le(self.id.0);
         put_bytes(&mut out, self.name.as_bytes());
         out.put_u64_le(self.definition.get());
@@ -466,10 +463,8 @@ impl Projection {
         put_optional(&mut out, self.node.as_ref(), |node, out| {
             out.put_u64_le(*node)
         });
-        if has_schema {
-            put_optional(&mut out, self.schema.as_deref(), Schema::put);
-            put_optional(&mut out, rebuilt_schema, Schema::put);
-        }
+        put_optional(&mut out, self.schema.as_deref(), Schema::put);
+        put_optional(&mut out, rebuilt_schema, Schema::put);
         out.freeze()
     }
 
@@ -478,9 +473,8 @@ impl Projection {
     /// # Errors
     /// [`DecodeError`]: the bytes are invalid or from a newer release.
     pub fn decode(bytes: Bytes) -> Result<Projection, DecodeError> {
-        let has_schema = bytes.first() == Some(&SCHEMA_VERSION);
         let mut input = Input::new(bytes);
-        input.version(if has_schema { SCHEMA_VERSION } else { VERSION })?;
+        input.version(VERSION)?;
         let id = Id(input.u32()?);
         let name = read_name(&mut input)?;
         let definition = read_revision(&mut input)?;
@@ -494,13 +488,10 @@ impl Projection {
         let mut rebuild = read_optional(&mut input, Rebuild::read)?;
         let inline = read_optional(&mut input, Inline::read)?.map(Arc::new);
         let node = read_optional(&mut input, Input::u64)?;
-        let mut schema = None;
-        if has_schema {
-            schema = read_optional(&mut input, Schema::read)?.map(Arc::new);
-            let rebuilt_schema = read_optional(&mut input, Schema::read)?.map(Arc::new);
-            if let Some(rebuild) = &mut rebuild {
-                rebuild.schema = rebuilt_schema;
-            }
+        let schema = read_optional(&mut input, Schema::read)?.map(Arc::new);
+        let rebuilt_schema = read_optional(&mut input, Schema::read)?.map(Arc::new);
+        if let Some(rebuild) = &mut rebuild {
+            rebuild.schema = rebuilt_schema;
         }
         input.end()?;
         Ok(Projection {

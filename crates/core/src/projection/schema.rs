@@ -26,12 +26,8 @@ use serde_json::value::RawValue;
 
 pub use self::index_key::{IndexKeys, KeyChange};
 pub use self::value::{ColumnReader, ColumnType, ROW_BYTES_MAX, RowTooLarge, StateValues, Value};
-use crate::cluster_version::ClusterVersion;
 use crate::command::put_bytes;
 use crate::wire::{DecodeError, Input};
-
-/// The cluster version from which a projection may have a schema.
-pub const MIN_CLUSTER_VERSION: ClusterVersion = ClusterVersion::THIRD;
 
 /// The maximum number of columns of a projection.
 pub const COLUMNS_MAX: usize = 64;

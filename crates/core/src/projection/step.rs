@@ -13,10 +13,8 @@ use super::{
     Answer, Checkpoint, Digest, Effects, FailedPartition, Folded, Generation, Id, Inline,
     KeyChange, Name, Partition, Projection, failed, inline,
 };
-use crate::cluster_version::ClusterVersion;
 use crate::command::{put_bytes, put_event, put_len, read_event, read_stream};
 use crate::decide::{Decision, Heads, Placed, Placing, own_id, rejection, state_of, violation};
-use crate::erasure;
 use crate::event::{Content, Event, EventType};
 use crate::head::State;
 use crate::wire::{DecodeError, Input};
@@ -438,11 +436,6 @@ impl Step {
 }
 
 pub(crate) fn decide_step<H: Heads>(heads: &H, step: &Step) -> Result<Decision, H::Error> {
-    if heads.registers().cluster_version() < ClusterVersion::SECOND {
-        return Ok(Decision::of(Outcome::Projection(
-            Answer::ClusterVersionTooLow,
-        )));
-    }
     let superseded = |checkpoint| {
         let answer = Answer::Superseded(checkpoint);
         Ok(Decision::of(Outcome::Projection(answer)))
@@ -461,7 +454,7 @@ pub(crate) fn decide_step<H: Heads>(heads: &H, step: &Step) -> Result<Decision, 
     let before = generation.checkpoint;
     let follows = before.position == step.after && projection.version == step.version;
     let is_in_range = step.after <= step.through && step.through <= heads.tail();
-    if !follows || !is_in_range || !accepts(heads, projection, step) {
+    if !follows || !is_in_range || !accepts(projection, step) {
         return superseded(Some(before));
     }
 
@@ -527,15 +520,12 @@ pub(crate) fn decide_step<H: Heads>(heads: &H, step: &Step) -> Result<Decision, 
 }
 
 /// True if the status of a projection allows a step for one of its generations.
-fn accepts<H: Heads>(heads: &H, projection: &Projection, step: &Step) -> bool {
+fn accepts(projection: &Projection, step: &Step) -> bool {
     if !step.is_correction {
         return projection.takes_steps(step.generation);
     }
     // While `apply` folds a projection, its checkpoint does not say which events its views hold.
-    heads.registers().cluster_version() >= erasure::MIN_CLUSTER_VERSION
-        && step.through == step.after
-        && step.attach.is_none()
-        && projection.inline.is_none()
+    step.through == step.after && step.attach.is_none() && projection.inline.is_none()
 }
 
 /// True if `apply` can fold the events after a checkpoint now: they are few, and none was

@@ -10,7 +10,7 @@ use super::search::{Search, SearchStep};
 use super::{ITEMS_MAX, Query, QueryItem, TAGS_MAX, TYPES_MAX};
 use crate::command::{Target, put_bytes, put_len};
 use crate::decide::Heads;
-use crate::tag::{self, Tag};
+use crate::tag::Tag;
 use crate::wire::{DecodeError, Input};
 use crate::{EventType, Expected, Position, Revision, State};
 
@@ -180,9 +180,7 @@ pub(crate) fn unsatisfied<H: Heads>(
 /// a position, and a check with the revision P holds if no event after P has the tag. The state is then
 /// reported as P.
 pub(crate) fn index_state<H: Heads>(heads: &H, target: &Target) -> Result<Option<State>, H::Error> {
-    if !super::is_index(&target.stream)
-        || heads.registers().cluster_version() < tag::MIN_CLUSTER_VERSION
-    {
+    if !super::is_index(&target.stream) {
         return Ok(None);
     }
 

@@ -12,9 +12,8 @@
 //! The table of system streams closes the last row to all writes. An account's stream takes no metadata
 //! at all, because its deletion is metadata, which any later metadata would undo.
 //!
-//! An import copies history, including deletions and metadata, and so can a log of an earlier release
-//! have them. Accounts do not depend on these rules for that reason: they are read and listed whatever
-//! their retention, and a scavenge skips their latest event.
+//! An import copies history, including deletions and metadata. Accounts therefore do not depend on these
+//! rules: they are read and listed whatever their retention, and a scavenge skips their latest event.
 
 use annals_core::system_streams::{self, StreamKind, names};
 use annals_core::{Command, Metadata, Revision, StreamName};

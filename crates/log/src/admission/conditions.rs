@@ -7,10 +7,9 @@
 use std::sync::Arc;
 
 use annals_background::{Kind, Permit, Task};
-use annals_core::import::Import;
 use annals_core::query::{Condition, Search, SearchStep};
 use annals_core::system_streams::{StreamKind, kind_of};
-use annals_core::tag::{self, Tag};
+use annals_core::tag::Tag;
 use annals_core::{Append, Command, Permission, Position, Role, StreamName};
 use annals_reading::visible_len;
 use annals_store::{IndexName, tags_of};
@@ -30,77 +29,26 @@ const STEP_SEEKS: usize = 2_000;
 /// Rejects tags that would not be indexed, and checks and conditions that could not be decided.
 ///
 /// # Errors
-/// [`Failure::Invalid`] or [`Failure::ClusterVersionTooLow`].
-pub(super) async fn check(log: &Log, append: &Append, wait: Wait<'_>) -> Result<(), Failure> {
-    let mut needs_tags = append.condition.is_some();
+/// [`Failure::Invalid`].
+pub(super) fn check(append: &Append) -> Result<(), Failure> {
     for target in &append.targets {
         let is_index = kind_of(target.stream.as_str()) == Some(StreamKind::Index);
         if target.role == Role::Check && is_index {
             check_index(&target.stream)?;
-            needs_tags = true;
         }
     }
 
     for (number, (target, event)) in append.events.iter().enumerate() {
-        let tags = tags_of(event);
-        if tags.problem().is_none() && tags.encoded().is_empty() {
-            continue;
-        }
         // Snapshots and parked events may copy the metadata of an event. No query ever matches them.
         if append.targets[*target as usize].stream.is_system() {
             continue;
         }
-        if let Some(problem) = tags.problem() {
+        if let Some(problem) = tags_of(event).problem() {
             let why = format!("event {number} of the append: {problem}");
             return Err(Failure::invalid("metadata", why));
         }
-        needs_tags = true;
-    }
-
-    if needs_tags {
-        check_cluster_version(log, wait).await?;
     }
     Ok(())
-}
-
-/// Rejects an import with tags into a cluster that does not index them yet. It would never do so later.
-///
-/// # Errors
-/// [`Failure::ClusterVersionTooLow`].
-pub(super) async fn check_import(
-    log: &Log,
-    import: &Import,
-    wait: Wait<'_>,
-) -> Result<(), Failure> {
-    if has_tags(log) {
-        return Ok(());
-    }
-    let needs_tags = import.events.iter().any(|imported| {
-        !imported.stream.is_system() && !tags_of(&imported.event).encoded().is_empty()
-    });
-    if needs_tags {
-        check_cluster_version(log, wait).await?;
-    }
-    Ok(())
-}
-
-async fn check_cluster_version(log: &Log, wait: Wait<'_>) -> Result<(), Failure> {
-    if !has_tags(log) {
-        // This node may not have applied the change of the cluster version yet.
-        Box::pin(log.node.read_barrier(wait.limits.outcome)).await?;
-    }
-    if has_tags(log) {
-        Ok(())
-    } else {
-        Err(Failure::ClusterVersionTooLow {
-            what: "tags, append conditions and checks on indexes",
-            needed: tag::MIN_CLUSTER_VERSION,
-        })
-    }
-}
-
-fn has_tags(log: &Log) -> bool {
-    log.store().registers().cluster_version() >= tag::MIN_CLUSTER_VERSION
 }
 
 /// Rejects a check on an index that never has an entry. It would always hold, and protect nothing.

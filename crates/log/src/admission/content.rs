@@ -21,7 +21,7 @@ use crate::handle::Log;
 /// Checks the content of a command.
 ///
 /// # Errors
-/// [`Failure::Invalid`], [`Failure::ClusterVersionTooLow`], or [`Failure::AccessDenied`] for a snapshot.
+/// [`Failure::Invalid`], or [`Failure::AccessDenied`] for a snapshot.
 pub(super) async fn check(
     log: &Log,
     author: Author<'_>,
@@ -30,7 +30,7 @@ pub(super) async fn check(
 ) -> Result<(), Failure> {
     match command {
         Command::Append(append) => {
-            super::conditions::check(log, append, wait).await?;
+            super::conditions::check(append)?;
             let has_system_stream = append
                 .targets
                 .iter()
@@ -45,10 +45,10 @@ pub(super) async fn check(
                     Box::pin(policies::check_defaults(log, author, stream, event, wait)).await?;
                 }
                 if stream.as_str() == POLICIES {
-                    Box::pin(policies::check_document(log, event, wait)).await?;
+                    Box::pin(policies::check_document(event)).await?;
                 }
                 if stream.as_str() == CONVENTIONS {
-                    Box::pin(conventions::check_document(log, event, wait)).await?;
+                    conventions::check_document(event)?;
                 }
                 if stream.is_metastream() {
                     Acl::check_metadata(event.data())
@@ -63,7 +63,6 @@ pub(super) async fn check(
         // Imported metadata is history, and is kept as it was. Imported snapshots may precede their events;
         // one that is ahead of its stream is never used.
         Command::Import(import) => {
-            super::conditions::check_import(log, import, wait).await?;
             Box::pin(erasure::check_import(log, import)).await?;
             for imported in &import.events {
                 check_settings(&imported.stream, &imported.event)?;
@@ -72,10 +71,10 @@ pub(super) async fn check(
                     policies::check_deletion(&imported.stream)?;
                 }
                 if imported.stream.as_str() == POLICIES {
-                    Box::pin(policies::check_document(log, &imported.event, wait)).await?;
+                    Box::pin(policies::check_document(&imported.event)).await?;
                 }
                 if imported.stream.as_str() == CONVENTIONS {
-                    Box::pin(conventions::check_document(log, &imported.event, wait)).await?;
+                    conventions::check_document(&imported.event)?;
                 }
             }
             Ok(())
@@ -101,8 +100,8 @@ fn check_settings(stream: &StreamName, event: &Event) -> Result<(), Failure> {
         .map_err(|why| Failure::invalid("data", format!("{SETTINGS}: {why}")))
 }
 
-/// Rejects snapshots that could never be used: the cluster version does not support them, or they
-/// do not state the last revision that they cover. Also rejects a snapshot that is ahead of its
+/// Rejects snapshots that could never be used, because they do not state the last revision that they
+/// cover. Also rejects a snapshot that is ahead of its
 /// stream, because it would hide the next event.
 async fn check_snapshots(
     log: &Log,
@@ -117,7 +116,6 @@ async fn check_snapshots(
         let Some(stream) = target.stream.snapshot_of() else {
             continue;
         };
-        check_cluster_version(log, wait).await?;
 
         // Find the highest revision that the snapshots for this stream claim to cover.
         let mut highest = None;
@@ -159,23 +157,6 @@ async fn check_snapshots(
         }
     }
     Ok(())
-}
-
-async fn check_cluster_version(log: &Log, wait: Wait<'_>) -> Result<(), Failure> {
-    let has_snapshots =
-        || log.store().registers().cluster_version() >= snapshot::MIN_CLUSTER_VERSION;
-    if !has_snapshots() {
-        // This node may not have applied the change of the cluster version yet.
-        log.node.read_barrier(wait.limits.outcome).await?;
-    }
-    if has_snapshots() {
-        Ok(())
-    } else {
-        Err(Failure::ClusterVersionTooLow {
-            what: "snapshots",
-            needed: snapshot::MIN_CLUSTER_VERSION,
-        })
-    }
 }
 
 /// Returns a lower bound of the stream's length after the append is applied.

@@ -22,13 +22,9 @@ pub(super) async fn check_change(
     change: &Change,
     wait: Wait<'_>,
 ) -> Result<(), Failure> {
-    // A member that runs an earlier release would stop at this command. This node may lag, and the
-    // following checks must see the events that the caller has seen.
+    // This node may lag, and the following checks must see the events that the caller has seen.
     if !matches!(change, Change::Redact { .. }) {
         log.node.read_barrier(wait.limits.outcome).await?;
-    }
-    if log.store().registers().cluster_version() < erasure::MIN_CLUSTER_VERSION {
-        return Err(Rejection::ClusterVersionTooLow.into());
     }
 
     match change {

@@ -3,7 +3,7 @@
 //! Every command that a caller causes names that caller, also if a component proposes it with its own
 //! permissions. No handler passes an author, so none can forget or forge it.
 
-use annals_core::origin::{MIN_CLUSTER_VERSION, SaltSeed};
+use annals_core::origin::SaltSeed;
 use annals_core::{Command, Principal};
 use uuid::Uuid;
 
@@ -29,7 +29,7 @@ pub(super) fn vouched(log: &Log, author: Author<'_>, command: Command) -> Comman
     }
     let seed = seed_for(log, &command);
     let has_origin = !name.is_empty() || seed.is_some();
-    if !has_origin || !records_origin(log) {
+    if !has_origin {
         return command;
     }
     Command::For {
@@ -41,7 +41,7 @@ pub(super) fn vouched(log: &Log, author: Author<'_>, command: Command) -> Comman
 
 /// Draws the seed of the salts, if this node salts events and the command has content.
 fn seed_for(log: &Log, command: &Command) -> Option<Box<SaltSeed>> {
-    if !log.settings.salts_events || !records_origin(log) {
+    if !log.settings.salts_events {
         return None;
     }
     match command {
@@ -53,9 +53,4 @@ fn seed_for(log: &Log, command: &Command) -> Option<Box<SaltSeed>> {
         | Command::For { .. }
         | Command::Housekeeping(_) => None,
     }
-}
-
-/// True if every member can decode an origin.
-fn records_origin(log: &Log) -> bool {
-    log.store().registers().cluster_version() >= MIN_CLUSTER_VERSION
 }

@@ -1,11 +1,11 @@
 //! The first check of the gate: which streams and commands an author may use at all.
 //!
-//! The result depends on the principal and on the table of system streams. ACLs are left to
-//! `apply`, except where its rules are weaker than this release requires.
+//! The result depends on the principal and on the table of system streams. The ACLs of application
+//! streams are left to `apply`.
 
 use std::sync::Arc;
 
-use annals_core::access::{self, Grant, STRICT_ACL_VERSION, account_stream, asked};
+use annals_core::access::{self, Grant, account_stream, asked};
 use annals_core::projection::Step;
 use annals_core::system_streams::{StreamKind, SystemStream, Writers};
 use annals_core::{Command, Permission, Principal, Proof, Role, StreamName};
@@ -13,14 +13,14 @@ use annals_core::{Command, Permission, Principal, Proof, Role, StreamName};
 use super::author::{Author, Component};
 use super::policies;
 use crate::caller::Caller;
-use crate::failure::{Failure, broken};
+use crate::failure::Failure;
 use crate::handle::Log;
 
 /// Returns the principal whose permissions `apply` must check, or `None` if there is nothing left
 /// to check.
 ///
 /// # Errors
-/// [`Failure::AccessDenied`], [`Failure::Unauthenticated`] or [`Failure::ClusterVersionTooLow`].
+/// [`Failure::AccessDenied`] or [`Failure::Unauthenticated`].
 /// [`Failure::Broken`] for a command that the code of this author must never build.
 pub(super) fn check(
     log: &Log,
@@ -101,7 +101,6 @@ fn check_caller(
         Command::Delete { stream, .. } => {
             check(stream, Permission::Delete)?;
             policies::check_deletion(stream)?;
-            check_acl_survives(log, caller, stream)?;
         }
         Command::Tombstone { stream, .. } => {
             check(stream, Permission::Delete)?;
@@ -156,14 +155,11 @@ fn check_stream(
     }
 
     // `apply` does not know the table of system streams, so it would let the default ACL open any
-    // of them. At an older cluster version it also has a weaker rule for metadata.
-    let is_checked_by_apply =
-        !subject.is_system() && log.store().registers().cluster_version() >= STRICT_ACL_VERSION;
-    if is_checked_by_apply {
-        Ok(())
-    } else {
-        log.permit(caller, permission, stream)
+    // of them.
+    if subject.is_system() {
+        log.permit(caller, permission, stream)?;
     }
+    Ok(())
 }
 
 /// True if not even an administrator may append to a stream or delete it, because only the server does.
@@ -172,24 +168,6 @@ pub fn is_closed_to_all(stream: &StreamName, permission: Permission) -> bool {
     let belongs_to_server =
         SystemStream::of(subject.as_str()).is_some_and(|row| row.writers == Writers::Server);
     permission != Permission::Read && (belongs_to_server || stream.is_virtual())
-}
-
-/// Rejects the soft delete of a stream with an ACL if the cluster version is too low to preserve
-/// that ACL.
-fn check_acl_survives(log: &Log, caller: &Caller, stream: &StreamName) -> Result<(), Failure> {
-    let store = log.store();
-    if !log.requires_authentication() || store.registers().cluster_version() >= STRICT_ACL_VERSION {
-        return Ok(());
-    }
-    log.permit(caller, Permission::Delete, stream)?;
-    let head = store.head(stream).map_err(|error| broken(&error))?;
-    match head.metadata.acl {
-        Some(_) => Err(Failure::ClusterVersionTooLow {
-            what: "deletions that preserve an ACL",
-            needed: STRICT_ACL_VERSION,
-        }),
-        None => Ok(()),
-    }
 }
 
 /// Checks that the caller may still change an account when the change is applied. An administrator's

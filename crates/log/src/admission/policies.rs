@@ -2,9 +2,7 @@
 //!
 //! They reject each write that would seem to change permissions, but would not.
 
-use annals_core::access::policies::{
-    Applicable, EVENT_TYPE, MIN_CLUSTER_VERSION, Policies, STREAM,
-};
+use annals_core::access::policies::{Applicable, EVENT_TYPE, Policies, STREAM};
 use annals_core::access::{ADMINS, Defaults, EVERYBODY};
 use annals_core::system_streams::names;
 use annals_core::{Acl, Event, Metadata, Permission, StreamName};
@@ -16,24 +14,7 @@ use crate::failure::{Failure, broken};
 use crate::handle::Log;
 
 /// Validates an event of `$policies`.
-pub(super) async fn check_document(
-    log: &Log,
-    event: &Event,
-    wait: Wait<'_>,
-) -> Result<(), Failure> {
-    // An event that is written at an earlier cluster version never takes effect.
-    let is_supported = || log.store().registers().cluster_version() >= MIN_CLUSTER_VERSION;
-    if !is_supported() {
-        // This node may not have applied the change of the cluster version yet.
-        log.node.read_barrier(wait.limits.outcome).await?;
-    }
-    if !is_supported() {
-        return Err(Failure::ClusterVersionTooLow {
-            what: "permissions by prefix",
-            needed: MIN_CLUSTER_VERSION,
-        });
-    }
-
+pub(super) async fn check_document(event: &Event) -> Result<(), Failure> {
     if event.event_type().as_str() != EVENT_TYPE {
         let why = format!("an event in {STREAM} must have the type {EVENT_TYPE}");
         return Err(Failure::invalid("type", why));

@@ -229,17 +229,14 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
         let ClusterVersions {
             log: mut version,
             newest,
+            is_log_empty,
         } = (self.rules)();
 
-        // An empty log takes the newest version with one event. Any other log ignores this command.
-        let may_skip = version == ClusterVersion::FIRST && newest > version.next();
-        if may_skip {
-            match self.check_all_support(newest).await {
-                Ok(()) => version = self.propose_cluster_version(newest, deadline).await?,
-                // A member has an older release. The loop goes as far as that supports.
-                Err(AdminError::Rejected(_)) => {}
-                Err(error) => return Err(error),
-            }
+        // The first event of a log records the newest version, or else the oldest.
+        if is_log_empty {
+            let is_supported = newest == version || self.check_all_support(newest).await.is_ok();
+            let first = if is_supported { newest } else { version };
+            version = self.propose_cluster_version(first, deadline).await?;
         }
         while version < newest {
             let to = version.next();
@@ -284,8 +281,8 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
                     node.address
                 )));
             }
-            let known = supported_cluster_version(&probe);
-            if known < version {
+            let known = probe.cluster_version;
+            if known < u32::from(version.get()) {
                 return Err(AdminError::Rejected(format!(
                     "node {id} runs annals {}, which supports cluster versions up to {known}: \
                      upgrade it first",
@@ -457,7 +454,7 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
         probe: &pb::ProbeReply,
     ) -> Result<(), AdminError> {
         let version = (self.rules)().log;
-        let known = supported_cluster_version(probe);
+        let known = probe.cluster_version;
         if known >= version {
             return Ok(());
         }
@@ -861,14 +858,6 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
     fn metrics(&self) -> Metrics {
         self.raft.metrics().borrow_watched().clone()
     }
-}
-
-/// The latest cluster version that the probed node supports.
-fn supported_cluster_version(probe: &pb::ProbeReply) -> ClusterVersion {
-    u16::try_from(probe.cluster_version)
-        .ok()
-        .and_then(ClusterVersion::new)
-        .unwrap_or(ClusterVersion::FIRST)
 }
 
 /// How the command line refers to a member: by its name, or by its id if the name is ambiguous.

@@ -157,12 +157,9 @@ pub(crate) async fn attempt(node: &Node, list: &[String]) -> Attempt {
     }
 }
 
-/// Raises the version of a new cluster, which has no earlier release to roll back to. If this
-/// fails, the cluster stays at version 1 until an operator raises it.
+/// Records the latest version in a new cluster, which has no earlier release to roll back to. If this
+/// fails, the first append tries again.
 async fn raise_initial_cluster_version(node: &Node) {
-    if node.config().store.newest_cluster_version == ClusterVersion::FIRST {
-        return;
-    }
     match node
         .administer(
             AdminRequest::RaiseClusterVersion,
@@ -175,14 +172,22 @@ async fn raise_initial_cluster_version(node: &Node) {
             "the cluster starts with the latest cluster version that all members support"
         ),
         Err(error) => {
-            tracing::warn!(%error, "the cluster starts with cluster version 1; to raise it, run `annals cluster \
-                 raise`")
+            tracing::warn!(%error, "the new cluster does not have the latest cluster version yet")
         }
     }
 }
 
 /// Checks that these nodes, the coordinator first, may form a cluster together.
 fn check_can_form(list: &[String], probes: &[pb::ProbeReply]) -> Result<(), String> {
+    for (address, probe) in list.iter().zip(probes) {
+        if probe.cluster_version < u32::from(ClusterVersion::OLDEST.get()) {
+            return Err(format!(
+                "{address} runs annals {}, whose formats this release does not read: upgrade it first",
+                probe.version
+            ));
+        }
+    }
+
     let coordinator = &probes[0];
     for ((id, address), probe) in (1..).zip(list).zip(probes) {
         if !probe.address.is_empty() && probe.address != *address {
@@ -241,7 +246,7 @@ async fn adopt(
         node: id,
         address: address.to_owned(),
         founders: founders.to_vec(),
-        cluster_version: 0,
+        cluster_version: ClusterVersion::OLDEST.get().into(),
     };
     match tokio::time::timeout(RESPONSE_TIMEOUT, client.adopt(request)).await {
         Ok(Ok(reply)) => {

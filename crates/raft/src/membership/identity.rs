@@ -35,9 +35,9 @@ use crate::types::{Membership, NodeInfo};
 const FILE: &str = "identity";
 const REMOVED: &str = "removed";
 pub(crate) const OUTDATED: &str = "outdated";
-const FIRST_LINE: &str = "annals identity 2";
-/// The first line of files that were written before boots were recorded.
-const FIRST_LINE_1: &str = "annals identity 1";
+/// The first line of the identity file is this and the format of the whole data directory.
+const FORMAT_PREFIX: &str = "annals identity ";
+const FORMAT: u32 = 3;
 const TO_ADDRESS: &str = "annals-to-address";
 const BOOTS: &str = "annals-boots";
 
@@ -76,6 +76,7 @@ impl Identity {
                 });
             }
         };
+        check_format_of(data, &text)?;
         parse(&text).map(Some).ok_or_else(|| OpenError::Damaged {
             path: data.to_owned(),
             why: format!("the file {FILE} is corrupt"),
@@ -185,6 +186,36 @@ impl Identity {
     }
 }
 
+/// Rejects a data directory of another format. Call it before anything in the directory is changed.
+///
+/// # Errors
+/// [`OpenError::Format`]. An identity file that is missing or damaged is left to [`Identity::load`].
+pub(crate) fn check_format(data: &Path) -> Result<(), OpenError> {
+    match fs::read_to_string(data.join(FILE)) {
+        Ok(text) => check_format_of(data, &text),
+        Err(_) => Ok(()),
+    }
+}
+
+fn check_format_of(data: &Path, text: &str) -> Result<(), OpenError> {
+    // Only a file with a valid checksum names a format. Any other one is damaged.
+    let Some((body, _)) = text.rsplit_once("checksum ") else {
+        return Ok(());
+    };
+    if sealed(body.to_owned()) != text {
+        return Ok(());
+    }
+    let first_line = body.lines().next().unwrap_or_default();
+    match first_line.strip_prefix(FORMAT_PREFIX).map(str::parse) {
+        Some(Ok(found)) if found != FORMAT => Err(OpenError::Format {
+            path: data.to_owned(),
+            found,
+            known: FORMAT,
+        }),
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// The lineage of the sender of these headers. Empty if the header is missing or invalid.
 pub(crate) fn lineage(headers: &MetadataMap) -> Lineage {
     headers
@@ -199,8 +230,7 @@ pub(crate) fn addressee(headers: &MetadataMap) -> Option<u64> {
     headers.get("annals-to")?.to_str().ok()?.parse().ok()
 }
 
-/// Returns the sender's cluster, if the request is for a member with this address. Earlier releases
-/// do not send the address.
+/// Returns the sender's cluster, if the request is for a member with this address.
 pub(crate) fn sender_cluster(headers: &MetadataMap, address: &str) -> Option<Uuid> {
     if headers.get(TO_ADDRESS)? != address {
         return None;
@@ -251,15 +281,8 @@ fn header<T: FromStr>(headers: &MetadataMap, name: &'static str) -> Result<T, St
 
 fn print(identity: &Identity) -> String {
     sealed(format!(
-        "{FIRST_LINE}\ncluster {}\nnode {}\nincarnation {}\nboots {}\n",
+        "{FORMAT_PREFIX}{FORMAT}\ncluster {}\nnode {}\nincarnation {}\nboots {}\n",
         identity.cluster, identity.node, identity.incarnation, identity.lineage
-    ))
-}
-
-fn print_1(identity: &Identity) -> String {
-    sealed(format!(
-        "{FIRST_LINE_1}\ncluster {}\nnode {}\nincarnation {}\n",
-        identity.cluster, identity.node, identity.incarnation
     ))
 }
 
@@ -269,12 +292,7 @@ fn sealed(body: String) -> String {
 }
 
 fn parse(text: &str) -> Option<Identity> {
-    let mut lines = text.lines();
-    let print: fn(&Identity) -> String = match lines.next()? {
-        FIRST_LINE => print,
-        FIRST_LINE_1 => print_1,
-        _ => return None,
-    };
+    let mut lines = text.lines().skip(1);
     let mut field = |name: &str| {
         lines
             .next()?
@@ -282,15 +300,12 @@ fn parse(text: &str) -> Option<Identity> {
             .strip_prefix(' ')
             .map(str::to_owned)
     };
-    let mut identity = Identity {
+    let identity = Identity {
         cluster: field("cluster")?.parse().ok()?,
         node: field("node")?.parse().ok()?,
         incarnation: field("incarnation")?.parse().ok()?,
-        lineage: Lineage::default(),
+        lineage: field("boots")?.parse().ok()?,
     };
-    if let Some(boots) = field("boots") {
-        identity.lineage = boots.parse().ok()?;
-    }
     // Printing is exact, so comparing the whole covers the checksum too.
     (print(&identity) == text).then_some(identity)
 }

@@ -2,8 +2,7 @@
 //!
 //! Consensus messages travel only between the leader and each follower, and carry none of this.
 //! Each node therefore polls all members every few seconds. As a result any node can report the
-//! cluster's health, a leader notices if its clock is ahead ([`crate::request::wall_clock`]), and
-//! no node writes events in a format that a member cannot read ([`Node::readable_by_all`]).
+//! cluster's health, and a leader notices if its clock is ahead ([`crate::request::wall_clock`]).
 
 use std::time::{Duration, Instant};
 
@@ -86,20 +85,13 @@ async fn poll_member(node: &Node, cluster: Uuid, member: &Member) -> Option<(u64
         return None;
     }
 
-    // Earlier releases do not report their clock.
-    let clock = if reply.clock == 0 {
-        None
-    } else {
-        Some(reading)
-    };
     let report = MemberReport {
         at: Instant::now(),
         version: reply.version,
         applied: reply.applied,
-        event_format: reply.event_format,
         disk: reply.disk.map(Disk::from),
         drain_waiting_seconds: reply.stop.map_or(0, |stop| stop.drain_waiting_seconds),
-        clock,
+        clock: reading,
     };
     Some((member.id, report))
 }

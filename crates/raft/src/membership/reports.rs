@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use annals_core::event::FORMAT;
 use parking_lot::Mutex;
 
 use crate::request::wall_clock::ClockReading;
@@ -20,12 +19,10 @@ pub(crate) struct MemberReport {
     pub(crate) at: Instant,
     pub(crate) version: String,
     pub(crate) applied: u64,
-    /// The latest event format that the member can read.
-    pub(crate) event_format: u32,
     pub(crate) disk: Option<Disk>,
     pub(crate) drain_waiting_seconds: u64,
     /// The member's clock, assumed to be read halfway between request and response.
-    pub(crate) clock: Option<ClockReading>,
+    pub(crate) clock: ClockReading,
 }
 
 impl MemberReports {
@@ -46,7 +43,7 @@ impl MemberReports {
             .iter()
             .filter_map(|id| reports.get(id))
             .filter(|report| report.at.elapsed() < REPORT_AGE_MAX);
-        recent.filter_map(|report| report.clock).collect()
+        recent.map(|report| report.clock).collect()
     }
 
     /// Fills in a member's details from its report, unless that is stale.
@@ -62,41 +59,5 @@ impl MemberReports {
         member.applied = Some(report.applied);
         member.disk = report.disk;
         member.drain_waiting_seconds = report.drain_waiting_seconds;
-    }
-
-    /// True if each of these members has reported that it can read the latest event format.
-    pub(crate) fn all_read_latest(&self, members: impl IntoIterator<Item = u64>) -> bool {
-        let reports = self.0.lock();
-        members.into_iter().all(|id| {
-            reports
-                .get(&id)
-                .is_some_and(|report| report.event_format >= FORMAT)
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_latest_format_needs_a_report_from_every_member() {
-        let report = |event_format| MemberReport {
-            at: Instant::now(),
-            version: String::new(),
-            applied: 0,
-            event_format,
-            disk: None,
-            drain_waiting_seconds: 0,
-            clock: None,
-        };
-        let reports = MemberReports(Mutex::new([(2, report(FORMAT)), (3, report(0))].into()));
-        assert!(reports.all_read_latest([]), "alone");
-        assert!(reports.all_read_latest([2]));
-        assert!(
-            !reports.all_read_latest([2, 3]),
-            "one is of an earlier release"
-        );
-        assert!(!reports.all_read_latest([2, 4]), "one has not told yet");
     }
 }

@@ -51,7 +51,7 @@ pub(crate) enum Match {
 pub(crate) struct AddressBook {
     own_address: String,
     incarnation: Uuid,
-    /// Identifies this process in announcements. Never 0, which stands for release 0.2.0.
+    /// Identifies this process in announcements. Never 0, which stands for an unknown process.
     process: u64,
     /// True if this node announces the source address of its connections.
     announces_source: bool,

@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use annals_background::{Ceiling, Kind, Task};
+use annals_core::cluster_version::ClusterVersion;
 use annals_proto::annals::internal::v1 as pb;
 use annals_proto::annals::internal::v1::coordination_server::{Coordination, CoordinationServer};
 use annals_proto::annals::internal::v1::replication_server::{Replication, ReplicationServer};
@@ -490,9 +491,10 @@ impl Coordination for NodeServices {
         let cluster = Uuid::from_slice(&request.cluster)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let known = self.node.config().store.newest_cluster_version;
-        if request.cluster_version > u32::from(known.get()) {
+        let oldest = ClusterVersion::OLDEST;
+        if !(u32::from(oldest.get())..=u32::from(known.get())).contains(&request.cluster_version) {
             return Err(Status::failed_precondition(format!(
-                "this node supports cluster versions up to {known}, but the cluster version is {}",
+                "this node supports cluster versions from {oldest} up to {known}, but the cluster version is {}",
                 request.cluster_version
             )));
         }

@@ -48,6 +48,7 @@ impl Node {
     /// need an operator.
     pub async fn open(config: Config) -> Result<Node, OpenError> {
         config.validate()?;
+        identity::check_format(&config.data)?;
         let lock = lock(&config).await?;
         replica_reset::reset_if_left(&config)?;
         let opening = config.clone();

@@ -6,8 +6,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use annals_core::cluster_version::ClusterVersions;
-use annals_core::{Outcome, Position};
+use annals_core::Outcome;
 use annals_store::Store;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -172,8 +171,8 @@ impl<S: EventStore, L: SnapshotStorage + RaftLogStorage<TypeConfig>> Running<S, 
 }
 
 impl Running {
-    /// Commits a command as the leader ([`Proposer::append_until`]). A log without events is first
-    /// raised to the latest cluster version, because it has no earlier release to roll back to.
+    /// Commits a command as the leader ([`Proposer::append_until`]). A log without events first gets
+    /// the event that records the latest cluster version, because it has no earlier release to roll back to.
     pub(crate) async fn append(
         &self,
         command: Bytes,
@@ -182,7 +181,7 @@ impl Running {
         given_up: impl Future<Output = ()>,
     ) -> Result<Outcome, AppendError> {
         if !self.version_settled.initialized() {
-            // Ignore a failure: either the append fails too, or the cluster stays at version 1.
+            // Ignore a failure: either the append fails too, or the cluster has the oldest version.
             let _ = tokio::time::timeout_at(
                 deadline.into(),
                 self.version_settled
@@ -204,9 +203,7 @@ impl Running {
             .wait_for(|now| *now >= entries)
             .await
             .map_err(|_| BarrierError::ShuttingDown)?;
-        let store = self.machine.store();
-        let ClusterVersions { log, newest } = store.cluster_versions();
-        if log == newest || store.tail() > Position::START {
+        if !self.machine.store().cluster_versions().is_log_empty {
             return Ok(());
         }
         match self
@@ -222,7 +219,7 @@ impl Running {
             }
             Err(AdminError::NoLeader) => return Err(BarrierError::NoLeader),
             Err(error) => {
-                tracing::warn!(%error, "the cluster starts with cluster version 1; to raise it, run `annals cluster \
+                tracing::warn!(%error, "the cluster starts with an earlier cluster version; to raise it, run `annals cluster \
                      raise`")
             }
         }

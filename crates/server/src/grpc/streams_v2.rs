@@ -12,7 +12,7 @@ use annals_core::limits::{APPEND_STREAMS_MAX, MESSAGE_BYTES_MAX};
 use annals_core::query::{self, Condition};
 use annals_core::{
     Append, Appended, Command, Content, Event, EventType, Expected, Properties, Rejection,
-    Revision, Role, StreamName, Target, metadata,
+    Revision, Role, StreamName, Target,
 };
 use annals_log::{Caller, Deadline, Failure};
 use annals_proto::kurrentdb::protocol::v2::streams::consistency_check::Type;
@@ -464,11 +464,6 @@ fn event(
         }
         id => id,
     };
-    let correlation_id = record
-        .properties
-        .get(metadata::CORRELATION_ID)
-        .and_then(|value| value.kind.as_ref());
-    let has_numeric_id = matches!(correlation_id, Some(Kind::NumberValue(number)) if metadata::whole_number(*number).is_some());
     let properties = properties(record.properties, format, schema_id, field)?;
     let data = record.data.unwrap_or_default();
     let event_type = EventType::new(name)
@@ -477,7 +472,7 @@ fn event(
         id,
         event_type,
         content,
-        Properties::Struct.with_numeric_id(has_numeric_id),
+        Properties::Struct,
         properties,
         data,
     );

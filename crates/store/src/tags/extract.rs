@@ -18,8 +18,8 @@ pub fn tags_of(event: &Event) -> TagList {
         return TagList::default();
     }
     match event.properties() {
-        Properties::Opaque | Properties::OpaqueNumericId => TagList::in_json(metadata),
-        Properties::Struct | Properties::StructNumericId => in_struct(metadata),
+        Properties::Opaque => TagList::in_json(metadata),
+        Properties::Struct => in_struct(metadata),
     }
 }
 

@@ -14,7 +14,7 @@ use crate::applied_state::Totals;
 use crate::chain::ChainHash;
 use crate::conventions;
 use crate::database::{Database, Reach, reading};
-use crate::effects::{cluster_version_raised_by, indexes_of, redaction_in};
+use crate::effects::{cluster_version_raised_by, indexes_of};
 use crate::error::Error;
 use crate::heads::{HeadsCache, IndexHead, StreamHead};
 use crate::keys::{self, Column, Key, ListId, ListKind};
@@ -279,12 +279,11 @@ impl Walk<'_> {
         let stream = StreamName::from_utf8(Bytes::copy_from_slice(record.stream().as_bytes()))
             .map_err(|_| corrupt(Corruption::Invalid("its stream name is invalid")))?;
         self.chain = self.chain.map(|chain| chain.then(&record));
-        let version = self.raised_version.unwrap_or(ClusterVersion::FIRST);
-        if let Some(redacted) = redaction_in(&record, version) {
+        if let Some(redacted) = record.redaction() {
             self.redacted_events(&redacted, at, problems);
         }
         self.raised_version = cluster_version_raised_by(&record).or(self.raised_version);
-        self.conventions = conventions::set_by(&record, version)?.or(self.conventions);
+        self.conventions = conventions::set_by(&record)?.or(self.conventions);
         if let Err(error) = self.time(&record, problems) {
             problems.add_failure(&error);
         }
@@ -298,7 +297,7 @@ impl Walk<'_> {
         let categories = self
             .conventions
             .map_or(CategoryRule::DEFAULT, |in_force| in_force.category);
-        indexes_of(&record, &stream, version, categories, |kind, name| {
+        indexes_of(&record, &stream, categories, |kind, name| {
             self.entry(kind, name, at, None, problems);
             Ok(())
         })?;

@@ -39,7 +39,6 @@ pub(super) enum Pointer {
     Position,
     EventType,
     Created,
-    /// Needs [`crate::origin::MIN_CLUSTER_VERSION`]: earlier releases cannot parse it.
     CreatedBy,
 }
 

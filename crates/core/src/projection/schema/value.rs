@@ -269,7 +269,7 @@ mod tests {
 
     /// Replicas must agree on these. A change needs a new cluster version.
     #[test]
-    fn values_are_read_by_the_rules_of_cluster_version_3() {
+    fn values_are_read_by_fixed_rules() {
         let noon = 1_709_208_000_000_000;
         for (column_type, json, expected) in [
             (Text, r#""a\u0000\"""#, Value::Text("a\0\"".to_owned())),

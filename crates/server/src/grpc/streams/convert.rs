@@ -6,7 +6,7 @@
 use annals_core::limits::EVENT_BYTES_MAX;
 use annals_core::{
     Content, Event, EventId, EventType, Expected, Period, PointInTime, Properties, Revision,
-    StreamName, metadata, moment,
+    StreamName, moment,
 };
 use annals_log::Failure;
 use annals_proto::event_store::client::streams::append_req::proposed_message::MetadataEntry;
@@ -232,17 +232,12 @@ pub(super) fn proposed(
         id,
         event_type,
         content,
-        opaque(&custom_metadata),
+        Properties::Opaque,
         custom_metadata,
         data,
     );
     let size = measure(stream, &event)?;
     Ok((event, size))
-}
-
-/// Returns the properties of an event whose metadata are the client's own bytes.
-pub(crate) fn opaque(metadata: &[u8]) -> Properties {
-    Properties::Opaque.with_numeric_id(metadata::correlation_number(metadata).is_some())
 }
 
 /// Returns the size of an event: its data, its metadata, and twice the UTF-16 length of its type.

@@ -148,7 +148,7 @@ fn parse_event(event: NewEvent, stream: &StreamName, field: &str) -> Result<Even
         let tagged = tag::add_to_json(&metadata, &event.tags);
         metadata = tagged.map_err(|error| invalid(error.to_string()))?.into();
     }
-    let properties = convert::opaque(&metadata);
+    let properties = annals_core::Properties::Opaque;
     Ok(Event::new(
         id, event_type, content, properties, metadata, event.data,
     ))
