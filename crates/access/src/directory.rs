@@ -53,20 +53,18 @@ impl Principals for Directory {
     }
 
     fn principal(&self, log: &Log, identity: &Identity) -> Result<Arc<Principal>, Failure> {
-        if identity.name.is_empty() {
-            return Ok(Arc::new(Principal::anonymous()));
-        }
-        let without_account = |group: &str, proof| {
-            Arc::new(Principal {
-                name: identity.name.clone(),
-                groups: vec![group.to_owned()],
-                proof,
-            })
-        };
         match &identity.kind {
-            IdentityKind::LocalToken => return Ok(without_account(OPS, Proof::LocalToken)),
+            IdentityKind::Open => return Ok(Principal::open()),
+            _ if identity.name.is_empty() => return Ok(Arc::new(Principal::anonymous())),
+            IdentityKind::LocalToken => {
+                return Ok(Arc::new(Principal {
+                    name: identity.name.clone(),
+                    groups: vec![OPS.to_owned()],
+                    proof: Proof::LocalToken,
+                }));
+            }
             IdentityKind::NodeCertificate | IdentityKind::UsersFile => {
-                return Ok(without_account(ADMINS, Proof::Node));
+                return Ok(Principal::vouched(&identity.name));
             }
             IdentityKind::External(external) => {
                 if let Some(session) = identity.session {

@@ -134,7 +134,7 @@ async fn create_admin(log: &Log, data: &Path, first: &FirstAdmin) -> Result<(), 
             vec![ADMINS.to_owned()],
         )
     };
-    let created = register::create(log, &Caller::Trusted, &account).await;
+    let created = register::create(log, &Caller::Node, &account).await;
     match (first, &created) {
         (FirstAdmin::Configured(_), Ok(())) => {
             tracing::info!("created the admin account with the configured password")

@@ -8,8 +8,8 @@
 //!
 //! # Invariants
 //! - Without `insecure`, every caller is identified and has only the permissions of its account.
-//!   With `insecure`, every caller is `Caller::Trusted`, credentials are ignored, and
-//!   authentication adds no overhead.
+//!   With `insecure`, credentials are ignored and every caller is `Caller::open()`, an administrator
+//!   without a name.
 //! - Credentials are valid at one point in time. Long-lived requests, such as subscriptions, check
 //!   them again, and lose their permissions when the account is disabled or its password changes.
 //! - A caller that presents the node's local token over loopback may operate this node

@@ -308,7 +308,7 @@ impl<'a> Change<'a> {
         let expected = self.after.map_or(Expected::NoStream, Expected::Exactly);
         let mut append = Append::single(self.stream, expected, vec![event]);
 
-        if let Caller::Known(_) = caller {
+        if caller.is_audited() {
             let entry = audit::event(caller, self.action, self.object, Decision::Allowed, "");
             append.targets.push(Target {
                 stream: audit::stream(),

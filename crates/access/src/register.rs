@@ -212,7 +212,7 @@ async fn write(
     }
 
     // The audit entry, which commits atomically with the change.
-    if let Caller::Known(_) = caller {
+    if caller.is_audited() {
         let index = u32::try_from(targets.len()).expect("there are at most two targets");
         let old_keys = previous.map_or(&[][..], |previous| &previous.account.keys);
         let details = describe_key_changes(old_keys, &account.keys);

@@ -30,6 +30,8 @@ pub use self::acl::{Acl, Defaults};
 pub use self::authority::{Grant, grant, holds_secrets, is_implied};
 pub use self::verdict::{Guarded, Source, Verdict, judge};
 
+use std::sync::{Arc, LazyLock};
+
 use self::policies::Applicable;
 use crate::command::{Append, Command, Role};
 use crate::decide::Heads;
@@ -126,6 +128,9 @@ pub enum Proof {
     /// A node of the cluster vouches for the principal. Nodes may propose any command, so `apply`
     /// checks no permission. In the log, this proof only names the author of the events.
     Node,
+    /// The node that has accepted the request has no accounts, so every caller is an administrator. Only
+    /// that node's configuration yields this proof, never anything that a caller presents.
+    Open,
     /// An identity provider has authenticated the principal ([`external`]).
     External {
         /// The revision of `$providers` whose mappings gave the groups.
@@ -145,21 +150,48 @@ impl Principal {
         }
     }
 
-    /// A principal for which a node vouches, after it has checked the permissions itself. The name is
-    /// empty if there is no authenticated caller.
-    pub fn vouched(name: &str) -> Self {
-        Principal {
-            name: name.to_owned(),
-            groups: Vec::new(),
-            proof: Proof::Node,
+    /// Every caller of a node without accounts: an administrator without a name.
+    #[inline]
+    pub fn open() -> Arc<Self> {
+        static OPEN: LazyLock<Arc<Principal>> =
+            LazyLock::new(|| Principal::administrator("", Proof::Open));
+        OPEN.clone()
+    }
+
+    /// The cluster itself.
+    #[inline]
+    pub fn node() -> Arc<Self> {
+        static NODE: LazyLock<Arc<Principal>> =
+            LazyLock::new(|| Principal::administrator("", Proof::Node));
+        NODE.clone()
+    }
+
+    /// A node that acts for the caller with this name, after it has checked the permissions itself. With
+    /// an empty name, this is [`Principal::node`].
+    pub fn vouched(name: &str) -> Arc<Self> {
+        if name.is_empty() {
+            return Principal::node();
         }
+        Principal::administrator(name, Proof::Node)
+    }
+
+    fn administrator(name: &str, proof: Proof) -> Arc<Self> {
+        Arc::new(Principal {
+            name: name.to_owned(),
+            groups: vec![ADMINS.to_owned()],
+            proof,
+        })
     }
 
     /// True if the caller is authenticated.
     pub fn is_known(&self) -> bool {
         match self.proof {
             Proof::Anonymous => false,
-            Proof::Account(_) | Proof::LocalToken | Proof::Node | Proof::External { .. } => true,
+            Proof::Account(_)
+            | Proof::LocalToken
+            | Proof::Node
+            | Proof::Open
+            | Proof::External { .. } => true,
         }
     }
 
@@ -268,16 +300,14 @@ pub(crate) fn denies<H: Heads>(
     command: &Command,
 ) -> Result<Option<Denied>, H::Error> {
     let as_of = heads.tail();
-    if principal.proof == Proof::Node {
-        return Ok(None);
-    }
     if !is_current(heads, principal)? {
         return Ok(Some(Denied::Account { as_of }));
     }
+    if principal.is_admin() {
+        return Ok(None);
+    }
+
     let lacks = |stream: &StreamName, permission: Permission| -> Result<Option<Denied>, H::Error> {
-        if principal.is_admin() {
-            return Ok(None);
-        }
         if is_implied(principal, stream, permission) {
             return Ok(None);
         }
@@ -315,9 +345,7 @@ pub(crate) fn denies<H: Heads>(
             targets, condition, ..
         }) => {
             // A failed condition reveals that an index has an entry.
-            if let Some(condition) = condition
-                && !principal.is_admin()
-            {
+            if let Some(condition) = condition {
                 for index in condition.query.indexes() {
                     if let Some(denied) = lacks(&index, Permission::Read)? {
                         return Ok(Some(denied));
@@ -353,7 +381,7 @@ pub(crate) fn denies<H: Heads>(
         }
         // These need no permission on a stream. The admission gate has checked the principal's
         // groups.
-        Command::For { .. } | Command::Import(_) | Command::Housekeeping(_) => Ok(None),
+        Command::Import(_) | Command::Housekeeping(_) => Ok(None),
     }
 }
 
@@ -370,9 +398,9 @@ fn default_permissions<H: Heads>(heads: &H) -> Result<Defaults, H::Error> {
 fn is_current<H: Heads>(heads: &H, principal: &Principal) -> Result<bool, H::Error> {
     let revision = match principal.proof {
         Proof::Account(revision) => revision,
-        // It has no permissions that could be out of date.
-        Proof::Anonymous => return Ok(true),
-        Proof::LocalToken | Proof::Node => return Ok(false),
+        // Their permissions do not come from the log.
+        Proof::Anonymous | Proof::Node | Proof::Open => return Ok(true),
+        Proof::LocalToken => return Ok(false),
         Proof::External {
             providers,
             revocation,

@@ -29,7 +29,6 @@ pub fn may_stay_held(command: &Command, events: &[Placed]) -> bool {
         return false;
     };
     match command {
-        Command::For { command, .. } => may_stay_held(command, events),
         // What a projection writes follows from the imported events, and must not end their import.
         Command::Import(_) | Command::Project(_) => true,
         Command::Housekeeping(Housekeeping::Erasure(change)) => match **change {

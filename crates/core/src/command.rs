@@ -1,21 +1,18 @@
-//! Commands: the content of the replicated log.
+//! Commands: what a [`crate::Proposal`] asks `apply` to do.
 //!
-//! A [`Command`] is atomic: it is applied entirely or not at all. The leader collects commands into
-//! a [`Batch`], stamps it with its time and proposes it as one Raft entry. The same encoding is
-//! used on disk, between nodes and from a follower to the leader, so an event's bytes are copied
-//! but never encoded twice.
+//! A [`Command`] is atomic: it is applied entirely or not at all. It never contains another command, and
+//! does not say who has sent it.
 
 use annals_system_streams::StreamKind;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, BytesMut};
 
 use crate::event::{self, Event, EventId, EventType};
 use crate::housekeeping::Housekeeping;
 use crate::import::{self, Import, Imported};
-use crate::origin::SaltSeed;
 use crate::projection::Step;
 use crate::query::Condition;
 use crate::wire::{DecodeError, Input};
-use crate::{Expected, Principal, Proof, Revision, StreamName, Timestamp};
+use crate::{Expected, Revision, StreamName, Timestamp};
 
 /// One decision to be made in `apply`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,18 +32,6 @@ pub enum Command {
         stream: StreamName,
         /// The state it must be in.
         expected: Expected,
-    },
-    /// Apply a command if the principal has the permissions for it, and record the principal as the
-    /// author of its events. A command without this wrapper comes from the cluster itself, or from a
-    /// cluster without authentication.
-    For {
-        /// The caller.
-        principal: Principal,
-        /// The seed of the salts, if the events are salted. Boxed, so that it barely increases the
-        /// size of every command.
-        seed: Option<Box<SaltSeed>>,
-        /// The command, never another `For`.
-        command: Box<Command>,
     },
     /// Import events that were recorded elsewhere.
     Import(Import),
@@ -104,97 +89,30 @@ impl Append {
     }
 }
 
-/// Commands that are proposed together, in order, with the leader's time.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Batch {
-    /// The leader's clock when it proposed. `apply` takes the later of this and the time of the
-    /// latest event.
-    pub stamped: Timestamp,
-    /// The commands, in the order in which they are decided.
-    pub commands: Vec<Command>,
-}
-
-const BATCH_VERSION: u8 = 2;
-
-impl Batch {
-    /// Encodes a batch from commands that are already encoded.
-    pub fn encode(stamped: Timestamp, commands: &[Bytes]) -> Bytes {
-        let size: usize = commands.iter().map(|command| command.len() + 4).sum();
-        let mut out = BytesMut::with_capacity(13 + size);
-        out.put_u8(BATCH_VERSION);
-        out.put_u64_le(stamped.ticks());
-        put_len(&mut out, commands.len());
-        for command in commands {
-            put_bytes(&mut out, command);
-        }
-        out.freeze()
-    }
-
-    /// Decodes a batch. Payloads share the memory of `bytes`.
-    ///
-    /// # Errors
-    /// [`DecodeError`]: the bytes are not a batch that this version can read,
-    /// or an event's content does not match its checksum.
-    pub fn decode(bytes: Bytes) -> Result<Batch, DecodeError> {
-        let mut input = Input::new(bytes);
-        input.version(BATCH_VERSION)?;
-        let stamped = Timestamp::from_ticks(input.u64()?);
-        let count = input.count(4)?;
-        let mut commands = Vec::with_capacity(count);
-        for _ in 0..count {
-            commands.push(Command::decode(input.bytes()?)?);
-        }
-        input.end()?;
-        Ok(Batch { stamped, commands })
-    }
-}
-
 /// The tag (first byte) of an encoded command. All other tags belong to [`Housekeeping`].
 const APPEND: u8 = 1;
 const DELETE: u8 = 2;
 const TOMBSTONE: u8 = 3;
-const FOR: u8 = 5;
-const FOR_SALTED: u8 = 6;
 /// An append that is followed by its condition.
 const CONDITIONAL_APPEND: u8 = 7;
 const IMPORT: u8 = 48;
 const IMPORT_KEEPING_TIMES: u8 = 49;
 const PROJECT: u8 = 81;
-/// A step that is a correction. Its own tag exempts it from the disk reserve.
+/// A step that is a correction.
 const CORRECT: u8 = 82;
 
-/// The encodings of the proofs that are not the revision of an account. No revision is that high.
-const ANONYMOUS: u64 = u64::MAX;
-const VOUCHED_BY_NODE: u64 = u64::MAX - 1;
-/// Is followed by the two revisions of [`Proof::External`].
-const EXTERNAL: u64 = u64::MAX - 2;
-const EXTERNAL_REVISIONS_BYTES: usize = 2 * size_of::<u64>();
-const NEVER_REVOKED: u64 = u64::MAX;
-
 impl Command {
-    /// True if an encoded command is a [`Housekeeping`] command, or a correction of a projection's
-    /// states. These are accepted even when the disk is nearly full.
-    pub fn is_housekeeping(encoded: &[u8]) -> bool {
-        let clients = [
-            APPEND,
-            CONDITIONAL_APPEND,
-            DELETE,
-            TOMBSTONE,
-            FOR,
-            FOR_SALTED,
-            IMPORT,
-            IMPORT_KEEPING_TIMES,
-            PROJECT,
-        ];
-        let command = match encoded.split_first() {
-            Some((&FOR, wrapped)) => skip_principal(wrapped).unwrap_or_default(),
-            Some((&FOR_SALTED, salted)) => salted
-                .get(size_of::<SaltSeed>()..)
-                .and_then(skip_principal)
-                .unwrap_or_default(),
-            Some(_) | None => encoded,
-        };
-        command.first().is_some_and(|tag| !clients.contains(tag))
+    /// True for a [`Housekeeping`] command, and for a correction of a projection's states. These are
+    /// accepted even when the disk is nearly full.
+    pub fn is_housekeeping(&self) -> bool {
+        match self {
+            Command::Housekeeping(_) => true,
+            Command::Project(step) => step.is_correction,
+            Command::Append(_)
+            | Command::Delete { .. }
+            | Command::Tombstone { .. }
+            | Command::Import(_) => false,
+        }
     }
 
     /// True if the command writes only metadata, tombstones, audit events, the progress of an erasure
@@ -215,34 +133,11 @@ impl Command {
             }),
             Command::Import(_) => false,
             Command::Project(step) => step.is_correction,
-            Command::For { command, .. } => command.can_free_space(),
             Command::Delete { .. } | Command::Tombstone { .. } | Command::Housekeeping(_) => true,
         }
     }
 
-    /// Returns the events that the client wants to write.
-    pub fn events_mut(&mut self) -> Box<dyn Iterator<Item = &mut Event> + '_> {
-        match self {
-            Command::Append(append) => Box::new(append.events.iter_mut().map(|(_, event)| event)),
-            Command::Import(import) => {
-                Box::new(import.events.iter_mut().map(|imported| &mut imported.event))
-            }
-            Command::For { command, .. } => command.events_mut(),
-            Command::Delete { .. }
-            | Command::Tombstone { .. }
-            | Command::Project(_)
-            | Command::Housekeeping(_) => Box::new(std::iter::empty()),
-        }
-    }
-
-    /// Encodes the command.
-    pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(self.encoded_len());
-        self.put(&mut out);
-        out.freeze()
-    }
-
-    fn put(&self, out: &mut BytesMut) {
+    pub(crate) fn put(&self, out: &mut BytesMut) {
         match self {
             Command::Append(append) => {
                 out.put_u8(match append.condition {
@@ -277,21 +172,6 @@ impl Command {
                 put_expected(out, *expected);
                 put_bytes(out, stream.as_bytes());
             }
-            Command::For {
-                principal,
-                seed,
-                command,
-            } => {
-                match seed {
-                    None => out.put_u8(FOR),
-                    Some(seed) => {
-                        out.put_u8(FOR_SALTED);
-                        out.put_slice(&seed.0);
-                    }
-                }
-                put_principal(out, principal);
-                command.put(out);
-            }
             Command::Import(Import {
                 events,
                 keeps_times,
@@ -324,7 +204,7 @@ impl Command {
         }
     }
 
-    /// Returns the number of bytes to allocate for [`Command::encode`].
+    /// Returns an upper bound of the length of its encoding, in bytes.
     pub fn encoded_len(&self) -> usize {
         match self {
             Command::Append(append) => {
@@ -344,14 +224,6 @@ impl Command {
             Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => {
                 14 + stream.as_str().len()
             }
-            Command::For {
-                principal,
-                seed,
-                command,
-            } => {
-                let seed_len = seed.as_ref().map_or(0, |seed| seed.0.len());
-                1 + seed_len + principal_len(principal) + command.encoded_len()
-            }
             Command::Import(Import { events, .. }) => {
                 5 + events
                     .iter()
@@ -363,39 +235,9 @@ impl Command {
         }
     }
 
-    /// Decodes a command. Payloads share the memory of `bytes`.
-    ///
-    /// # Errors
-    /// As [`Batch::decode`].
-    pub fn decode(bytes: Bytes) -> Result<Command, DecodeError> {
-        let mut input = Input::new(bytes);
-        let command = match input.u8()? {
-            wrapper @ (FOR | FOR_SALTED) => {
-                let mut seed = None;
-                if wrapper == FOR_SALTED {
-                    seed = Some(Box::new(SaltSeed(input.uuid()?.into_bytes())));
-                }
-                let principal = read_principal(&mut input)?;
-                let command = match input.u8()? {
-                    FOR | FOR_SALTED => {
-                        return Err(DecodeError::Invalid("nested command for a principal"));
-                    }
-                    tag => Box::new(Self::read(tag, &mut input)?),
-                };
-                Command::For {
-                    principal,
-                    seed,
-                    command,
-                }
-            }
-            tag => Self::read(tag, &mut input)?,
-        };
-        input.end()?;
-        Ok(command)
-    }
-
-    /// Reads the command that follows its tag.
-    fn read(tag: u8, input: &mut Input) -> Result<Command, DecodeError> {
+    /// Reads a command. Payloads share the memory of the input.
+    pub(crate) fn read(input: &mut Input) -> Result<Command, DecodeError> {
+        let tag = input.u8()?;
         Ok(match tag {
             APPEND | CONDITIONAL_APPEND => {
                 let count = input.count(6)?;
@@ -458,87 +300,6 @@ impl Command {
             other => Command::Housekeeping(Housekeeping::read(other, input)?),
         })
     }
-}
-
-fn principal_len(principal: &Principal) -> usize {
-    let revisions_len = match principal.proof {
-        Proof::External { .. } => EXTERNAL_REVISIONS_BYTES,
-        Proof::Anonymous | Proof::Account(_) | Proof::LocalToken | Proof::Node => 0,
-    };
-    17 + revisions_len
-        + principal.name.len()
-        + principal
-            .groups
-            .iter()
-            .map(|group| 4 + group.len())
-            .sum::<usize>()
-}
-
-fn put_principal(out: &mut BytesMut, principal: &Principal) {
-    match principal.proof {
-        Proof::Account(revision) => out.put_u64_le(revision.get()),
-        Proof::Node => out.put_u64_le(VOUCHED_BY_NODE),
-        Proof::Anonymous | Proof::LocalToken => out.put_u64_le(ANONYMOUS),
-        Proof::External {
-            providers,
-            revocation,
-        } => {
-            out.put_u64_le(EXTERNAL);
-            out.put_u64_le(providers.get());
-            out.put_u64_le(revocation.map_or(NEVER_REVOKED, Revision::get));
-        }
-    }
-    put_bytes(out, principal.name.as_bytes());
-    put_len(out, principal.groups.len());
-    for group in &principal.groups {
-        put_bytes(out, group.as_bytes());
-    }
-}
-
-/// Returns the bytes after an encoded principal; `None` if it is truncated.
-fn skip_principal(encoded: &[u8]) -> Option<&[u8]> {
-    fn skip_string(encoded: &[u8]) -> Option<&[u8]> {
-        let (length, rest) = encoded.split_first_chunk()?;
-        rest.get(u32::from_le_bytes(*length) as usize..)
-    }
-    let (proof, mut after_proof) = encoded.split_first_chunk()?;
-    if u64::from_le_bytes(*proof) == EXTERNAL {
-        after_proof = after_proof.get(EXTERNAL_REVISIONS_BYTES..)?;
-    }
-    let (groups, mut rest) = skip_string(after_proof)?.split_first_chunk()?;
-    for _ in 0..u32::from_le_bytes(*groups) {
-        rest = skip_string(rest)?;
-    }
-    Some(rest)
-}
-
-fn read_principal(input: &mut Input) -> Result<Principal, DecodeError> {
-    let proof = match input.u64()? {
-        VOUCHED_BY_NODE => Proof::Node,
-        EXTERNAL => {
-            let providers = Revision::new(input.u64()?);
-            let revocation = Revision::new(input.u64()?);
-            match providers {
-                Some(providers) => Proof::External {
-                    providers,
-                    revocation,
-                },
-                None => Proof::Anonymous,
-            }
-        }
-        number => Revision::new(number).map_or(Proof::Anonymous, Proof::Account),
-    };
-    let name = input.text()?.to_string();
-    let count = input.count(4)?;
-    let mut groups = Vec::with_capacity(count);
-    for _ in 0..count {
-        groups.push(input.text()?.to_string());
-    }
-    Ok(Principal {
-        name,
-        groups,
-        proof,
-    })
 }
 
 fn read_import(input: &mut Input, keeps_times: bool) -> Result<Import, DecodeError> {

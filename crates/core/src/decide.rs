@@ -27,8 +27,8 @@ use crate::head::{Head, State};
 use crate::metadata::{self, Metadata};
 use crate::scavenge::Facts;
 use crate::{
-    Actual, Append, Appended, Command, Expected, Outcome, Position, Registers, Rejection, Revision,
-    Role, StreamName, Target, Timestamp, Violation,
+    Actual, Append, Appended, Command, Expected, Outcome, Position, Proposal, Registers, Rejection,
+    Revision, Role, StreamName, Target, Timestamp, Violation,
 };
 use crate::{cluster_version, conventions, housekeeping, import, projection, query, snapshot};
 
@@ -180,11 +180,16 @@ impl Placed {
     }
 }
 
-/// Decides a command.
+/// Decides a proposal: first the permissions of its principal, and then its command.
 ///
 /// # Errors
 /// Returns the error of any failed read from `heads`.
-pub fn decide<H: Heads>(heads: &H, command: &Command) -> Result<Decision, H::Error> {
+pub fn decide<H: Heads>(heads: &H, proposal: &Proposal) -> Result<Decision, H::Error> {
+    let command = &proposal.command;
+    if let Some(denied) = access::denies(heads, &proposal.principal, command)? {
+        return Ok(Decision::of(Outcome::Denied(denied)));
+    }
+
     let decision = decide_command(heads, command)?;
     // Nearly all decisions end at this check.
     if decision.events.iter().all(Placed::is_ordinary) {
@@ -201,12 +206,6 @@ fn decide_command<H: Heads>(heads: &H, command: &Command) -> Result<Decision, H:
         Command::Append(append) => decide_append(heads, append),
         Command::Delete { stream, expected } => decide_delete(heads, stream, *expected),
         Command::Tombstone { stream, expected } => decide_tombstone(heads, stream, *expected),
-        Command::For {
-            principal, command, ..
-        } => match access::denies(heads, principal, command)? {
-            Some(denied) => Ok(Decision::of(Outcome::Denied(denied))),
-            None => decide_command(heads, command),
-        },
         Command::Import(import) => import::decide_import(heads, import),
         Command::Project(step) => projection::decide_step(heads, step),
         Command::Housekeeping(command) => housekeeping::decide(heads, command),

@@ -1,12 +1,12 @@
 //! The origin of events: their authenticated author, and the salt of their checksums.
 //!
-//! The admission gate wraps a command with both ([`Command::For`]), and `apply` stores them in each
+//! The admission gate puts both into the [`Proposal`], and `apply` stores them in each
 //! record that the command writes. No client can choose either, and a stub keeps neither.
 
 use sha2::{Digest, Sha256};
 
 use crate::projection::Registry;
-use crate::{Command, Position};
+use crate::{Command, Position, Proposal};
 
 /// Precedes the name of a projection in the author of the events that it writes. No login name
 /// starts with `$`.
@@ -47,31 +47,24 @@ pub struct Origin<'a> {
 }
 
 impl<'a> Origin<'a> {
-    /// Returns the origin of the events that a command writes. `projections` is
+    /// Returns the origin of the events that a proposal writes. `projections` is
     /// called only for the step of a projection.
     #[inline]
-    pub fn of(command: &'a Command, projections: impl FnOnce() -> Registry) -> Origin<'a> {
-        let mut origin = Origin::default();
-        let mut unwrapped = command;
-        if let Command::For {
-            principal,
-            seed,
-            command,
-        } = command
-        {
-            if !principal.name.is_empty() {
-                origin.created_by = Some(principal.name.as_str().into());
-            }
-            origin.seed = seed.as_deref();
-            unwrapped = command;
-        }
-
-        // The owner lends its permissions to a projection, but does not choose what it writes.
-        if let Command::Project(step) = unwrapped {
-            origin.created_by = projections()
+    pub fn of(proposal: &'a Proposal, projections: impl FnOnce() -> Registry) -> Origin<'a> {
+        let name = proposal.principal.name.as_str();
+        let created_by = if let Command::Project(step) = &proposal.command {
+            // The owner lends its permissions to a projection, but does not choose what it writes.
+            projections()
                 .get(step.projection)
-                .map(|projection| format!("{PROJECTION_AUTHOR}{}", projection.name).into());
+                .map(|projection| format!("{PROJECTION_AUTHOR}{}", projection.name).into())
+        } else if name.is_empty() {
+            None
+        } else {
+            Some(name.into())
+        };
+        Origin {
+            created_by,
+            seed: proposal.seed.as_ref(),
         }
-        origin
     }
 }

@@ -34,9 +34,7 @@ use annals_store::{Record, Store};
 /// # Errors
 /// [`Failure::AccessDenied`], which is audited, or as [`Log::principal`].
 pub fn permit_consumer(log: &Log, caller: &Caller, group: &GroupName) -> Result<(), Failure> {
-    let Some(principal) = log.principal(caller)? else {
-        return Ok(());
-    };
+    let principal = log.principal(caller)?;
     let source = StreamName::new(group.source.clone())?;
     log.permit(caller, Permission::Read, &source)?;
     let verdict = consumer_verdict(log.store(), &principal, group)?;
@@ -59,9 +57,7 @@ pub fn permit_manager(
     operation: &'static str,
     group: &GroupName,
 ) -> Result<(), Failure> {
-    let Some(principal) = log.principal(caller)? else {
-        return Ok(());
-    };
+    let principal = log.principal(caller)?;
     let source = StreamName::new(group.source.clone())?;
     let verdict = manager_verdict(log.store(), &principal, &source)?;
     if verdict.is_allowed {
@@ -131,9 +127,7 @@ pub fn manager_verdict(
 
 /// Returns true if [`permit_consumer`] would succeed. A missing permission is not audited.
 pub fn may_consume(log: &Log, caller: &Caller, group: &GroupName) -> Result<bool, Failure> {
-    let Some(principal) = log.principal(caller)? else {
-        return Ok(true);
-    };
+    let principal = log.principal(caller)?;
     Ok(consumer_verdict(log.store(), &principal, group)?.is_allowed)
 }
 

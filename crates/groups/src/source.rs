@@ -386,7 +386,8 @@ pub(crate) fn event_links(event: &ResolvedEvent<Record>) -> EventLinks {
 mod tests {
     use annals_core::group::Settings;
     use annals_core::{
-        Append, Batch, Command, Content, Event, EventType, Expected, Properties, Timestamp,
+        Append, Batch, Command, Content, Event, EventType, Expected, Properties, Proposal,
+        Timestamp,
     };
     use annals_store::{Mark, Options};
     use bytes::Bytes;
@@ -415,7 +416,7 @@ mod tests {
             );
             let batch = Batch {
                 stamped: Timestamp::from_ticks(1),
-                commands: vec![Command::Append(append)],
+                proposals: vec![Proposal::of_node(Command::Append(append))],
             };
             store
                 .apply(

@@ -6,8 +6,9 @@
 //! - Every check matches exhaustively on [`Command`]. A new command does not compile until each check has
 //!   handled it. [`Log`] does not expose the node, and `clippy.toml` forbids calling its `append` from any other place.
 //! - The gate checks what follows from the principal alone, from the table of system streams, or
-//!   from the content of the command. ACLs are checked by `apply`, identically on every node, for
-//!   which the gate wraps the command with its principal ([`Command::For`]).
+//!   from the content of the command. ACLs are checked by `apply`, identically on every node, against
+//!   the principal of the [`Proposal`].
+//! - A caller of a node without accounts takes the path of an administrator.
 //! - If the principal's account has changed, `apply` rejects the command, and the gate admits it again
 //!   with the new account. So a node that lags cannot use a permission that was revoked.
 //! - The author of the events is derived from the caller ([`origin`]).
@@ -31,10 +32,12 @@ mod permissions;
 mod policies;
 mod wait;
 
+use std::sync::Arc;
+
 use annals_core::access::Denied;
 use annals_core::erasure::Answer;
 use annals_core::query::Unsatisfied;
-use annals_core::{Command, Outcome, Principal, Proof};
+use annals_core::{Command, Outcome, Principal, Proposal};
 use annals_raft::{Route, Ticket, WaitLimits};
 
 use self::auditing::PendingAudit;
@@ -48,8 +51,8 @@ use crate::handle::Log;
 
 /// Proof that one command may be proposed. Only [`Log::admit`] creates one.
 struct Admitted {
-    /// The principal whose permissions `apply` checks. `None` if only the gate's own checks apply.
-    principal: Option<Principal>,
+    /// The principal whose permissions `apply` checks.
+    principal: Arc<Principal>,
 }
 
 impl Log {
@@ -130,21 +133,14 @@ impl Log {
             conditions::advance(self, author, &mut command, wait).await?;
             let audit = PendingAudit::prepare(self, author, &command, wait).await?;
 
-            let wrapped = match admitted.principal {
-                Some(principal) => origin::checked(self, principal, command.clone()),
-                None if conditions::has_condition(&command) => {
-                    origin::vouched(self, author, command.clone())
-                }
-                // `apply` cannot ask for this command again, so no copy is kept.
-                None => {
-                    let command = origin::vouched(self, author, command);
-                    let result = self.replicate(command, route, wait).await;
-                    audit.finish(&result);
-                    return result;
-                }
+            let proposal = Proposal {
+                principal: admitted.principal,
+                seed: origin::seed_for(self, &command),
+                command,
             };
-            let result = self.replicate(wrapped, route, wait).await;
+            let result = self.replicate(&proposal, route, wait).await;
             audit.finish(&result);
+            command = proposal.command;
 
             match result? {
                 // The account has changed, and this node may not know that yet. Nothing was applied.
@@ -195,17 +191,9 @@ impl Log {
         declared::check(self, author, command)?;
         accounts::check(author, command)?;
         content::check(self, author, command, wait).await?;
-        if let Some(principal) = &principal {
-            links::check(self, author, principal, command, wait).await?;
-            conditions::check_lengths_are_known(self, author, command).await?;
-        }
-
-        // A node has every permission and no account that could change, so `apply` has nothing to
-        // check.
-        let principal = principal.filter(|principal| principal.proof != Proof::Node);
-        Ok(Admitted {
-            principal: principal.map(std::sync::Arc::unwrap_or_clone),
-        })
+        links::check(self, author, &principal, command, wait).await?;
+        conditions::check_lengths_are_known(self, author, command).await?;
+        Ok(Admitted { principal })
     }
 
     /// Passes an admitted command to the node, and records a span in the trace of the current
@@ -213,14 +201,14 @@ impl Log {
     #[allow(clippy::disallowed_methods, reason = "this is the gate")]
     async fn replicate(
         &self,
-        command: Command,
+        proposal: &Proposal,
         route: Route,
         wait: Wait<'_>,
     ) -> Result<Outcome, Failure> {
         let step = self.tracer.as_ref().and_then(|tracer| tracer.start());
         let outcome = self
             .node
-            .append_in_order(command, route, wait.limits, wait.ticket)
+            .append_in_order(proposal, route, wait.limits, wait.ticket)
             .await;
         if let Some(step) = step {
             step.finish(&outcome);

@@ -123,7 +123,9 @@ struct Queue {
 impl Audit {
     /// Records a denial. `on` is the object of the action, and `why` a human-readable reason.
     pub fn denied(&self, caller: &Caller, action: &str, on: &str, why: &str) {
-        let Caller::Known(_) = caller else { return };
+        if !caller.is_audited() {
+            return;
+        }
         let mut queue = self.queue.lock();
         let now = Instant::now();
         let is_new_window = queue
@@ -145,7 +147,9 @@ impl Audit {
 
     /// Records an administrative action. The entry is omitted if the queue is full.
     pub fn administered(&self, caller: &Caller, action: &str, on: &str, decision: Decision) {
-        let Caller::Known(_) = caller else { return };
+        if !caller.is_audited() {
+            return;
+        }
         self.queue
             .lock()
             .push(event(caller, action, on, decision, ""));
@@ -356,7 +360,7 @@ mod tests {
             .reserve(actions.len())
             .now_or_never()
             .expect("the queue is empty");
-        audit.record(&Caller::Trusted, &actions, Decision::Allowed, reservation);
+        audit.record(&Caller::Node, &actions, Decision::Allowed, reservation);
         assert!(audit.reserve(1).now_or_never().is_none());
 
         let mut written = 0;
@@ -368,10 +372,11 @@ mod tests {
     }
 
     #[test]
-    fn operations_of_the_node_itself_are_not_audited() {
+    fn operations_of_the_node_itself_and_without_accounts_are_not_audited() {
         let audit = Audit::default();
-        audit.denied(&Caller::Trusted, "streams:read", "", "");
-        audit.administered(&Caller::Trusted, "users:create", "", Decision::Allowed);
+        audit.administered(&Caller::open(), "users:create", "", Decision::Allowed);
+        audit.denied(&Caller::Node, "streams:read", "", "");
+        audit.administered(&Caller::Node, "users:create", "", Decision::Allowed);
         assert!(audit.queue.lock().take().is_empty());
     }
 }

@@ -26,17 +26,16 @@ pub trait Principals: Send + Sync {
 }
 
 impl Log {
-    /// Returns the principal of a caller from the current state of its account, or `None` for a
-    /// trusted caller.
+    /// Returns the principal of a caller from the current state of its account.
     ///
     /// # Errors
     /// [`Failure::Unauthenticated`]: the account was deleted or disabled, its password has changed,
     /// or the caller's session has ended.
     #[inline]
-    pub fn principal(&self, caller: &Caller) -> Result<Option<Arc<Principal>>, Failure> {
+    pub fn principal(&self, caller: &Caller) -> Result<Arc<Principal>, Failure> {
         match caller {
-            Caller::Trusted => Ok(None),
-            Caller::Known(identity) => self.principals.principal(self, identity).map(Some),
+            Caller::Node => Ok(Principal::node()),
+            Caller::Known(identity) => self.principals.principal(self, identity),
         }
     }
 
@@ -56,9 +55,7 @@ impl Log {
         permission: Permission,
         stream: &StreamName,
     ) -> Result<(), Failure> {
-        let Some(principal) = self.principal(caller)? else {
-            return Ok(());
-        };
+        let principal = self.principal(caller)?;
         if principal.is_admin() {
             return Ok(());
         }
@@ -77,17 +74,14 @@ impl Log {
         permission: Permission,
         stream: &StreamName,
     ) -> Result<bool, Failure> {
-        let Some(principal) = self.principal(caller)? else {
-            return Ok(true);
-        };
+        let principal = self.principal(caller)?;
         Ok(permits(self.store(), &principal, permission, stream)?)
     }
 
     /// Returns true if [`Log::permit_operator`] would succeed. A missing permission is not audited.
     pub fn is_operator(&self, caller: &Caller) -> Result<bool, Failure> {
-        Ok(self
-            .principal(caller)?
-            .is_none_or(|principal| principal.is_in(ADMINS) || principal.is_in(OPS)))
+        let principal = self.principal(caller)?;
+        Ok(principal.is_in(ADMINS) || principal.is_in(OPS))
     }
 
     /// Checks that a caller is an administrator.
@@ -111,11 +105,10 @@ impl Log {
     /// # Errors
     /// As [`Log::permit`].
     pub fn permit_known(&self, caller: &Caller, operation: &'static str) -> Result<(), Failure> {
-        match self.principal(caller)? {
-            Some(principal) if !principal.is_known() => {
-                Err(self.deny(caller, operation, "no credentials"))
-            }
-            Some(_) | None => Ok(()),
+        if self.principal(caller)?.is_known() {
+            Ok(())
+        } else {
+            Err(self.deny(caller, operation, "no credentials"))
         }
     }
 
@@ -125,11 +118,11 @@ impl Log {
         operation: &'static str,
         groups: &[&str],
     ) -> Result<(), Failure> {
-        match self.principal(caller)? {
-            Some(principal) if !groups.iter().any(|group| principal.is_in(group)) => {
-                Err(self.deny(caller, operation, "not in a group with this permission"))
-            }
-            Some(_) | None => Ok(()),
+        let principal = self.principal(caller)?;
+        if groups.iter().any(|group| principal.is_in(group)) {
+            Ok(())
+        } else {
+            Err(self.deny(caller, operation, "not in a group with this permission"))
         }
     }
 

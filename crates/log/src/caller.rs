@@ -1,8 +1,8 @@
 //! The caller of a request, and how it was authenticated.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::SystemTime;
 
 use annals_core::access::external::Assertion;
@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 /// The caller on whose behalf an operation runs.
 #[derive(Clone, Debug)]
 pub enum Caller {
-    /// This node itself, or any caller of a node without authentication.
-    Trusted,
-    /// A caller of a node with authentication.
+    /// This node itself.
+    Node,
+    /// The sender of a request.
     Known(Arc<Identity>),
 }
 
@@ -111,6 +111,8 @@ pub enum IdentityKind {
     NodeCertificate,
     /// The leader, while it applies the users file. Only this caller may change declared accounts.
     UsersFile,
+    /// The configuration of a node without accounts, which makes every caller an administrator.
+    Open,
     /// The groups to which an identity provider's mappings assign the caller.
     External(Arc<ExternalIdentity>),
 }
@@ -124,11 +126,45 @@ pub struct SessionId(pub [u8; 32]);
 pub struct KeyDigest(pub [u8; 32]);
 
 impl Caller {
-    /// Returns the login name; empty for trusted and anonymous callers.
+    /// Returns the caller that every request to a node without accounts has.
+    pub fn open() -> Caller {
+        static OPEN: LazyLock<Arc<Identity>> = LazyLock::new(|| {
+            Arc::new(Identity {
+                name: String::new(),
+                address: None,
+                proved: None,
+                session: None,
+                kind: IdentityKind::Open,
+                expires: None,
+            })
+        });
+        Caller::Known(OPEN.clone())
+    }
+
+    /// Returns the name to which the caller's use of resources is charged. Anonymous callers share the
+    /// empty one. `None` if no name tells the caller from any other: its connection is charged instead.
+    #[inline]
+    pub fn quota_name(&self) -> Option<&str> {
+        match self {
+            Caller::Known(identity) if !matches!(identity.kind, IdentityKind::Open) => {
+                Some(&identity.name)
+            }
+            Caller::Known(_) | Caller::Node => None,
+        }
+    }
+
+    /// Returns true if the audit trail records the caller's actions. It has nobody to name for the node
+    /// itself, or on a node without accounts.
+    #[inline]
+    pub fn is_audited(&self) -> bool {
+        self.quota_name().is_some()
+    }
+
+    /// Returns the login name; empty for the node, and for open and anonymous callers.
     #[inline]
     pub fn name(&self) -> &str {
         match self {
-            Caller::Trusted => "",
+            Caller::Node => "",
             Caller::Known(identity) => &identity.name,
         }
     }
@@ -152,7 +188,7 @@ impl Caller {
     #[inline]
     pub fn used_key(&self) -> bool {
         match self {
-            Caller::Trusted => false,
+            Caller::Node => false,
             Caller::Known(identity) => matches!(identity.kind, IdentityKind::ApiKey(_)),
         }
     }
@@ -168,6 +204,7 @@ impl Caller {
             | IdentityKind::ApiKey(_)
             | IdentityKind::LocalToken
             | IdentityKind::NodeCertificate
+            | IdentityKind::Open
             | IdentityKind::UsersFile => None,
         }
     }
@@ -176,7 +213,7 @@ impl Caller {
     #[inline]
     pub fn expires(&self) -> Option<SystemTime> {
         match self {
-            Caller::Trusted => None,
+            Caller::Node => None,
             Caller::Known(identity) => identity.expires,
         }
     }
@@ -185,7 +222,7 @@ impl Caller {
     #[inline]
     pub fn address(&self) -> Option<SocketAddr> {
         match self {
-            Caller::Trusted => None,
+            Caller::Node => None,
             Caller::Known(identity) => identity.address,
         }
     }

@@ -135,7 +135,9 @@ impl Log {
         &self.stopping
     }
 
-    /// Returns true if callers must authenticate. Otherwise every caller is [`crate::Caller::Trusted`].
+    /// Returns true if callers must authenticate. Otherwise every caller is [`crate::Caller::open`].
+    ///
+    /// Only authentication itself asks this. Later code sees a caller like any other.
     #[inline]
     pub fn requires_authentication(&self) -> bool {
         self.settings.requires_authentication

@@ -96,7 +96,7 @@ pub async fn check(
     let store = projections.log.store().clone();
     let filter = definition.filter(&store)?;
     let owner = owner(projections, definition.run_as.as_deref())?;
-    blocking(move || filter.check(&store, owner.as_ref())).await?;
+    blocking(move || filter.check(&store, &owner)).await?;
     Ok(definition.encode())
 }
 
@@ -156,13 +156,21 @@ pub(crate) fn check_length(definition: &Definition) -> Result<(), Failure> {
 /// Returns the login name with whose permissions the scripts of a caller run by default. For an external
 /// caller it is the name of no account: see [`crate::delegation`].
 ///
-/// `None` means that they have no owner, and the permissions of an administrator. This is the case without
-/// authentication, and for a caller that acts as a node. The caller must have passed
+/// `None` means that the cluster itself owns them, also after accounts are turned on. This is the case for
+/// administrators without an account: a caller of a node without accounts, and one that acts as a node.
+/// The caller must have passed
 /// [`crate::permissions::permit_deployer`].
 pub fn run_as(caller: &Caller) -> Option<String> {
     match caller {
-        Caller::Trusted => None,
-        Caller::Known(identity) if matches!(identity.kind, IdentityKind::NodeCertificate) => None,
+        Caller::Node => None,
+        Caller::Known(identity)
+            if matches!(
+                identity.kind,
+                IdentityKind::NodeCertificate | IdentityKind::Open
+            ) =>
+        {
+            None
+        }
         // The local token has no account either. Its name matches none, so its scripts are rejected.
         Caller::Known(identity) => Some(identity.name.clone()),
     }
@@ -289,7 +297,7 @@ pub async fn fault_if_empty(
         after: projection.live.checkpoint.position,
         ending: Ending::Faulted(Reason::new(EMPTY_SCRIPT)),
     };
-    match apply(projections, &Caller::Trusted, end, patience).await {
+    match apply(projections, &Caller::Node, end, patience).await {
         // The runner was faster. Wait until this node shows that.
         Ok(None) => Ok(projections
             .log
@@ -324,7 +332,9 @@ pub async fn checkpoint(
         let _ = projections
             .log
             .propose(
-                Author::Projection { owner: None },
+                Author::Projection {
+                    owner: &annals_core::Principal::node(),
+                },
                 command,
                 Route::Forward,
                 patience,

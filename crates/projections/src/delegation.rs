@@ -129,9 +129,7 @@ async fn may_run_as(
     caller: &Caller,
     account: &str,
 ) -> Result<bool, Failure> {
-    let Some(principal) = projections.log.principal(caller)? else {
-        return Ok(true);
-    };
+    let principal = projections.log.principal(caller)?;
     let store = projections.log.store().clone();
     let account = account.to_owned();
     blocking(move || Ok(acts_for(&store, &principal, &account)?)).await

@@ -35,14 +35,11 @@ impl Reader {
         }
     }
 
-    /// Returns the current principal, or `None` if there are no permissions to check.
+    /// Returns the current principal.
     ///
     /// # Errors
     /// As [`owner`], or [`Failure::Unauthenticated`] for a caller.
-    pub(crate) fn principal(
-        &self,
-        projections: &Projections,
-    ) -> Result<Option<Arc<Principal>>, Failure> {
+    pub(crate) fn principal(&self, projections: &Projections) -> Result<Arc<Principal>, Failure> {
         match self {
             Reader::Owner(name) => owner(projections, name.as_deref()),
             Reader::Caller(caller) => projections.log.principal(caller),
@@ -50,22 +47,19 @@ impl Reader {
     }
 }
 
-/// Returns the principal with this login name, or `None` without authentication.
+/// Returns the principal with this login name. Without a name, the cluster itself is the owner.
 ///
 /// # Errors
 /// [`Failure::UserNotFound`]: the account is deleted or disabled.
 pub(crate) fn owner(
     projections: &Projections,
     name: Option<&str>,
-) -> Result<Option<Arc<Principal>>, Failure> {
+) -> Result<Arc<Principal>, Failure> {
     let Some(name) = name else {
-        return Ok(None);
+        return Ok(Principal::node());
     };
-    if !projections.log.requires_authentication() {
-        return Ok(None);
-    }
     match projections.access.principal_named(name)? {
-        Some(principal) => Ok(Some(principal)),
+        Some(principal) => Ok(principal),
         None => Err(Failure::UserNotFound(name.to_owned())),
     }
 }

@@ -75,9 +75,7 @@ pub fn reads_like_owner(
         Err(failure) => return Err(failure),
     };
     let reader = projections.log.principal(caller)?;
-    let reads_everything =
-        |principal: Option<Arc<Principal>>| principal.is_none_or(|principal| principal.is_admin());
-    Ok(reads_everything(owner) && reads_everything(reader))
+    Ok(owner.is_admin() && reader.is_admin())
 }
 
 /// The kind of a change, by who may make it.
@@ -126,10 +124,11 @@ pub fn limited_principal(
     projections: &Projections,
     caller: &Caller,
 ) -> Result<Option<Arc<Principal>>, Failure> {
-    Ok(projections
-        .log
-        .principal(caller)?
-        .filter(|principal| !principal.is_admin()))
+    let principal = projections.log.principal(caller)?;
+    if principal.is_admin() {
+        return Ok(None);
+    }
+    Ok(Some(principal))
 }
 
 fn may_deploy(principal: &Principal) -> bool {
@@ -366,9 +365,7 @@ pub async fn permit_name(
     name: &Name,
     usage: NameUsage,
 ) -> Result<(), Failure> {
-    let Some(author) = projections.log.principal(caller)? else {
-        return Ok(());
-    };
+    let author = projections.log.principal(caller)?;
     projections
         .log
         .read_barrier(Instant::now() + projections.log.request_timeout())
@@ -376,7 +373,7 @@ pub async fn permit_name(
     permit_deployer_of(projections, caller, &author, "projections:create", name)?;
 
     // The owner can read the projection's streams, whoever has created it.
-    let principal = self::owner(projections, owner)?.unwrap_or(author);
+    let principal = self::owner(projections, owner)?;
     let projections = projections.clone();
     let name = name.clone();
     blocking(move || {

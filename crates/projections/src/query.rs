@@ -94,7 +94,7 @@ impl LiveQuery {
             let store = projections.log.store().clone();
             let owner = reader.principal(projections)?;
             filter = blocking(move || {
-                filter.restrict_to_partition(&store, owner.as_ref(), &partition)?;
+                filter.restrict_to_partition(&store, &owner, &partition)?;
                 Ok::<_, Failure>(filter)
             })
             .await?;

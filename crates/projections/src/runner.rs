@@ -147,7 +147,7 @@ async fn run_until_interrupted(proposer: &mut Proposer) -> Result<Infallible, In
     if projection.mode == Mode::Transient && projection.status == RunStatus::Completed {
         return Err(expire_transient(proposer).await);
     }
-    if projection.inline.is_some() && proposer.projections().log.requires_authentication() {
+    if projection.inline.is_some() {
         let interruption = watch_inline_owner(proposer).await?;
         return Err(interruption);
     }
@@ -226,7 +226,7 @@ async fn watch_inline_owner(proposer: &mut Proposer) -> Result<Interruption, Fai
         let run_as = definition.run_as.clone();
         let checked = blocking(move || {
             let owner = owner::owner(&projections, run_as.as_deref())?;
-            filter.check(projections.log.store(), owner.as_ref())
+            filter.check(projections.log.store(), &owner)
         })
         .await;
         let Err(failure) = checked else {

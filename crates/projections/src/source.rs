@@ -152,7 +152,7 @@ impl SourceFilter {
     pub(crate) fn restrict_to_partition(
         &mut self,
         store: &Store,
-        owner: Option<&Arc<Principal>>,
+        owner: &Arc<Principal>,
         partition: &str,
     ) -> Result<(), Failure> {
         let source = &self.source;
@@ -173,10 +173,7 @@ impl SourceFilter {
                 .is_some()
         };
         // An owner who may read the log receives the events of a stream whatever its ACL says.
-        let may_read = match owner {
-            Some(owner) => permits(store, owner, Permission::Read, &stream)?,
-            None => true,
-        };
+        let may_read = permits(store, owner, Permission::Read, &stream)?;
         if is_equivalent && may_read {
             let mut lists = stream_names(source.deletion_lists())?;
             lists.push(stream);
@@ -193,11 +190,8 @@ impl SourceFilter {
     pub(crate) fn check(
         &self,
         store: &Store,
-        owner: Option<&Arc<Principal>>,
+        owner: &Arc<Principal>,
     ) -> Result<ReadScope, Failure> {
-        let Some(owner) = owner else {
-            return Ok(ReadScope::ALL);
-        };
         let denied = |stream: &StreamName| Failure::AccessDenied {
             operation: Permission::Read.operation(),
             stream: stream.to_string(),
@@ -221,7 +215,7 @@ impl SourceFilter {
         Ok(if reads_log {
             ReadScope::ALL
         } else {
-            ReadScope::of(Some(owner.clone()))
+            ReadScope::of(owner.clone())
         })
     }
 
@@ -381,8 +375,6 @@ struct Collector<'s> {
     bytes: usize,
     /// The owner's permissions, which apply to the targets of links.
     scope: &'s ReadScope,
-    /// False if the projection has no owner, so that there are no permissions to protect.
-    has_owner: bool,
     /// The streams whose events are part of the source ([`SourceFilter::check`]).
     source_scope: ReadScope,
     /// The result of `source_scope` for the streams on this page.
@@ -500,8 +492,8 @@ impl Sink for Collector<'_> {
         // has already checked the retention of a link's target.
         let is_hidden = chosen.kind() == EventKind::Recorded && !self.is_visible(original)?;
         let is_withheld = match target {
-            Some(target) if self.has_owner => !may_follow(self.store, original, target)?,
-            Some(_) | None => false,
+            Some(target) => !may_follow(self.store, original, target)?,
+            None => false,
         };
         if is_hidden || is_withheld {
             self.record_missing(original.position());
@@ -576,14 +568,13 @@ impl SourceReader {
     pub(crate) fn read(
         &mut self,
         store: &Store,
-        owner: Option<Arc<Principal>>,
+        owner: Arc<Principal>,
         until: Position,
         limit: PageLimit,
     ) -> Result<SourcePage, Failure> {
         // Check permissions for every page, so that a revocation takes effect.
-        let source_scope = self.filter.check(store, owner.as_ref())?;
+        let source_scope = self.filter.check(store, &owner)?;
         let resolve_links = self.filter.resolves_links();
-        let has_owner = owner.is_some();
         let options = ReadOptions {
             resolve_links,
             scope: ReadScope::of(owner),
@@ -598,7 +589,6 @@ impl SourceReader {
             events: Vec::new(),
             bytes: 0,
             scope: &options.scope,
-            has_owner,
             source_scope,
             in_scope: HashMap::new(),
             first_missing: None,

@@ -29,14 +29,11 @@ pub fn warning(
     projections: &Projections,
     projection: &Projection,
 ) -> Result<Option<String>, Failure> {
-    if !projections.log.requires_authentication() {
-        return Ok(None);
-    }
     let store = projections.log.store();
     let definition = Definition::load(store, &projection.name, projection.definition)?;
 
     // A projection whose owner or source is invalid faults, and reports that as its reason.
-    let Ok(Some(owner)) = owner(projections, definition.run_as.as_deref()) else {
+    let Ok(owner) = owner(projections, definition.run_as.as_deref()) else {
         return Ok(None);
     };
     let may_read = |stream: &StreamName| permits(store, &owner, Permission::Read, stream);

@@ -19,9 +19,9 @@ impl ReadScope {
     /// Every stream.
     pub const ALL: ReadScope = ReadScope(None);
 
-    /// The streams that a principal may read; all without one.
-    pub fn of(principal: Option<Arc<Principal>>) -> Self {
-        ReadScope(principal)
+    /// The streams that a principal may read.
+    pub fn of(principal: Arc<Principal>) -> Self {
+        ReadScope(Some(principal))
     }
 
     /// True if there may be streams outside of it.

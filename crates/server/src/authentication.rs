@@ -55,10 +55,11 @@ impl Context {
         headers: &MetadataMap,
         extensions: &Extensions,
     ) -> Result<Caller, Failure> {
-        if !self.log.requires_authentication() {
-            return Ok(Caller::Trusted);
-        }
-        let caller = self.authenticate(headers, extensions).await?;
+        let caller = if self.log.requires_authentication() {
+            self.authenticate(headers, extensions).await?
+        } else {
+            Caller::open()
+        };
         if let Some(authenticated) = extensions.get::<AuthenticatedCaller>() {
             authenticated.set(&caller);
         }

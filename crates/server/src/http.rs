@@ -196,7 +196,7 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
         }
 
         // A response that stays open ends with the credentials of its caller.
-        let lifetime = if append_method.is_none() && context.log.requires_authentication() {
+        let lifetime = if append_method.is_none() {
             let path = parts.uri.path();
             context
                 .open_calls

@@ -90,7 +90,7 @@ impl Ending {
 pub(crate) struct CredentialsEnded(CancellationToken);
 
 impl CredentialsEnded {
-    /// Returns the signal of a request. Without authentication, it is never raised.
+    /// Returns the signal of a request.
     pub(crate) fn of(extensions: &Extensions) -> Self {
         extensions.get().cloned().unwrap_or_default()
     }

@@ -104,7 +104,7 @@ impl Writer {
         if !self.is_next(state, &mark)? {
             return Ok(Some(Vec::new()));
         }
-        let is_small = matches!(&batch.commands[..], [command] if !may_take_long(command));
+        let is_small = matches!(&batch.proposals[..], [only] if !may_take_long(&only.command));
         if !is_small || state.is_something_due() {
             return Ok(None);
         }
@@ -199,10 +199,11 @@ impl Writer {
         batch: Batch,
     ) -> Result<Vec<Outcome>, Error> {
         let created = batch.stamped.max(effects.newest_time());
-        let mut outcomes = Vec::with_capacity(batch.commands.len());
-        self.remembered
-            .prefetch(batch.commands.iter().flat_map(appended));
-        for command in &batch.commands {
+        let mut outcomes = Vec::with_capacity(batch.proposals.len());
+        let commands = batch.proposals.iter().map(|proposal| &proposal.command);
+        self.remembered.prefetch(commands.flat_map(appended));
+        for proposal in &batch.proposals {
+            let command = &proposal.command;
             // Later commands must detect retries of events that earlier commands in this entry
             // wrote.
             self.remember(effects.added_after(self.remembered.tail()));
@@ -215,7 +216,7 @@ impl Writer {
                 created,
                 examined: RefCell::default(),
             };
-            let decision = decide(&known, command)?;
+            let decision = decide(&known, proposal)?;
             resent::notice(&known, command, &decision.outcome, &mut self.resent)?;
             let examined = known.examined.into_inner();
             if let Outcome::Node(id) = decision.outcome {
@@ -237,7 +238,7 @@ impl Writer {
             }
 
             let author = author_of(command);
-            let origin = Origin::of(command, || effects.projections());
+            let origin = Origin::of(proposal, || effects.projections());
             let mut is_clock_held =
                 clock::may_stay_held(command, &decision.events) && effects.is_clock_held()?;
 
@@ -296,7 +297,6 @@ fn author_of(command: &Command) -> Author {
     match command {
         Command::Project(_) => Author::Projection,
         Command::Import(_) => Author::Import,
-        Command::For { command, .. } => author_of(command),
         Command::Append(_)
         | Command::Delete { .. }
         | Command::Tombstone { .. }
@@ -316,7 +316,6 @@ fn may_take_long(command: &Command) -> bool {
             )
         }
         Command::Project(step) => step.attach.is_some(),
-        Command::For { command, .. } => may_take_long(command),
         Command::Append(_)
         | Command::Delete { .. }
         | Command::Tombstone { .. }
@@ -328,10 +327,6 @@ fn may_take_long(command: &Command) -> bool {
 fn appended(command: &Command) -> impl Iterator<Item = (&[u8], EventId)> {
     let append = match command {
         Command::Append(append) => Some(append),
-        Command::For { command, .. } => match &**command {
-            Command::Append(append) => Some(append),
-            _ => None,
-        },
         _ => None,
     };
     append.into_iter().flat_map(|append| {

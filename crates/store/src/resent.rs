@@ -193,7 +193,7 @@ fn notice_copies<H: Heads>(
             Some(covered) if erasure::stale_snapshot(heads, command, &covered)?.is_some() => {
                 covered
             }
-            None if erasure::is_import(command) => stream.clone(),
+            None if matches!(command, Command::Import(_)) => stream.clone(),
             Some(_) | None => continue,
         };
         let Some(latest_redaction) = heads.head(&original)?.redacted_at else {
@@ -226,7 +226,6 @@ fn written_streams(command: &Command) -> Vec<Option<&StreamName>> {
             .iter()
             .map(|imported| Some(&imported.stream))
             .collect(),
-        Command::For { command, .. } => written_streams(command),
         Command::Delete { .. }
         | Command::Tombstone { .. }
         | Command::Project(_)

@@ -169,7 +169,7 @@ pub fn stale_snapshot<H: Heads>(
     };
 
     // An imported snapshot was computed from another copy of the stream, so no pause is long enough.
-    if is_import(command) {
+    if matches!(command, Command::Import(_)) {
         return Ok(Some(Rejection::SnapshotImported {
             stream: covered.to_string(),
         }));
@@ -182,12 +182,4 @@ pub fn stale_snapshot<H: Heads>(
     Ok(Some(Rejection::SnapshotsPaused {
         stream: covered.to_string(),
     }))
-}
-
-/// True for an import, with or without an author.
-pub fn is_import(command: &Command) -> bool {
-    if let Command::For { command, .. } = command {
-        return is_import(command);
-    }
-    matches!(command, Command::Import(_))
 }

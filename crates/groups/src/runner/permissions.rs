@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use annals_core::group::{ConsumerId, Delivery, Origin};
 use annals_core::{Permission, Principal, StreamName};
-use annals_log::Caller;
 
 use super::Runner;
 use crate::permission::{permit_consumer, required_stream};
@@ -39,9 +38,6 @@ impl Runner {
             let Some(caller) = consumers.caller(consumer) else {
                 return false;
             };
-            if let Caller::Trusted = caller {
-                return true;
-            }
             let Some(message) = loaded.get(&place) else {
                 return true;
             };
@@ -51,7 +47,7 @@ impl Runner {
             // An error counts as a denial: the event is withheld and offered again later.
             let principal = principals
                 .entry(consumer)
-                .or_insert_with(|| log.principal(caller).ok().flatten());
+                .or_insert_with(|| log.principal(caller).ok());
             let Some(principal) = principal else {
                 return false;
             };

@@ -54,7 +54,7 @@ pub(super) fn check(author: Author<'_>, command: &Command) -> Result<(), Failure
             Ok(())
         }
         // No caller may propose these.
-        Command::Project(_) | Command::For { .. } | Command::Housekeeping(_) => Ok(()),
+        Command::Project(_) | Command::Housekeeping(_) => Ok(()),
     }
 }
 

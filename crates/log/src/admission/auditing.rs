@@ -43,7 +43,7 @@ impl<'a> PendingAudit<'a> {
         command: &Command,
         wait: Wait<'_>,
     ) -> Result<PendingAudit<'a>, Failure> {
-        let Some(caller @ Caller::Known(_)) = author.caller() else {
+        let Some(caller) = author.caller().filter(|caller| caller.is_audited()) else {
             return Ok(PendingAudit(None));
         };
         let actions = actions_of(log.store(), author, command).await;
@@ -185,7 +185,7 @@ async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec
             | Housekeeping::ReleaseLease { .. }
             | Housekeeping::RaiseClusterVersion { .. } => Vec::new(),
         },
-        Command::Project(_) | Command::For { .. } => Vec::new(),
+        Command::Project(_) => Vec::new(),
     }
 }
 

@@ -19,8 +19,8 @@ pub enum Author<'a> {
     ComponentFor(Component, &'a Caller),
     /// A step of a projection, with the permissions of its owner.
     Projection {
-        /// The principal of the owner. There is no owner without authentication.
-        owner: Option<&'a Arc<Principal>>,
+        /// The principal of the owner.
+        owner: &'a Arc<Principal>,
     },
 }
 
@@ -79,10 +79,7 @@ impl Component {
                 | Housekeeping::ReleaseLease { .. }
                 | Housekeeping::RaiseClusterVersion { .. } => false,
             },
-            Command::Tombstone { .. }
-            | Command::Import(_)
-            | Command::Project(_)
-            | Command::For { .. } => false,
+            Command::Tombstone { .. } | Command::Import(_) | Command::Project(_) => false,
         }
     }
 

@@ -108,11 +108,6 @@ pub(super) async fn check_lengths_are_known(
     }
 }
 
-/// True if the command is an append with a condition.
-pub(super) fn has_condition(command: &Command) -> bool {
-    matches!(command, Command::Append(append) if append.condition.is_some())
-}
-
 /// Returns the failure for a condition whose `after` is above the tail of the log.
 pub(super) fn ahead_of_log(tail: Position) -> Failure {
     let why = format!(

@@ -87,7 +87,6 @@ pub(super) async fn check(
         Command::Project(_)
         | Command::Delete { .. }
         | Command::Tombstone { .. }
-        | Command::For { .. }
         | Command::Housekeeping(_) => Ok(()),
     }
 }
@@ -130,9 +129,8 @@ async fn check_snapshots(
         let Some(through) = highest else { continue };
 
         // `apply` checks the permission too, but the next error would reveal the length of the stream.
-        if let Some(caller) = author.caller()
-            && let Some(principal) = log.principal(caller)?
-        {
+        if let Some(caller) = author.caller() {
+            let principal = log.principal(caller)?;
             let verdict = verdict(log.store(), &principal, Permission::Write, &target.stream)?;
             if !verdict.is_allowed {
                 let why = format!(

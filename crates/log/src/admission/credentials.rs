@@ -87,7 +87,7 @@ pub(super) async fn check(
             | Housekeeping::RaiseClusterVersion { .. } => Ok(()),
         },
         // The check of permissions has rejected these for every author with a caller.
-        Command::Project(_) | Command::For { .. } => Ok(()),
+        Command::Project(_) => Ok(()),
     }
 }
 

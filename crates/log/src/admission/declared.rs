@@ -40,7 +40,7 @@ pub(super) fn check(log: &Log, author: Author<'_>, command: &Command) -> Result<
             Ok(())
         }
         // A projection writes no account, and the other commands name no stream.
-        Command::Project(_) | Command::For { .. } | Command::Housekeeping(_) => Ok(()),
+        Command::Project(_) | Command::Housekeeping(_) => Ok(()),
     }
 }
 

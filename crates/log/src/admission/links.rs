@@ -69,7 +69,6 @@ pub(super) async fn check(
         Command::Import(_)
         | Command::Delete { .. }
         | Command::Tombstone { .. }
-        | Command::For { .. }
         | Command::Housekeeping(_) => return Ok(()),
     };
     if links.is_empty() {

@@ -11,13 +11,12 @@ use annals_core::system_streams::{StreamKind, SystemStream, Writers};
 use annals_core::{Command, Permission, Principal, Proof, Role, StreamName};
 
 use super::author::{Author, Component};
-use super::policies;
+use super::{origin, policies};
 use crate::caller::Caller;
 use crate::failure::Failure;
 use crate::handle::Log;
 
-/// Returns the principal whose permissions `apply` must check, or `None` if there is nothing left
-/// to check.
+/// Returns the principal whose permissions `apply` must check.
 ///
 /// # Errors
 /// [`Failure::AccessDenied`] or [`Failure::Unauthenticated`].
@@ -26,7 +25,7 @@ pub(super) fn check(
     log: &Log,
     author: Author<'_>,
     command: &Command,
-) -> Result<Option<Arc<Principal>>, Failure> {
+) -> Result<Arc<Principal>, Failure> {
     match author {
         Author::Caller(caller) => check_caller(log, caller, command),
         Author::Component(component) | Author::ComponentFor(component, _)
@@ -47,32 +46,24 @@ pub(super) fn check(
             log.permit_admin(caller, "providers:change")?;
             log.principal(caller)
         }
-        Author::Component(_) | Author::ComponentFor(..) => Ok(None),
+        Author::Component(_) | Author::ComponentFor(..) => Ok(origin::vouched(author)),
         Author::Projection { owner } => match command {
             Command::Project(step) => {
                 check_step(log, author, owner, step)?;
-                Ok(owner.cloned())
+                Ok(owner.clone())
             }
             Command::Append(_)
             | Command::Delete { .. }
             | Command::Tombstone { .. }
             | Command::Import(_)
-            | Command::For { .. }
             | Command::Housekeeping(_) => Err(wrong_author(author)),
         },
     }
 }
 
-fn check_caller(
-    log: &Log,
-    caller: &Caller,
-    command: &Command,
-) -> Result<Option<Arc<Principal>>, Failure> {
+fn check_caller(log: &Log, caller: &Caller, command: &Command) -> Result<Arc<Principal>, Failure> {
     let principal = log.principal(caller)?;
-    let has_local_token = principal
-        .as_ref()
-        .is_some_and(|principal| principal.proof == Proof::LocalToken);
-    if has_local_token {
+    if principal.proof == Proof::LocalToken {
         return Err(log.deny(
             caller,
             "streams:write",
@@ -80,8 +71,7 @@ fn check_caller(
         ));
     }
 
-    let check =
-        |stream, permission| check_stream(log, caller, principal.as_deref(), stream, permission);
+    let check = |stream, permission| check_stream(log, caller, &principal, stream, permission);
     match command {
         Command::Append(append) => {
             for target in &append.targets {
@@ -92,7 +82,9 @@ fn check_caller(
                 }
             }
             // `apply` checks this too, but the search for the condition comes first, and may be costly.
-            if let (Some(condition), Some(_)) = (&append.condition, &principal) {
+            if let Some(condition) = &append.condition
+                && !principal.is_admin()
+            {
                 for index in condition.query.indexes() {
                     log.permit(caller, Permission::Read, &index)?;
                 }
@@ -116,19 +108,18 @@ fn check_caller(
                 check(&imported.stream, Permission::Write)?;
             }
         }
-        Command::Project(_) | Command::For { .. } | Command::Housekeeping(_) => {
+        Command::Project(_) | Command::Housekeeping(_) => {
             return Err(wrong_author(Author::Caller(caller)));
         }
     }
     Ok(principal)
 }
 
-/// Checks the parts of a caller's permission that `apply` does not. `principal` is `None` if
-/// authentication is disabled.
+/// Checks the parts of a caller's permission that `apply` does not.
 fn check_stream(
     log: &Log,
     caller: &Caller,
-    principal: Option<&Principal>,
+    principal: &Principal,
     stream: &StreamName,
     permission: Permission,
 ) -> Result<(), Failure> {
@@ -136,7 +127,7 @@ fn check_stream(
         let (stream, permission) = asked(stream, permission);
         Err(log.denied(caller, &stream, permission, why))
     };
-    if principal.is_some_and(|principal| !principal.is_known()) {
+    if !principal.is_known() {
         return deny("no credentials");
     }
     if !stream.is_system() {
@@ -147,9 +138,9 @@ fn check_stream(
     if is_closed_to_all(stream, permission) {
         return Err(denied_to_all(log, caller, stream, permission));
     }
-    let Some(principal) = principal.filter(|principal| !principal.is_admin()) else {
+    if principal.is_admin() {
         return Ok(());
-    };
+    }
     if access::grant(principal, &subject, subject_permission) == Grant::Never {
         return deny("the system stream is for administrators");
     }
@@ -170,18 +161,16 @@ pub fn is_closed_to_all(stream: &StreamName, permission: Permission) -> bool {
     permission != Permission::Read && (belongs_to_server || stream.is_virtual())
 }
 
-/// Checks that the caller may still change an account when the change is applied. An administrator's
-/// command is wrapped for that. Other callers change only their own account, at the revision they know.
+/// Checks that the caller may still change an account when the change is applied. `apply` checks an
+/// administrator's account for that. Other callers change only their own account, at the revision they know.
 fn check_account_change(
     log: &Log,
     caller: &Caller,
     command: &Command,
-) -> Result<Option<Arc<Principal>>, Failure> {
-    let Some(principal) = log.principal(caller)? else {
-        return Ok(None);
-    };
+) -> Result<Arc<Principal>, Failure> {
+    let principal = log.principal(caller)?;
     if principal.is_admin() {
-        return Ok(Some(principal));
+        return Ok(principal);
     }
     let own_account = account_stream(&principal.name);
     let is_own_or_audit = |stream: &StreamName| {
@@ -196,11 +185,10 @@ fn check_account_change(
         | Command::Tombstone { .. }
         | Command::Import(_)
         | Command::Project(_)
-        | Command::For { .. }
         | Command::Housekeeping(_) => false,
     };
     if changes_only_own_account {
-        Ok(None)
+        Ok(Principal::vouched(caller.name()))
     } else {
         Err(log.deny(
             caller,
@@ -220,7 +208,7 @@ fn check_account_change(
 fn check_step(
     log: &Log,
     author: Author<'_>,
-    owner: Option<&Arc<Principal>>,
+    owner: &Principal,
     step: &Step,
 ) -> Result<(), Failure> {
     let store = log.store();
@@ -242,7 +230,6 @@ fn check_step(
         ));
     }
 
-    let Some(owner) = owner else { return Ok(()) };
     for (stream, _) in &step.truncated {
         let may_truncate = projection.name.has_stream(stream)
             || annals_reading::permits(store, owner, Permission::Delete, stream)?

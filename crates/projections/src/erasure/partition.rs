@@ -55,7 +55,7 @@ impl PartitionReader {
         &mut self,
         store: &Store,
         filter: &SourceFilter,
-        owner: Option<Arc<Principal>>,
+        owner: Arc<Principal>,
         inputs: &Inputs,
         until: Position,
     ) -> Result<PartitionPage, Failure> {

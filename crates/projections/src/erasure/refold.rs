@@ -132,7 +132,13 @@ pub(super) async fn first_missing(
         let mut missing = Vec::new();
         for mut reader in readers {
             // Retention removes the oldest events, so the first page shows it.
-            reader.read(store, &filter, None, &inputs, store.tail())?;
+            reader.read(
+                store,
+                &filter,
+                annals_core::Principal::node(),
+                &inputs,
+                store.tail(),
+            )?;
             missing.extend(reader.first_missing);
         }
         Ok(missing.into_iter().min())
@@ -264,9 +270,7 @@ impl<'p> Refolder<'p> {
         loop {
             let step = self.correction(batch, &failed, writes_results).await?;
             let owner = owner::owner(self.projections, self.run_as.as_deref())?;
-            let author = Author::Projection {
-                owner: owner.as_ref(),
-            };
+            let author = Author::Projection { owner: &owner };
             let command = Command::Project(Box::new(step));
             let answer = match propose(self.projections, author, command).await {
                 Ok(outcome) => outcome.into_projection().map_err(Failure::from)?.ok(),

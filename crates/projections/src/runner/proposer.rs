@@ -98,7 +98,7 @@ impl Proposer {
     pub(super) async fn commit_step(
         &mut self,
         step: Step,
-        owner: Option<Arc<Principal>>,
+        owner: Arc<Principal>,
     ) -> Result<BatchOutcome<()>, Interruption> {
         let generation = step.generation;
         let folded_events = step.events;
@@ -106,9 +106,7 @@ impl Proposer {
         let expected_version = version_after(&step);
 
         // Propose the step. The admission gate can reject it, and so can `apply`.
-        let author = Author::Projection {
-            owner: owner.as_ref(),
-        };
+        let author = Author::Projection { owner: &owner };
         let response = match self.propose(author, Command::Project(Box::new(step))).await {
             Ok(outcome) => outcome.into_projection().map_err(Failure::from)?,
             Err(failure) => return classify_rejection(failure).map(BatchOutcome::EventFailed),

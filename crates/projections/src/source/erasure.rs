@@ -71,11 +71,10 @@ impl SourceFilter {
     pub(crate) fn convert(
         &self,
         store: &Store,
-        owner: Option<Arc<Principal>>,
+        owner: Arc<Principal>,
         records: &[Record],
     ) -> Result<(Vec<Event>, Option<Position>), Failure> {
-        let source_scope = self.check(store, owner.as_ref())?;
-        let has_owner = owner.is_some();
+        let source_scope = self.check(store, &owner)?;
         let options = ReadOptions {
             resolve_links: self.resolves_links(),
             scope: ReadScope::of(owner),
@@ -87,7 +86,6 @@ impl SourceFilter {
             events: Vec::new(),
             bytes: 0,
             scope: &options.scope,
-            has_owner,
             source_scope,
             in_scope: HashMap::new(),
             first_missing: None,

@@ -15,7 +15,7 @@
 use std::time::{Duration, Instant};
 
 use annals_core::lease::{Acquire, Answer};
-use annals_core::{Command, Housekeeping, Lease, Timestamp};
+use annals_core::{Command, Housekeeping, Lease, Proposal, Timestamp};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftStateMachine;
 use uuid::Uuid;
@@ -164,7 +164,11 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
     ) -> Result<Answer, AdminError> {
         match self
             .proposer
-            .append(command.encode(), CommandKind::Housekeeping, deadline)
+            .append(
+                Proposal::of_node(command.clone()).encode(),
+                CommandKind::Housekeeping,
+                deadline,
+            )
             .await
         {
             Ok(outcome) => outcome

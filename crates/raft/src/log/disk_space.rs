@@ -11,7 +11,7 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use annals_core::Command;
+use annals_core::Proposal;
 use annals_proto::annals::internal::v1 as pb;
 use bytes::Bytes;
 
@@ -104,7 +104,8 @@ impl DiskSpace {
         !self.is_short()
             || (command.len() <= FREEING_COMMAND_BYTES_MAX
                 && self.free() >= self.reserve / 2
-                && Command::decode(command.clone()).is_ok_and(|command| command.can_free_space()))
+                && Proposal::decode(command.clone())
+                    .is_ok_and(|proposal| proposal.command.can_free_space()))
     }
 }
 

@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 
 use annals_core::cluster_version::{ClusterVersion, ClusterVersions};
 use annals_core::lease::Acquire;
-use annals_core::{Command, Housekeeping};
+use annals_core::{Command, Housekeeping, Proposal};
 use annals_proto::annals::internal::v1 as pb;
 use openraft::ChangeMembers;
 use openraft::Instant as _;
@@ -252,7 +252,10 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
         to: ClusterVersion,
         deadline: Instant,
     ) -> Result<ClusterVersion, AdminError> {
-        let command = Command::Housekeeping(Housekeeping::RaiseClusterVersion { to }).encode();
+        let command = Proposal::of_node(Command::Housekeeping(Housekeeping::RaiseClusterVersion {
+            to,
+        }))
+        .encode();
         let appended = self
             .proposer
             .append(command, CommandKind::Housekeeping, deadline);
@@ -400,7 +403,8 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
 
     /// Allocates a node id through the log. It is greater than `above` and than all earlier ones.
     async fn allocate_id(&self, above: u64, deadline: Instant) -> Result<u64, AdminError> {
-        let command = Command::Housekeeping(Housekeeping::AllocateNode { above }).encode();
+        let command =
+            Proposal::of_node(Command::Housekeeping(Housekeeping::AllocateNode { above })).encode();
         let result = self
             .proposer
             .append(command, CommandKind::Housekeeping, deadline)
@@ -455,7 +459,7 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
     ) -> Result<(), AdminError> {
         let version = (self.rules)().log;
         let known = probe.cluster_version;
-        if known >= version {
+        if known >= u32::from(version.get()) {
             return Ok(());
         }
         Err(AdminError::Rejected(format!(
@@ -713,8 +717,10 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
         if membership.nodes().any(|(id, _)| *id > node) {
             return Ok(());
         }
-        let command =
-            Command::Housekeeping(Housekeeping::AllocateNode { above: node - 1 }).encode();
+        let command = Proposal::of_node(Command::Housekeeping(Housekeeping::AllocateNode {
+            above: node - 1,
+        }))
+        .encode();
         match self
             .proposer
             .append(command, CommandKind::Housekeeping, deadline)

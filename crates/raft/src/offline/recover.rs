@@ -398,7 +398,10 @@ impl Recovery {
             }),
             Command::Append(Append::single(stream, Expected::Any, vec![event])),
         ];
-        Batch::encode(now, &commands.map(|command| command.encode()))
+        Batch::encode(
+            now,
+            &commands.map(|command| annals_core::Proposal::of_node(command).encode()),
+        )
     }
 }
 

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use annals_core::projection::{Id, Registry};
-use annals_core::{Append, Batch, Command, Outcome, Position, Timestamp};
+use annals_core::{Append, Batch, Command, Outcome, Position, Proposal, Timestamp};
 use annals_store::{CatchUp, CatchUpError, ChainHash, Mark, Options, Store};
 use bytes::Bytes;
 use openraft::storage::RaftLogStorage;
@@ -264,13 +264,13 @@ impl RestoredState {
         &self.store
     }
 
-    /// Applies a command at the current time, as the leader of the new cluster would. No admission
+    /// Applies a proposal at the current time, as the leader of the new cluster would. No admission
     /// gate checks it. Blocks.
     ///
     /// # Errors
     /// [`RestoreError`]: this attempt has failed and cannot continue.
-    pub fn apply(&mut self, command: Command) -> Result<Outcome, RestoreError> {
-        self.apply_stamped(command, Timestamp::from(SystemTime::now()))
+    pub fn apply(&mut self, proposal: Proposal) -> Result<Outcome, RestoreError> {
+        self.apply_stamped(proposal, Timestamp::from(SystemTime::now()))
     }
 
     /// Like [`RestoredState::apply`], but the events get the time of the latest event. So they do not
@@ -280,12 +280,15 @@ impl RestoredState {
     /// As for [`RestoredState::apply`].
     pub fn append_undated(&mut self, append: Append) -> Result<Outcome, RestoreError> {
         // The store raises the stamp, because times never decrease along the log.
-        self.apply_stamped(Command::Append(append), Timestamp::default())
+        self.apply_stamped(
+            Proposal::of_node(Command::Append(append)),
+            Timestamp::default(),
+        )
     }
 
     fn apply_stamped(
         &mut self,
-        command: Command,
+        proposal: Proposal,
         stamped: Timestamp,
     ) -> Result<Outcome, RestoreError> {
         self.applied = LogId::from(LogIdForm {
@@ -294,7 +297,7 @@ impl RestoredState {
         });
         let batch = Batch {
             stamped,
-            commands: vec![command],
+            proposals: vec![proposal],
         };
         let mark = mark_at(self.applied, &self.membership);
         let mut outcomes = self.store.apply(mark, Some(batch))?;

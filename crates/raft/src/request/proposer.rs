@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use annals_core::{Batch, Command, Outcome};
+use annals_core::{Batch, Outcome};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -98,7 +98,7 @@ pub(crate) enum CommandKind {
 impl CommandKind {
     /// The kind of an encoded command that came from a client.
     pub(crate) fn of(command: &[u8]) -> CommandKind {
-        if Command::is_housekeeping(command) {
+        if annals_core::Proposal::is_housekeeping(command) {
             CommandKind::Housekeeping
         } else {
             CommandKind::Append

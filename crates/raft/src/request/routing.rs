@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use annals_core::access::Denied;
-use annals_core::{Command, Outcome};
+use annals_core::{Command, Outcome, Proposal};
 use bytes::Bytes;
 use tokio::time::Instant;
 
@@ -32,7 +32,7 @@ pub enum Route {
 }
 
 impl Node {
-    /// Commits a command: replicates it to a quorum and applies it on the leader. An `Ok` outcome
+    /// Commits a command of the cluster itself: replicates it to a quorum and applies it on the leader. An `Ok` outcome
     /// is final, and may itself be a rejection.
     ///
     /// Dropping the future does not withdraw a command that was proposed.
@@ -45,11 +45,11 @@ impl Node {
         route: Route,
         limits: impl Into<WaitLimits>,
     ) -> Result<Outcome, AppendError> {
-        self.append_in_order(command, route, limits.into(), None)
+        self.append_in_order(&Proposal::of_node(command), route, limits.into(), None)
             .await
     }
 
-    /// As [`Node::append`]. With a ticket, the command is not applied after a later command of the
+    /// As [`Node::append`], for any principal. With a ticket, the command is not applied after a later command of the
     /// ticket's [`crate::Pipeline`], unless the result is [`AppendError::Unknown`].
     ///
     /// After [`Denied::Account`] the same ticket may be used again, for the command with the new
@@ -59,19 +59,15 @@ impl Node {
     /// As [`Node::append`].
     pub async fn append_in_order(
         &self,
-        command: Command,
+        proposal: &Proposal,
         route: Route,
         limits: WaitLimits,
         ticket: Option<&Ticket>,
     ) -> Result<Outcome, AppendError> {
-        let proof = if let Command::For { principal, .. } = &command {
-            Some(principal.proof)
-        } else {
-            None
-        };
+        let proof = Some(proposal.principal.proof);
         append(
             self,
-            || command.encode(),
+            || proposal.encode(),
             route,
             limits,
             Turn::new(ticket, proof),

@@ -301,9 +301,10 @@ struct Contents {
 
 impl Contents {
     fn of(batch: &Batch, arrived: Instant) -> Contents {
-        let has_client_write = batch.commands.iter().any(is_client_write);
+        let commands = || batch.proposals.iter().map(|proposal| &proposal.command);
+        let has_client_write = commands().any(is_client_write);
         Contents {
-            events: batch.commands.iter().map(events).sum(),
+            events: commands().map(events).sum(),
             client_write_arrived: has_client_write.then_some(arrived),
         }
     }
@@ -316,7 +317,6 @@ fn events(command: &Command) -> usize {
         Command::Project(step) => step.emitted.len() + step.results.len(),
         Command::Delete { .. } | Command::Tombstone { .. } => 1,
         Command::Housekeeping(_) => 0,
-        Command::For { command, .. } => events(command),
     }
 }
 
@@ -329,7 +329,6 @@ fn is_client_write(command: &Command) -> bool {
             .any(|target| !target.stream.is_system()),
         Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => !stream.is_system(),
         Command::Import(_) | Command::Project(_) | Command::Housekeeping(_) => false,
-        Command::For { command, .. } => is_client_write(command),
     }
 }
 

@@ -85,7 +85,7 @@ impl Service {
 
     fn credential_kind(&self, caller: &Caller) -> Result<CredentialKind, Failure> {
         let Caller::Known(identity) = caller else {
-            return Ok(CredentialKind::Insecure);
+            return Ok(CredentialKind::None);
         };
         if identity.session.is_some() {
             return Ok(CredentialKind::Session);
@@ -95,6 +95,7 @@ impl Service {
             IdentityKind::Account if identity.proved.is_some() => CredentialKind::Password,
             IdentityKind::Account | IdentityKind::NodeCertificate => CredentialKind::Certificate,
             IdentityKind::ApiKey(_) => CredentialKind::ApiKey,
+            IdentityKind::Open => CredentialKind::Insecure,
             IdentityKind::LocalToken => CredentialKind::LocalToken,
             // This caller exists only inside the leader, and makes no requests.
             IdentityKind::UsersFile => CredentialKind::None,
@@ -137,7 +138,7 @@ impl Identities for Service {
                 .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
             Ok(v1::WhoAmIReply {
                 name: caller.name().to_owned(),
-                groups: principal.map_or_else(Vec::new, |principal| principal.groups.clone()),
+                groups: principal.groups.clone(),
                 credential: self.credential_kind(&caller)?.into(),
                 expires: expires.map(|since_epoch| since_epoch.as_secs()),
             })

@@ -63,23 +63,7 @@ impl Service {
         let question = Question::parse(&request)?;
         self.catch_up().await?;
 
-        // Without authentication there is no principal, and nobody is restricted.
-        let Some(own) = self.context.log.principal(&caller)? else {
-            let is_allowed = !question.is_closed_to_all();
-            let explanation = if is_allowed {
-                "the node does not authenticate its callers"
-            } else {
-                "no caller may do this"
-            };
-            return Ok(v1::CheckPermissionReply {
-                allowed: is_allowed,
-                user: request.user,
-                groups: Vec::new(),
-                source: "insecure".to_owned(),
-                explanation: explanation.to_owned(),
-            });
-        };
-
+        let own = self.context.log.principal(&caller)?;
         let principal = match self.subject(&caller, own, &request)? {
             Explained::Principal(principal) => principal,
             Explained::CannotLogIn(why) => {

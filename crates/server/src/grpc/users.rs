@@ -87,7 +87,7 @@ impl Service {
     /// Checks that an administrator with a password remains if this account stops being one.
     async fn keep_one_admin(&self, caller: &Caller, known: &StoredAccount) -> Result<(), Failure> {
         let login = &known.account.login_name;
-        let is_own_account = matches!(caller, Caller::Known(_)) && caller.name() == login;
+        let is_own_account = caller.name() == login;
         if is_own_account && known.principal.is_admin() {
             let why = "you cannot revoke your own permissions as an administrator; another administrator must do it";
             return Err(Failure::invalid("login_name", why));

@@ -125,10 +125,7 @@ impl AccountShares {
 
     /// Returns the share of a caller, or none on a node without accounts.
     pub(crate) fn of(&self, caller: &Caller) -> Option<Arc<AccountShare>> {
-        match caller {
-            Caller::Trusted => None,
-            Caller::Known(identity) => Some(self.of_login(&identity.name)),
-        }
+        caller.quota_name().map(|name| self.of_login(name))
     }
 
     /// Returns the share of an authenticated login name. The empty name stands for anonymous

@@ -103,7 +103,7 @@ impl Metrics {
 
 fn sees_all_names(context: &Context, caller: &Caller) -> bool {
     let is_monitor =
-        matches!(context.log.principal(caller), Ok(Some(principal)) if principal.is_in(MONITORING));
+        matches!(context.log.principal(caller), Ok(principal) if principal.is_in(MONITORING));
     is_monitor || context.log.is_operator(caller).unwrap_or(false)
 }
 

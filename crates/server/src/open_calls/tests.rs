@@ -22,7 +22,7 @@ impl Fixture {
         let mut extensions = Extensions::new();
         let lifetime = all.lifetime(path, is_grpc, &mut extensions);
         let lifetime = lifetime.expect("its response can stay open");
-        lifetime.caller.set(&Caller::Trusted);
+        lifetime.caller.set(&Caller::Node);
 
         let (handler, frames) = mpsc::channel(4);
         let response = Response::new(Body::from_stream(ReceiverStream::new(frames)));

@@ -103,9 +103,9 @@ struct NotAdmitted;
 
 /// Returns the flow of a `BatchAppend` call.
 pub(crate) fn batch_flow(caller: &Caller, extensions: &Extensions) -> Flow {
-    Flow::Batch(match caller {
-        Caller::Trusted => connection(extensions),
-        Caller::Known(identity) => Sender::Account(identity.name.as_str().into()),
+    Flow::Batch(match caller.quota_name() {
+        Some(name) => Sender::Account(name.into()),
+        None => connection(extensions),
     })
 }
 

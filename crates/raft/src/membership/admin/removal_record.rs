@@ -5,7 +5,8 @@ use std::time::Instant;
 use annals_core::former_nodes::{NodeKey, Removal};
 use annals_core::system_streams::names;
 use annals_core::{
-    Append, Command, Content, Event, EventId, EventType, Expected, Outcome, Properties, StreamName,
+    Append, Command, Content, Event, EventId, EventType, Expected, Outcome, Properties, Proposal,
+    StreamName,
 };
 use bytes::Bytes;
 use openraft::storage::RaftStateMachine;
@@ -36,7 +37,7 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
             address: info.address.clone(),
         };
         let log_index = self.metrics().last_log_index.unwrap_or(0);
-        let command = command_for(&removal, log_index).encode();
+        let command = Proposal::of_node(command_for(&removal, log_index)).encode();
 
         // As housekeeping, it is accepted on a full disk, where a member may have to be replaced.
         let appended = self

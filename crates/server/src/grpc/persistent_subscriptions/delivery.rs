@@ -161,9 +161,6 @@ impl DeliveryPermissions {
     }
 
     async fn may_see(&self, event: &mut ResolvedEvent<Record>) -> Result<bool, Failure> {
-        if let Caller::Trusted = self.caller {
-            return Ok(true);
-        }
         annals_groups::permit_consumer(&self.context.log, &self.caller, &self.name)?;
         let scope = self.context.log.read_scope(&self.caller)?;
         let leads_to = leads_to(event, annals_core::query::is_index(&self.source));

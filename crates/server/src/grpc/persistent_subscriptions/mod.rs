@@ -93,9 +93,7 @@ impl Service {
     /// True if a caller may manage a group, as an operator or by a rule. Nothing is audited.
     fn is_manager(&self, caller: &Caller, name: &GroupName) -> Result<bool, Failure> {
         let log = &self.context.log;
-        let Some(principal) = log.principal(caller)? else {
-            return Ok(true);
-        };
+        let principal = log.principal(caller)?;
         let source = StreamName::new(name.source.clone())?;
         Ok(annals_groups::manager_verdict(log.store(), &principal, &source)?.is_allowed)
     }

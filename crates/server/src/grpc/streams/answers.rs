@@ -325,7 +325,7 @@ mod tests {
         let append = Command::Append(Append::single(stream, Expected::Any, events));
         let batch = Batch {
             stamped: Timestamp::from_ticks(1),
-            commands: vec![append],
+            proposals: vec![annals_core::Proposal::of_node(append)],
         };
         store
             .apply(

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use annals_core::{Append, Command, StreamName};
+use annals_core::{Append, Command, Proposal, StreamName};
 use annals_proto::event_store::client::streams::append_req::Content;
 use annals_proto::event_store::client::streams::{
     AppendReq, BatchAppendReq, ReadReq, TombstoneReq,
@@ -42,8 +42,8 @@ pub fn append(bytes: &[u8]) -> String {
             if let Ok((event, _)) = &proposed {
                 let append =
                     Append::single(stream, annals_core::Expected::Any, vec![event.clone()]);
-                let command = Command::Append(append);
-                assert_eq!(Command::decode(command.encode()), Ok(command));
+                let proposal = Proposal::of_node(Command::Append(append));
+                assert_eq!(Proposal::decode(proposal.encode()), Ok(proposal));
             }
             describe(proposed)
         }

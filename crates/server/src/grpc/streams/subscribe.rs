@@ -21,7 +21,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use annals_background::Kind;
 use annals_core::{Permission, Position, StreamName};
-use annals_log::{Caller, Failure, PagePermit, ReadPacer, blocking};
+use annals_log::{Failure, PagePermit, ReadPacer, blocking};
 use annals_proto::event_store::client::streams::read_resp::{
     CaughtUp, Content as Answer, FellBehind, Position as Place, SubscriptionConfirmation,
 };
@@ -380,18 +380,15 @@ impl Subscription {
 
     /// Checks that the subscriber may still read. If it lost the permission, the subscription ends
     /// before the next delivery. Returns the position up to which the check is valid, because later
-    /// events may have been written after the permission was revoked. `None` means no bound.
-    fn recheck_permission(&mut self) -> Result<Option<Position>, Failure> {
+    /// events may have been written after the permission was revoked.
+    fn recheck_permission(&mut self) -> Result<Position, Failure> {
         let caller = self.watched.memory.caller();
-        if let Caller::Trusted = caller {
-            return Ok(None);
-        }
         let as_of = self.store.tail();
         self.options.scope = self.context.log.read_scope(caller)?;
         self.context
             .log
             .permit(caller, Permission::Read, &self.watched.stream)?;
-        Ok(Some(as_of))
+        Ok(as_of)
     }
 
     /// Waits until there may be something new. Returns the position of a checkpoint if events were
@@ -416,7 +413,7 @@ fn read(
     store: &Store,
     options: &ReadOptions,
     answers: Answers,
-    as_of: Option<Position>,
+    as_of: Position,
     page_bytes: usize,
     permit: PagePermit,
 ) -> Result<(Answers, usize, Step), Failure> {
@@ -425,7 +422,7 @@ fn read(
         bytes: page_bytes,
     };
     let (step, page) = permit.run(|step_limit| {
-        let mut page = Page::new(store, options, as_of, limit, answers).within(step_limit);
+        let mut page = Page::new(store, options, Some(as_of), limit, answers).within(step_limit);
         (cursor.read(&mut page), page)
     });
     let events = page.events();

@@ -1,0 +1,229 @@
+//! Proposals: the content of the replicated log.
+//!
+//! A [`Proposal`] is a command together with the principal for whom it is proposed. Every command in the
+//! log has this one envelope, whether an account, a caller of a node without accounts or the cluster
+//! itself has caused it. The leader collects proposals into a [`Batch`], stamps it with its time and
+//! replicates it as one Raft entry. The same encoding is used on disk, between nodes and from a follower
+//! to the leader, so an event's bytes are copied but never encoded twice.
+//!
+//! ```text
+//! flags      u8     bit 0: the command is housekeeping; bit 1: a seed follows
+//! seed       16 B
+//! proof      u8     and then its revisions, and the name and the groups that it does not imply
+//! command
+//! ```
+
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use crate::command::{put_bytes, put_len};
+use crate::origin::SaltSeed;
+use crate::wire::{DecodeError, Input};
+use crate::{Command, Principal, Proof, Revision, Timestamp};
+
+/// A command, and on whose behalf it is applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proposal {
+    /// The principal whose permissions `apply` checks. Its name becomes the author of the events.
+    pub principal: Arc<Principal>,
+    /// The seed of the salts, if the events are salted.
+    pub seed: Option<SaltSeed>,
+    /// The command.
+    pub command: Command,
+}
+
+/// Proposals that are replicated together, in order, with the leader's time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Batch {
+    /// The leader's clock when it proposed. `apply` takes the later of this and the time of the
+    /// latest event.
+    pub stamped: Timestamp,
+    /// The proposals, in the order in which they are decided.
+    pub proposals: Vec<Proposal>,
+}
+
+const BATCH_VERSION: u8 = 2;
+
+/// The flags of a proposal.
+const HOUSEKEEPING: u8 = 0b01;
+const SALTED: u8 = 0b10;
+
+/// The tags of the proofs.
+const ANONYMOUS: u8 = 0;
+const OPEN: u8 = 1;
+const NODE: u8 = 2;
+const ACCOUNT: u8 = 3;
+const EXTERNAL: u8 = 4;
+
+/// Encodes the revocation of an identity that has none. No revision is that high.
+const NEVER_REVOKED: u64 = u64::MAX;
+
+/// The most bytes of the flags, the seed, a proof and the lengths of a principal's name and groups.
+const ENVELOPE_BYTES_MAX: usize = 1 + 16 + 17 + 8;
+
+impl Batch {
+    /// Encodes a batch from proposals that are already encoded.
+    pub fn encode(stamped: Timestamp, proposals: &[Bytes]) -> Bytes {
+        let size: usize = proposals.iter().map(|proposal| proposal.len() + 4).sum();
+        let mut out = BytesMut::with_capacity(13 + size);
+        out.put_u8(BATCH_VERSION);
+        out.put_u64_le(stamped.ticks());
+        put_len(&mut out, proposals.len());
+        for proposal in proposals {
+            put_bytes(&mut out, proposal);
+        }
+        out.freeze()
+    }
+
+    /// Decodes a batch. Payloads share the memory of `bytes`.
+    ///
+    /// # Errors
+    /// [`DecodeError`]: the bytes are not a batch that this version can read,
+    /// or an event's content does not match its checksum.
+    pub fn decode(bytes: Bytes) -> Result<Batch, DecodeError> {
+        let mut input = Input::new(bytes);
+        input.version(BATCH_VERSION)?;
+        let stamped = Timestamp::from_ticks(input.u64()?);
+        let count = input.count(4)?;
+        let mut proposals = Vec::with_capacity(count);
+        for _ in 0..count {
+            proposals.push(Proposal::decode(input.bytes()?)?);
+        }
+        input.end()?;
+        Ok(Batch { stamped, proposals })
+    }
+}
+
+impl Proposal {
+    /// A command of the cluster itself. It needs no permission, and its events have no author.
+    pub fn of_node(command: Command) -> Proposal {
+        Proposal {
+            principal: Principal::node(),
+            seed: None,
+            command,
+        }
+    }
+
+    /// Returns [`Command::is_housekeeping`] for an encoded proposal, without decoding it.
+    pub fn is_housekeeping(encoded: &[u8]) -> bool {
+        encoded
+            .first()
+            .is_some_and(|flags| flags & HOUSEKEEPING != 0)
+    }
+
+    /// Encodes the proposal.
+    pub fn encode(&self) -> Bytes {
+        let principal = &*self.principal;
+        let groups_len: usize = principal.groups.iter().map(|group| 4 + group.len()).sum();
+        let envelope_len = ENVELOPE_BYTES_MAX + principal.name.len() + groups_len;
+        let mut out = BytesMut::with_capacity(envelope_len + self.command.encoded_len());
+
+        out.put_u8(self.flags());
+        if let Some(seed) = &self.seed {
+            out.put_slice(&seed.0);
+        }
+        put_principal(&mut out, principal);
+        self.command.put(&mut out);
+        out.freeze()
+    }
+
+    /// Decodes a proposal. Payloads share the memory of `bytes`.
+    ///
+    /// # Errors
+    /// As [`Batch::decode`].
+    pub fn decode(bytes: Bytes) -> Result<Proposal, DecodeError> {
+        let mut input = Input::new(bytes);
+        let flags = input.u8()?;
+        let mut seed = None;
+        if flags & SALTED != 0 {
+            seed = Some(SaltSeed(input.uuid()?.into_bytes()));
+        }
+        let proposal = Proposal {
+            principal: read_principal(&mut input)?,
+            seed,
+            command: Command::read(&mut input)?,
+        };
+        input.end()?;
+
+        if flags != proposal.flags() {
+            return Err(DecodeError::tag("proposal flags", flags));
+        }
+        Ok(proposal)
+    }
+
+    fn flags(&self) -> u8 {
+        let mut flags = 0;
+        if self.command.is_housekeeping() {
+            flags |= HOUSEKEEPING;
+        }
+        if self.seed.is_some() {
+            flags |= SALTED;
+        }
+        flags
+    }
+}
+
+fn put_principal(out: &mut BytesMut, principal: &Principal) {
+    match principal.proof {
+        // Only the node that has issued a local token can check it.
+        Proof::Anonymous | Proof::LocalToken => out.put_u8(ANONYMOUS),
+        Proof::Open => out.put_u8(OPEN),
+        Proof::Node => {
+            out.put_u8(NODE);
+            put_bytes(out, principal.name.as_bytes());
+        }
+        Proof::Account(revision) => {
+            out.put_u8(ACCOUNT);
+            out.put_u64_le(revision.get());
+            put_name_and_groups(out, principal);
+        }
+        Proof::External {
+            providers,
+            revocation,
+        } => {
+            out.put_u8(EXTERNAL);
+            out.put_u64_le(providers.get());
+            out.put_u64_le(revocation.map_or(NEVER_REVOKED, Revision::get));
+            put_name_and_groups(out, principal);
+        }
+    }
+}
+
+fn put_name_and_groups(out: &mut BytesMut, principal: &Principal) {
+    put_bytes(out, principal.name.as_bytes());
+    put_len(out, principal.groups.len());
+    for group in &principal.groups {
+        put_bytes(out, group.as_bytes());
+    }
+}
+
+fn read_principal(input: &mut Input) -> Result<Arc<Principal>, DecodeError> {
+    let proof = match input.u8()? {
+        ANONYMOUS => return Ok(Arc::new(Principal::anonymous())),
+        OPEN => return Ok(Principal::open()),
+        NODE => return Ok(Principal::vouched(&input.text()?)),
+        ACCOUNT => Proof::Account(read_revision(input)?),
+        EXTERNAL => Proof::External {
+            providers: read_revision(input)?,
+            revocation: Revision::new(input.u64()?),
+        },
+        other => return Err(DecodeError::tag("proof", other)),
+    };
+
+    let name = input.text()?.to_string();
+    let count = input.count(4)?;
+    let mut groups = Vec::with_capacity(count);
+    for _ in 0..count {
+        groups.push(input.text()?.to_string());
+    }
+    Ok(Arc::new(Principal {
+        name,
+        groups,
+        proof,
+    }))
+}
+
+fn read_revision(input: &mut Input) -> Result<Revision, DecodeError> {
+    Revision::new(input.u64()?).ok_or(DecodeError::Invalid("revision out of range"))
+}
