@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_proto::event_store::client::streams::read_resp;
 use annals_proto::event_store::client::uuid::Value;
+use annals_system_streams::names;
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -129,6 +130,14 @@ impl Recorded {
     /// True if the data is labelled as JSON.
     pub fn is_json(&self) -> bool {
         self.content_type == JSON
+    }
+
+    /// True for the index entry that reports a deleted stream (docs/reference/protocol.md#deleted-streams).
+    /// Only this entry shows the deletion: its target is hidden, or is ordinary metadata.
+    pub fn reports_deletion(&self) -> bool {
+        let is_index_entry = self.stream.starts_with(names::CATEGORY)
+            || self.stream.strip_prefix(names::EVENT_TYPE) == Some("$deleted");
+        is_index_entry && annals_json::last_value(&self.metadata, "$deleted").is_some()
     }
 
     pub(crate) fn read(event: read_resp::read_event::RecordedEvent) -> Result<Self, Error> {

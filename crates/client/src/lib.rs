@@ -15,6 +15,7 @@ pub mod erasures;
 pub mod error;
 mod error_code;
 pub mod event;
+pub mod event_json;
 mod events;
 mod groups;
 pub mod identities;

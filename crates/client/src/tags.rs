@@ -16,7 +16,7 @@ use crate::{Error, NewEvent, Recorded};
 const KEY: &str = "$tags";
 
 // The server's limits. It rejects other tags, but events from before cluster version 3 can have them.
-const PER_EVENT_MAX: usize = 32;
+pub(crate) const PER_EVENT_MAX: usize = 32;
 const BYTES_MAX: usize = 256;
 
 impl NewEvent {
