@@ -247,14 +247,9 @@ fn events_up_to_a_position_or_a_time_come_back_and_no_more() {
     // Between the two appends: all of the first one, nothing of the second.
     let (last_of_first, when) = events[19].clone();
     let data = directory.path().join("to-time");
-    let restored = restore(
-        &place,
-        &data,
-        port,
-        &["--to-time", &when.replace('Z', "9Z")],
-    )
-    .exits(0)
-    .json();
+    let restored = restore(&place, &data, port, &["--to-time", &when])
+        .exits(0)
+        .json();
     let found = restored["position"].as_u64().expect("a position");
     let expected = events
         .iter()

@@ -164,14 +164,10 @@ fn a_schema_rejects_what_it_does_not_name() {
     );
     let line = serde_json::json!({
         "stream": "s", "revision": 0, "position": 1, "id": "00000000-0000-0000-0000-000000000001", "type": "T",
-        "created": "2026-01-01T00:00:00Z", "contentType": "application/json", "data": 1
+        "created": "2026-01-01T00:00:00Z", "json": true, "data": 1
     });
     assert!(is_valid("stream read", &line));
-    for (name, value) in [
-        ("created", "yesterday"),
-        ("id", "1"),
-        ("dataBase64", "AA=="),
-    ] {
+    for (name, value) in [("created", "yesterday"), ("id", "1"), ("json", "yes")] {
         let mut line = line.clone();
         line[name] = value.into();
         assert!(!is_valid("stream read", &line), "{name}");
@@ -360,7 +356,7 @@ fn streams(commands: &mut Commands, server: &str) {
     );
     let gone = links
         .iter()
-        .any(|line| line["event"].is_null() && line.get("stream").is_none());
+        .any(|line| line["type"] == "$>" && line.get("link").is_none());
     assert!(gone, "an event that is gone: {links:#?}");
     commands.at(server, "stream ls", &["--system"]);
     commands.at(server, "all read", &[]);

@@ -3,16 +3,11 @@
 use std::io;
 
 use annals_client::csv::{self as csv_format, EVENT_HEADER};
+use annals_client::event_json::EventJson;
 use annals_client::{Recorded, Resolved};
 use annals_server::time::rfc3339;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
-use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::value::RawValue;
-use uuid::Uuid;
 
-use crate::output::{self, Output, Time};
+use crate::output::{self, Output};
 use crate::{colour, csv};
 
 /// The number in the first column of an event's row.
@@ -119,7 +114,7 @@ impl Events {
         }
         self.printed += 1;
         match self.output {
-            Output::Json => output::json(&Line::of(resolved)?),
+            Output::Json => output::json(&as_json(resolved)?),
             Output::Csv => {
                 self.ensure_csv_header()?;
                 // A link whose target no longer exists is printed itself.
@@ -131,7 +126,8 @@ impl Events {
             Output::Table => {
                 // A log without authentication has no authors, so the column starts with the first one.
                 let event = resolved.event.as_ref();
-                let has_author = event.is_some_and(|event| event.created_by.is_some());
+                let mut records = resolved.event.iter().chain(&resolved.link);
+                let has_author = records.any(|record| record.created_by.is_some());
                 if has_author && !self.shows_authors {
                     self.shows_authors = true;
                     self.has_printed_heading = false;
@@ -200,7 +196,16 @@ impl Events {
             ));
         };
         let author = event.created_by.as_deref().unwrap_or("-");
-        let origin = self.origin_cells(author, &event.stream);
+        let origin = match resolved
+            .link
+            .as_ref()
+            .and_then(|link| link.created_by.as_ref())
+        {
+            Some(linker) => {
+                self.origin_cells(&format!("{author}, linked by {linker}"), &event.stream)
+            }
+            None => self.origin_cells(author, &event.stream),
+        };
         let before = format!("{number:>8}  {}  {origin}", rfc3339(event.created));
         output::styled(
             &before,
@@ -220,193 +225,8 @@ fn data(event: &Recorded) -> String {
     }
 }
 
-/// One line of a read.
-#[derive(Serialize, JsonSchema)]
-#[serde(untagged)]
-pub(crate) enum Line {
-    /// An event.
-    Found(Box<Event>),
-    /// A link to an event that no longer exists.
-    Gone(Gone),
-}
-
-/// An event.
-#[derive(Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(extend("oneOf" = [{ "required": ["data"] }, { "required": ["dataBase64"] }]))]
-pub(crate) struct Event {
-    /// Stream of the event.
-    stream: String,
-    /// Revision in the stream; the first event has 0.
-    revision: u64,
-    /// Position in the log; the first event has 1.
-    position: u64,
-    /// Id of the event.
-    id: Uuid,
-    /// Type of the event.
-    #[serde(rename = "type")]
-    event_type: String,
-    /// Time at which it was written.
-    created: Time,
-    /// Authenticated author, if the server has recorded one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    created_by: Option<String>,
-    /// Its tags, if it has any. They are also in the metadata, as $tags.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    tags: Vec<String>,
-    /// Content type of the data, such as application/json.
-    content_type: String,
-    /// The data as JSON, if it is JSON.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Box<RawValue>>,
-    /// The data in base64, if it is not JSON.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    data_base64: Option<String>,
-    /// The metadata as JSON, if there is some and it is JSON.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    metadata: Option<Box<RawValue>>,
-    /// The metadata in base64, if there is some and it is not JSON.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    metadata_base64: Option<String>,
-    /// The link that points to the event, if links are resolved. A link has no link of its own.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    link: Option<Box<Event>>,
-}
-
-/// A link to an event that no longer exists.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Gone {
-    /// Always null: the event no longer exists.
-    event: (),
-    /// The link.
-    link: Box<Event>,
-}
-
-impl Line {
-    pub(crate) fn of(resolved: &Resolved) -> io::Result<Line> {
-        let link = resolved
-            .link
-            .as_ref()
-            .map(|link| Event::of(link).map(Box::new))
-            .transpose()?;
-        match (&resolved.event, link) {
-            (Some(event), link) => Ok(Line::Found(Box::new(Event {
-                link,
-                ..Event::of(event)?
-            }))),
-            (None, Some(link)) => Ok(Line::Gone(Gone { event: (), link })),
-            (None, None) => Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "the server sent an empty event",
-            )),
-        }
-    }
-}
-
-impl Event {
-    fn of(event: &Recorded) -> io::Result<Event> {
-        let (data, data_base64) = payload(&event.data, event.is_json())?;
-        let (metadata, metadata_base64) = if event.metadata.is_empty() {
-            (None, None)
-        } else {
-            payload(&event.metadata, true)?
-        };
-        Ok(Event {
-            stream: event.stream.clone(),
-            revision: event.revision,
-            position: event.position,
-            id: event.id,
-            event_type: event.event_type.clone(),
-            created: event.created.into(),
-            created_by: event.created_by.clone(),
-            tags: event.tags(),
-            content_type: event.content_type.clone(),
-            data,
-            data_base64,
-            metadata,
-            metadata_base64,
-            link: None,
-        })
-    }
-}
-
-/// Returns the payload as JSON, byte for byte where it fits on one line, or otherwise as base64.
-fn payload(bytes: &[u8], json: bool) -> io::Result<(Option<Box<RawValue>>, Option<String>)> {
-    let base64 = || Ok((None, Some(BASE64.encode(bytes))));
-    match annals_json::from_slice::<&RawValue>(bytes) {
-        // Each event must fit on one line. In valid JSON, a line break can only be whitespace.
-        Ok(value) if json && value.get().contains(['\n', '\r']) => {
-            let one_line = value.get().replace(['\n', '\r'], "");
-            Ok((Some(RawValue::from_string(one_line)?), None))
-        }
-        Ok(value) if json => Ok((Some(value.to_owned()), None)),
-        Ok(_) | Err(_) => base64(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::{Value, json};
-    use std::time::UNIX_EPOCH;
-
-    fn event_json(resolved: &Resolved) -> String {
-        serde_json::to_string(&Line::of(resolved).expect("an event")).expect("JSON")
-    }
-
-    fn event(content_type: &str, data: &'static [u8]) -> Recorded {
-        Recorded {
-            stream: "s\"1".to_owned(),
-            revision: 3,
-            position: 4,
-            id: uuid::Uuid::from_u128(5),
-            event_type: "T".to_owned(),
-            created: UNIX_EPOCH,
-            created_by: None,
-            content_type: content_type.to_owned(),
-            metadata: bytes::Bytes::new(),
-            data: bytes::Bytes::from_static(data),
-        }
-    }
-
-    #[test]
-    fn every_event_is_one_line_of_valid_json() {
-        let cases: [(&str, &[u8], &str, Value); 4] = [
-            (
-                "application/json",
-                br#"{"a": 1.50}"#,
-                "data",
-                json!({"a": 1.5}),
-            ),
-            ("application/json", b"{\n\"a\":1}", "data", json!({"a": 1})),
-            (
-                "application/json",
-                b"no json",
-                "dataBase64",
-                json!("bm8ganNvbg=="),
-            ),
-            (
-                "application/octet-stream",
-                b"\x00\xff",
-                "dataBase64",
-                json!("AP8="),
-            ),
-        ];
-        for (content_type, data, key, expected) in cases {
-            let link = Some(event("application/octet-stream", b"0@x"));
-            let text = event_json(&Resolved {
-                event: Some(event(content_type, data)),
-                link,
-            });
-            assert!(!text.contains('\n'));
-            let value: Value = annals_json::from_str(&text).expect("valid");
-            assert_eq!(value[key], expected);
-            assert_eq!(value["link"]["position"], 4);
-        }
-        let gone = event_json(&Resolved {
-            event: None,
-            link: Some(event("", b"")),
-        });
-        assert!(annals_json::from_str::<Value>(&gone).expect("valid")["event"].is_null());
-    }
+/// Returns the JSON form of an event that was read.
+pub(crate) fn as_json(resolved: &Resolved) -> io::Result<EventJson<'_>> {
+    EventJson::of_resolved(resolved)
+        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the server sent an empty event"))
 }

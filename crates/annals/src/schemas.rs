@@ -4,6 +4,7 @@
 //! They are also checked in under `docs/schemas`, where reviewers see every change. Tests compare
 //! the two, and run every command here against a real cluster.
 
+use annals_client::event_json::EventJson;
 use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, Transform as _};
 use schemars::{JsonSchema, Schema};
@@ -14,7 +15,6 @@ use crate::commands::{
     export, hold, import, log, logs, metrics, node, policy, projection, provider, psub, scavenge,
     sql, stream, user, verify, version, whoami,
 };
-use crate::events;
 
 /// The form of a command's output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,9 +50,9 @@ pub(crate) struct Printed {
 /// Every command that has `-o json`, in the order of the help.
 pub(crate) const PRINTED: &[Printed] = &[
     of::<stream::Written>("stream append", Shape::Once, "stream-written"),
-    of::<events::Line>("stream read", Shape::Lines, "event"),
-    of::<events::Line>("stream tail", Shape::Lines, "event"),
-    of::<events::Line>("stream diff", Shape::Lines, "event"),
+    of::<EventJson<'static>>("stream read", Shape::Lines, "event"),
+    of::<EventJson<'static>>("stream tail", Shape::Lines, "event"),
+    of::<EventJson<'static>>("stream diff", Shape::Lines, "event"),
     of::<stream::Listed>("stream ls", Shape::Lines, "stream-listed"),
     of::<stream::Described>("stream info", Shape::Once, "stream"),
     of::<stream::Written>("stream delete", Shape::Once, "stream-written"),
@@ -61,14 +61,14 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<stream::Metadata>("stream meta get", Shape::Once, "stream-metadata"),
     of::<stream::Written>("stream meta set", Shape::Once, "stream-written"),
     of::<erasure::start::ErasureRequested>("event redact", Shape::Once, "erasure-requested"),
-    of::<events::Line>("all read", Shape::Lines, "event"),
-    of::<events::Line>("all tail", Shape::Lines, "event"),
+    of::<EventJson<'static>>("all read", Shape::Lines, "event"),
+    of::<EventJson<'static>>("all tail", Shape::Lines, "event"),
     of::<log::LocatedPoint>("log locate", Shape::Once, "moment"),
     of::<psub::ChangedGroup>("psub create", Shape::Once, "group-changed"),
     of::<psub::Described>("psub ls", Shape::Lines, "group"),
     of::<psub::Described>("psub info", Shape::Once, "group"),
     of::<psub::ChangedGroup>("psub delete", Shape::Once, "group-changed"),
-    of::<events::Line>("psub consume", Shape::Lines, "event"),
+    of::<EventJson<'static>>("psub consume", Shape::Lines, "event"),
     of::<psub::consumers::AllowedConsumers>("psub consumers", Shape::Once, "group-consumers"),
     of::<psub::Parked>("psub parked", Shape::Lines, "parked-event"),
     of::<psub::ChangedGroup>("psub replay", Shape::Once, "group-changed"),

@@ -1,19 +1,11 @@
-//! An event as one line of JSON, and the hash over many of them.
+//! The events of an import, and the hash over many of them.
 //!
-//! ```json
-//! {"stream":"order-1","revision":0,"position":7,"id":"…","type":"OrderPlaced",
-//!  "created":"2024-02-29T12:34:56.1234567Z","createdBy":"ada","json":true,"data":{"total":42},"metadata":{…}}
-//! ```
-//!
-//! Data and metadata are written as JSON if that preserves every byte, and otherwise as
-//! `dataBase64` and `metadataBase64`. Empty fields are omitted. Decoding returns the original
-//! bytes. An import needs only `stream`, `id` and `type`. It ignores `createdBy`, because the
-//! author of an imported event is the importer.
+//! A line has the [JSON form of an event](annals_client::event_json). An import needs only `stream`, `id` and
+//! `type`. It ignores `createdBy`, because the author of an imported event is the importer.
 
+use annals_client::event_json::EventInput;
 use annals_core::{Timestamp, rfc3339};
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-use serde_json::value::{RawValue, to_raw_value};
 use uuid::Uuid;
 
 use crate::error::Error;
@@ -73,93 +65,46 @@ impl From<annals_client::Recorded> for PortableEvent {
     }
 }
 
-#[derive(Serialize, Deserialize)]
-struct Form<'a> {
-    stream: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    revision: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    position: Option<u64>,
-    id: Uuid,
-    #[serde(rename = "type")]
-    event_type: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    created: Option<String>,
-    /// Files from other systems may have any value under this name.
-    #[serde(rename = "createdBy", default, skip_serializing_if = "Option::is_none")]
-    created_by: Option<Box<RawValue>>,
-    #[serde(default = "yes")]
-    json: bool,
-    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
-    data: Option<&'a RawValue>,
-    #[serde(
-        rename = "dataBase64",
-        default,
-        skip_serializing_if = "Option::is_none"
-    )]
-    data_base64: Option<String>,
-    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
-    metadata: Option<&'a RawValue>,
-    #[serde(
-        rename = "metadataBase64",
-        default,
-        skip_serializing_if = "Option::is_none"
-    )]
-    metadata_base64: Option<String>,
-}
-
-fn yes() -> bool {
-    true
-}
-
-/// Encodes an event as one line, without the line break.
-///
-/// # Errors
-/// Never, for an event that was read.
-pub fn encode(event: &PortableEvent, position: Option<u64>) -> Result<String, Error> {
-    let (data, data_base64) = payload(&event.data, event.json);
-    let (metadata, metadata_base64) = payload(&event.metadata, true);
-    let form = Form {
-        stream: event.stream.clone(),
-        revision: event.revision,
-        position,
-        id: event.id,
-        event_type: event.event_type.clone(),
-        created: event.created.map(rfc3339::exact),
-        created_by: event
-            .created_by
-            .as_ref()
-            .map(|name| to_raw_value(name).expect("a string is JSON")),
-        json: event.json,
-        data,
-        data_base64,
-        metadata,
-        metadata_base64,
-    };
-    serde_json::to_string(&form).map_err(|error| Error::Invalid(error.to_string()))
-}
-
 /// Decodes an event from a line.
 ///
 /// # Errors
 /// [`Error::Invalid`] if the line is not a valid event.
 pub fn decode(line: &str) -> Result<PortableEvent, Error> {
-    let form: Form<'_> =
-        annals_json::from_str(line).map_err(|error| Error::Invalid(error.to_string()))?;
-    let created = form.created.as_deref().map(parse_created);
-    let created_by = form
-        .created_by
-        .and_then(|json| annals_json::from_str(json.get()).ok());
+    convert(parse(line)?)
+}
+
+/// Parses a line, so that the caller can fill in fields before [`convert`].
+///
+/// # Errors
+/// [`Error::Invalid`] if the line does not have the form of an event.
+pub fn parse(line: &str) -> Result<EventInput<'_>, Error> {
+    EventInput::for_import(line).map_err(|error| Error::Invalid(error.to_string()))
+}
+
+/// Returns the event of a parsed line.
+///
+/// # Errors
+/// [`Error::Invalid`] if a field is missing or invalid.
+pub fn convert(mut input: EventInput<'_>) -> Result<PortableEvent, Error> {
+    let missing = |field: &str| Error::Invalid(format!("missing field `{field}`"));
+    let stream = input.stream.take().ok_or_else(|| missing("stream"))?;
+    let id = input.id.ok_or_else(|| missing("id"))?;
+    let revision = input.revision;
+    let created = input.created.as_deref().map(parse_created).transpose()?;
+    let created_by = input.created_by();
+    let event = input
+        .into_event(&stream, id)
+        .map_err(|error| Error::Invalid(error.to_string()))?;
     Ok(PortableEvent {
-        stream: form.stream,
-        revision: form.revision,
-        id: form.id,
-        event_type: form.event_type,
-        json: form.json,
-        created: created.transpose()?,
+        stream,
+        revision,
+        id,
+        event_type: event.event_type,
+        json: event.json,
+        created,
         created_by,
-        metadata: bytes("metadata", form.metadata, form.metadata_base64)?,
-        data: bytes("data", form.data, form.data_base64)?,
+        metadata: event.metadata,
+        data: event.data,
     })
 }
 
@@ -185,53 +130,6 @@ fn parse_created(text: &str) -> Result<Timestamp, Error> {
     Err(Error::Invalid(format!(
         "created is {text:?}, which {problem}"
     )))
-}
-
-/// As JSON where that keeps every byte, else in base64.
-fn payload(bytes: &[u8], json: bool) -> (Option<&RawValue>, Option<String>) {
-    if bytes.is_empty() {
-        return (None, None);
-    }
-    match annals_json::from_slice::<&RawValue>(bytes) {
-        // A line break would end the line, and blanks around it would be lost. `null`
-        // would be taken for nothing.
-        Ok(value)
-            if json
-                && value.get().len() == bytes.len()
-                && !value.get().contains(['\n', '\r'])
-                && bytes != b"null" =>
-        {
-            (Some(value), None)
-        }
-        Ok(_) | Err(_) => (None, Some(base64::encode(bytes))),
-    }
-}
-
-fn bytes(what: &str, value: Option<&RawValue>, base64: Option<String>) -> Result<Bytes, Error> {
-    match (value, base64) {
-        (Some(_), Some(_)) => Err(Error::Invalid(format!(
-            "it has both {what} and {what}Base64: use only one of them"
-        ))),
-        (Some(value), None) => Ok(Bytes::copy_from_slice(value.get().as_bytes())),
-        (None, Some(text)) => base64::decode(&text)
-            .ok_or_else(|| Error::Invalid(format!("{what}Base64 is not valid base64")))
-            .map(Bytes::from),
-        (None, None) => Ok(Bytes::new()),
-    }
-}
-
-/// Standard base64 with padding.
-mod base64 {
-    use ::base64::Engine as _;
-    use ::base64::engine::general_purpose::STANDARD;
-
-    pub(super) fn encode(bytes: &[u8]) -> String {
-        STANDARD.encode(bytes)
-    }
-
-    pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
-        STANDARD.decode(text).ok()
-    }
 }
 
 /// A rolling hash over a sequence of events: the SHA-256 of the previous hash and the next event.
@@ -289,8 +187,14 @@ impl std::fmt::Display for Rolling {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use annals_client::Recorded;
+    use annals_client::event::{BINARY, JSON};
+    use annals_client::event_json::EventJson;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn event(json: bool, metadata: &[u8], data: &[u8]) -> PortableEvent {
         PortableEvent {
@@ -306,42 +210,56 @@ mod tests {
         }
     }
 
+    /// An import is the way over from the data of earlier programs. Never change these lines.
     #[test]
-    fn every_byte_survives_a_round_trip() {
-        let cases: [&[u8]; 9] = [
-            b"",
-            b"{}",
-            b" {}",
-            b"{\n}",
-            b"null",
-            b"{\"a\": 1.50}",
-            b"no json",
-            b"\x00\xff",
-            "\"\u{2028}ä\"".as_bytes(),
-        ];
-        for (data, metadata) in cases
-            .iter()
-            .flat_map(|data| cases.iter().map(move |metadata| (data, metadata)))
-        {
-            for json in [true, false] {
-                let event = event(json, metadata, data);
-                let line = encode(&event, Some(9)).expect("a line");
-                assert!(!line.contains(['\n', '\r']));
-                assert_eq!(decode(&line).expect("readable"), event, "{line}");
-            }
+    fn an_export_from_before_the_first_release_is_read() {
+        let head = r#"{"stream":"order-\"1","revision":3,"position":9,"id":"00000000-0000-0000-0000-000000000005","type":"T","created":"2023-11-14T22:13:20.1234567Z","createdBy":"ada","#;
+        for (rest, expected) in [
+            (r#""json":true}"#, event(true, b"", b"")),
+            (
+                r#""json":true,"data":{"a": 1.50},"metadata":{"base64":"/wA="}}"#,
+                event(true, br#"{"base64":"/wA="}"#, br#"{"a": 1.50}"#),
+            ),
+            (
+                r#""json":false,"dataBase64":"e30=","metadataBase64":"/wA="}"#,
+                event(false, b"\xff\x00", b"{}"),
+            ),
+            (
+                r#""json":true,"dataBase64":"ewp9","metadataBase64":"bnVsbA=="}"#,
+                event(true, b"null", b"{\n}"),
+            ),
+            (
+                r#""json":true,"data":1,"metadata":{"$tags":"invalid"}}"#,
+                event(true, br#"{"$tags":"invalid"}"#, b"1"),
+            ),
+        ] {
+            let line = format!("{head}{rest}");
+            assert_eq!(decode(&line).expect("readable"), expected, "{line}");
         }
-        assert!(
-            encode(&event(true, b"", b"{\"a\": 1.50}"), None)
-                .expect("a line")
-                .contains("\"data\":{\"a\": 1.50}")
-        );
     }
 
     proptest! {
         #[test]
-        fn arbitrary_bytes_survive_a_round_trip(data: Vec<u8>, metadata: Vec<u8>, json: bool) {
-            let event = event(json, &metadata, &data);
-            prop_assert_eq!(decode(&encode(&event, None).expect("a line")).expect("readable"), event);
+        fn an_import_of_an_export_has_the_same_event(
+            data: Vec<u8>,
+            metadata: Vec<u8>,
+            json: bool,
+            ticks in 0..100_000_000_000_000_000_u64,
+        ) {
+            let recorded = Recorded {
+                stream: "order-1".into(),
+                revision: 3,
+                position: 9,
+                id: Uuid::from_u128(5),
+                event_type: "T".into(),
+                created: UNIX_EPOCH + Duration::from_nanos(ticks * 100),
+                created_by: Some("ada".into()),
+                content_type: String::from(if json { JSON } else { BINARY }),
+                metadata: metadata.into(),
+                data: data.into(),
+            };
+            let line = EventJson::new(&recorded).to_line();
+            prop_assert_eq!(decode(&line).expect("readable"), PortableEvent::from(recorded));
         }
     }
 
@@ -351,7 +269,7 @@ mod tests {
         let least = decode(&format!(r#"{{"stream":"a","id":"{id}","type":"T"}}"#)).expect("enough");
         assert_eq!(
             (least.json, least.created, least.data.len()),
-            (true, None, 0)
+            (false, None, 0)
         );
         for line in [
             "",

@@ -7,7 +7,8 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 
 use annals_backup::history::{self, EventSelection, Reader};
-use annals_backup::line::{self, PortableEvent, Rolling};
+use annals_backup::line::{PortableEvent, Rolling};
+use annals_client::event_json::EventJson;
 use annals_client::printable;
 use annals_client::system_streams::{StreamKind, kind_of};
 use annals_client::{Client, Place};
@@ -24,13 +25,11 @@ use crate::when;
 /// Flags of `annals export`.
 #[derive(clap::Args)]
 #[command(after_help = "\
-Each event is one line with the fields stream, revision, position, id, type, created,
-createdBy (if it has an author), json (whether the data is marked as JSON), data and metadata.
-Data and metadata are written as JSON if that preserves every byte, and otherwise in base64 as
-dataBase64 and metadataBase64. System streams, whose names start with $, are omitted unless
---system is given. Stream metadata is exported with its stream. The naming conventions are
-exported unless --stream or --correlation is given. The event count, last position and hash go
-to standard error.
+Each event is one line of JSON, as `annals stream read -o json` prints it. The line preserves
+every byte of the data and the metadata. System streams, whose names start with $, are omitted
+unless --system is given. Stream metadata is exported with its stream. The naming conventions
+are exported unless --stream or --correlation is given. The event count, last position and hash
+go to standard error.
 
 With --stream, --prefix or --correlation, only the events that match at least one of them are
 exported. Deleted, truncated and expired events are included until a scavenge removes them.
@@ -185,9 +184,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         };
         let position = event.position;
         let revision = event.revision;
+        let encoded = EventJson::new(&event).to_line();
         let event = PortableEvent::from(event);
-        let encoded = line::encode(&event, Some(position))?;
-        // A file or a pipe gets the data byte for byte, because an import must reproduce them.
         let encoded = if is_terminal {
             printable::json(&encoded)
         } else {

@@ -19,6 +19,7 @@ use annals_backup::history::{self, EventSelection, Reader};
 use annals_backup::import::{Import, Incoming, Placing, Report};
 use annals_backup::line::{self, LINE_BYTES_MAX, PortableEvent};
 use annals_backup::{Error, Moved, Timestamp, rfc3339};
+use annals_client::event_json::EventJson;
 use annals_client::{Client, Place};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -599,7 +600,7 @@ impl EventValidator {
         &self,
         event: Result<PortableEvent, Error>,
         place: &str,
-        line: impl FnOnce() -> Result<Vec<u8>, Error>,
+        line: impl FnOnce() -> Vec<u8>,
     ) -> Result<Option<PortableEvent>, Error> {
         if let Ok(event) = &event
             && history::is_never_imported(&event.stream)
@@ -643,7 +644,7 @@ impl EventValidator {
         &self,
         reason: String,
         hint: &str,
-        line: impl FnOnce() -> Result<Vec<u8>, Error>,
+        line: impl FnOnce() -> Vec<u8>,
     ) -> Result<Option<PortableEvent>, Error> {
         if self.skips_silently {
             return Ok(None);
@@ -651,7 +652,7 @@ impl EventValidator {
         let Some(skipped) = &self.skipped else {
             return Err(Error::Invalid(format!("{reason}; {hint}")));
         };
-        let line = self.erased.without_erased_content(line()?);
+        let line = self.erased.without_erased_content(line());
         lock(skipped).add(reason, &line)?;
         Ok(None)
     }
@@ -722,9 +723,9 @@ async fn send_history(
         let next = match reader.next().await {
             Ok(Some(event)) => {
                 let position = event.position;
-                let event = PortableEvent::from(event);
-                let line = || line::encode(&event, Some(position)).map(String::into_bytes);
-                match validator.validate(Ok(event.clone()), &format!("position {position}"), line) {
+                let portable = PortableEvent::from(event.clone());
+                let line = || EventJson::new(&event).to_line().into_bytes();
+                match validator.validate(Ok(portable), &format!("position {position}"), line) {
                     Ok(Some(event)) => Ok(Incoming {
                         event,
                         place: position,
@@ -773,7 +774,7 @@ fn send_lines(
                 {
                     continue;
                 }
-                validator.validate(event, &format!("line {number}"), || Ok(line.clone()))
+                validator.validate(event, &format!("line {number}"), || line.clone())
             }
             Err(error) => Err(Error::Invalid(format!("line {number}: {error}"))),
         };

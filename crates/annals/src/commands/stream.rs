@@ -34,7 +34,8 @@ pub(crate) enum Command {
     #[command(after_help = "\
 Without --type, standard input must contain one JSON object per line:
   {\"type\": \"OrderPlaced\", \"data\": {…}, \"metadata\": {…}, \"tags\": […], \"id\": \"…\"}
-Only the type is required.
+Only the type is required. Use dataBase64 and metadataBase64 for bytes that are not JSON. A line
+can also be an event as a read or an export prints it.
 
 With a condition (--fail-if-…), all events are one atomic append. If an event after the position
 --after matches the condition, nothing is written and the command exits with code 4.

@@ -16,7 +16,6 @@ use annals_client::{
 use annals_projector::messages::{Event, EventKind, Source};
 use annals_projector::selection::Selection;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use uuid::Uuid;
 
 use crate::failure::Failure;
@@ -292,33 +291,19 @@ fn parse_line(
     number: u64,
     lengths: &mut HashMap<String, u64>,
 ) -> Result<Event, annals_backup::Error> {
-    #[derive(Deserialize)]
-    struct OptionalFields {
-        id: Option<IgnoredAny>,
-        position: Option<u64>,
-        json: Option<bool>,
-    }
-    let optional = annals_json::from_str(line).unwrap_or(OptionalFields {
-        id: None,
-        position: None,
-        json: None,
-    });
-    let event = match (optional.id, line.trim_start().strip_prefix('{')) {
-        (None, Some(rest)) => {
-            let id = Uuid::from_u128(number.into());
-            line::decode(&format!("{{\"id\":\"{id}\",{rest}"))?
-        }
-        _ => line::decode(line)?,
-    };
+    let mut input = line::parse(line)?;
+    input.id.get_or_insert(Uuid::from_u128(number.into()));
+    let position = input.position.unwrap_or(number);
+    let event = line::convert(input)?;
     let next = lengths.entry(event.stream.clone()).or_default();
     let revision = event.revision.unwrap_or(*next);
     *next = revision.saturating_add(1);
     Ok(Event {
         kind: EventKind::Recorded.into(),
         revision,
-        position: optional.position.unwrap_or(number),
+        position,
         id: event.id.to_string(),
-        is_json: optional.json.unwrap_or(!event.data.is_empty()),
+        is_json: event.json,
         created_ticks: event.created.map_or(0, |created| created.ticks()),
         created_by: event.created_by,
         stream: event.stream,

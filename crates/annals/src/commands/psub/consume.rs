@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
 use super::GroupName;
-use crate::events::{Events, Line, Numbering};
+use crate::events::{self, Events, Numbering};
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -94,7 +94,7 @@ async fn next(
 
 /// Runs a program with the event on its standard input.
 async fn handle(command: &mut Command, message: &GroupMessage) -> io::Result<ExitStatus> {
-    let line = serde_json::to_string(&Line::of(&message.resolved)?)? + "\n";
+    let line = events::as_json(&message.resolved)?.to_line() + "\n";
     let mut child = command.stdin(Stdio::piped()).spawn()?;
     let written = child
         .stdin

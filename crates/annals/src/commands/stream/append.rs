@@ -2,13 +2,12 @@
 
 use std::io::IsTerminal as _;
 
+use annals_client::event_json::{EventInput, add_tags};
 use annals_client::{
     Appended, Client, Condition, ConditionalAppend, Error, EventQuery, Expected, NewEvent,
 };
 use anyhow::Context as _;
-use bytes::Bytes;
 use clap_complete::engine::ArgValueCompleter;
-use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use uuid::Uuid;
@@ -118,7 +117,8 @@ pub(super) async fn append(
     if let Some(metadata) = &command.metadata {
         event.metadata = payload(metadata).await?.into();
     }
-    let event = add_tags(&command.stream, event, command.tags).map_err(Failure::usage)?;
+    let event = add_tags(&command.stream, event, command.tags)
+        .map_err(|error| Failure::usage(error.to_string()))?;
     let appended = send(
         client,
         &command.stream,
@@ -135,18 +135,6 @@ pub(super) async fn append(
         1,
         format,
     )
-}
-
-/// Adds tags to an event. The error is a message for the user.
-fn add_tags(stream: &str, event: NewEvent, tags: Vec<String>) -> Result<NewEvent, String> {
-    // A line that `annals stream read` has printed has its tags in the metadata too.
-    if tags.is_empty() || event.tags() == tags {
-        return Ok(event);
-    }
-    if stream.starts_with('$') {
-        return Err("events of system streams have no tags".to_owned());
-    }
-    event.with_tags(tags).map_err(|error| error.to_string())
 }
 
 /// Sends one append. Without a condition it uses the official protocol, which any server understands.
@@ -191,17 +179,6 @@ async fn payload(text: &str) -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// An event as a line of standard input.
-#[derive(Deserialize)]
-struct InputLine {
-    #[serde(rename = "type")]
-    event_type: String,
-    data: Option<Box<RawValue>>,
-    metadata: Option<Box<RawValue>>,
-    tags: Option<Vec<String>>,
-    id: Option<Uuid>,
-}
-
 async fn append_lines(
     client: &Client,
     stream: &str,
@@ -238,19 +215,9 @@ async fn append_lines(
                 "with a condition, the input is one append and must not exceed {CONDITIONAL_BYTES_MAX} bytes"
             )));
         }
-        let line: InputLine = annals_json::from_str(&line)
+        let event = EventInput::for_append(&line, Some(stream))
+            .and_then(|input| input.into_event(stream, Uuid::now_v7()))
             .map_err(|error| Failure::usage(format!("line {number}: {error}")))?;
-        let bytes = |value: Option<Box<RawValue>>| {
-            value.map_or_else(Bytes::new, |value| {
-                Bytes::from(value.get().as_bytes().to_vec())
-            })
-        };
-        let data = bytes(line.data);
-        let mut event = NewEvent::new(line.event_type, !data.is_empty(), data);
-        event.metadata = bytes(line.metadata);
-        event.id = line.id.unwrap_or(event.id);
-        let event = add_tags(stream, event, line.tags.unwrap_or_default())
-            .map_err(|why| Failure::usage(format!("line {number}: {why}")))?;
         appender
             .push(event)
             .await
