@@ -157,12 +157,12 @@ module.exports = (shop) => {
   });
 
   test("API: bytes and digits come back as they were, by id and by position", async () => {
-    const body = `[{"type":"T","data":9007199254740993},{"type":"T","binary":true,"data":{"base64":"AP8="}}]`;
+    const body = `[{"type":"T","data":9007199254740993},{"type":"T","dataBase64":"AP8="}]`;
     const { position } = (await call("/api/streams/exact-1", { body })).json;
     const first = await call(`/api/events/${position - 1}`);
     assert.match(first.text, /"data":9007199254740993/);
     assert.equal((await call(`/api/events/${first.json.id}`)).text, first.text);
-    assert.deepEqual((await call(`/api/events/${position}`)).json.data, { base64: "AP8=" });
+    assert.equal((await call(`/api/events/${position}`)).json.dataBase64, "AP8=");
   });
 
   test("API: a category reports the deletion of its streams", async () => {
@@ -174,7 +174,7 @@ module.exports = (shop) => {
     const { events } = (await call(`/api/streams/$ce-removed?at=${position}`)).json;
     assert.deepEqual(
       events.map(({ metadata }) => metadata),
-      [{ $o: "removed-soft", $deleted: -1 }, { $o: "removed-hard", $deleted: -1 }, null],
+      [{ $o: "removed-soft", $deleted: -1 }, { $o: "removed-hard", $deleted: -1 }, undefined],
     );
   });
 

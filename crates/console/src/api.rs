@@ -13,6 +13,7 @@ mod subscribe;
 
 use std::sync::Arc;
 
+use annals_client::event_json::EventJson;
 use annals_client::select::Summary;
 use annals_client::{Client, Direction, Place};
 use axum::body::Body;
@@ -23,14 +24,14 @@ use serde::Serialize;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
-use self::json::{ApiEvent, ApiPage, ApiState};
+use self::json::{ApiPage, ApiState};
 use crate::budget::{SMALL_BYTES, render_blocking};
 use crate::context::Console;
 use crate::export::{self, EventSource};
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 use crate::scan::ScanSelection;
-use crate::selection::{self, EventPage, EventSearch, EventSelection};
+use crate::selection::{self, EventPage, EventSearch, EventSelection, SelectedEvent};
 
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
@@ -193,17 +194,17 @@ async fn respond_with_page(
     let sizes = page
         .events
         .iter()
-        .map(|(_, event)| event.data.len() + event.metadata.len());
+        .map(|selected| selected.event.data.len() + selected.event.metadata.len());
     let content_bytes: usize = sizes.sum();
 
     let body = if content_bytes <= SMALL_BYTES {
-        page_body(&page, content_bytes)
+        page_body(&page)
     } else {
         // A page whose content alone exceeds the budget is rejected before it is rendered.
         let reservation = console.budget.try_reserve(client, content_bytes)?;
         let rendered = render_blocking(move || {
             let _reservation = reservation;
-            page_body(&page, content_bytes)
+            page_body(&page)
         });
         rendered.await
     };
@@ -211,16 +212,14 @@ async fn respond_with_page(
     Ok(mark_incomplete(response, first_missing))
 }
 
-/// Returns a page as JSON. `content_bytes` is the size of the data and metadata of its events.
-fn page_body(page: &EventPage, content_bytes: usize) -> Vec<u8> {
-    let events = page.events.iter().map(|(_, event)| ApiEvent::of(event));
+fn page_body(page: &EventPage) -> Vec<u8> {
     let api_page = ApiPage {
-        events: events.collect(),
+        events: page.events.iter().map(SelectedEvent::as_json).collect(),
         next: page.next,
         as_of: page.as_of,
     };
-    // Large enough for base64, so that a large event is not copied while the buffer grows.
-    let mut body = Vec::with_capacity(content_bytes / 3 * 4 + 256 * page.events.len() + 1024);
+    let event_bytes: usize = api_page.events.iter().map(EventJson::size_hint).sum();
+    let mut body = Vec::with_capacity(event_bytes + 1024);
     serde_json::to_writer(&mut body, &api_page).expect("a page has only strings as keys");
     body.push(b'\n');
     body
@@ -234,7 +233,7 @@ async fn read_event(
 ) -> Result<Response> {
     match selection::find(client, id_or_position, params.number("from")?).await? {
         EventSearch::Found(event) => {
-            respond(console, client, event.position, &ApiEvent::of(&event))
+            respond(console, client, event.position, &EventJson::new(&event))
         }
         EventSearch::Unfinished(next) => {
             Ok(Redirect::temporary(&format!("?from={next}")).into_response())

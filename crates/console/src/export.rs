@@ -12,7 +12,7 @@ use std::io;
 use std::sync::Arc;
 
 use annals_client::select::{Selecting, StateQuery};
-use annals_client::{Client, Direction, Place, Recorded, csv};
+use annals_client::{Client, Direction, Place, csv};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
@@ -25,7 +25,7 @@ use crate::budget::{FairPermit, render_blocking};
 use crate::context::Console;
 use crate::problem::{HttpProblem, Result};
 use crate::scan::ScanSelection;
-use crate::selection::{EventPage, EventSelection};
+use crate::selection::{EventPage, EventSelection, SelectedEvent};
 
 pub(crate) const CONTENT_TYPE: &str = "text/csv; charset=utf-8; header=present";
 
@@ -170,10 +170,10 @@ impl EventExport {
     }
 }
 
-fn event_lines(events: &[(u64, Recorded)]) -> String {
+fn event_lines(events: &[SelectedEvent]) -> String {
     let mut text = String::new();
-    for (_, event) in events {
-        csv::write_row(&mut text, csv::event(event));
+    for selected in events {
+        csv::write_row(&mut text, csv::event(&selected.event));
     }
     text
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::parameters::Parameters;
 use crate::problem::Result;
-use crate::selection::{self, EventPage, PAGE_BYTES, PAGE_TIME};
+use crate::selection::{self, EventPage, PAGE_BYTES, PAGE_TIME, SelectedEvent};
 
 /// Describes which events to find.
 #[derive(Clone)]
@@ -79,7 +79,7 @@ impl ScanSelection {
                     event.metadata = Bytes::copy_from_slice(&event.metadata);
                 }
                 bytes += event.data.len() + event.metadata.len();
-                page.events.push((event.position, event));
+                page.events.push(SelectedEvent::new(event.position, event));
             }
 
             // A slow scan continues on the next page. Without progress, paging would never end.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_client::conventions::CategoryRule;
+use annals_client::event_json::EventJson;
 use annals_client::system_streams::names;
 use annals_client::{
     Client, Direction, Error, EventQuery, Filter, Item, Place, Query, Recorded, Resolved,
@@ -21,7 +22,6 @@ use crate::budget::render_blocking;
 use crate::context::Console;
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
-use crate::view::content::json_field;
 
 /// A page ends with the event that takes it above this size.
 pub(crate) const PAGE_BYTES: usize = 4 * 1024 * 1024;
@@ -61,11 +61,33 @@ pub(crate) struct EventSelection {
     pub(crate) system: bool,
 }
 
+/// An event of a page or a subscription.
+pub(crate) struct SelectedEvent {
+    pub(crate) number: u64,
+    pub(crate) event: Recorded,
+    /// The link or the index entry through which the event was read, without its data and metadata.
+    pub(crate) link: Option<Recorded>,
+}
+
+impl SelectedEvent {
+    /// Returns an event that was not read through a link.
+    pub(crate) fn new(number: u64, event: Recorded) -> Self {
+        SelectedEvent {
+            number,
+            event,
+            link: None,
+        }
+    }
+
+    pub(crate) fn as_json(&self) -> EventJson<'_> {
+        EventJson::with_link(&self.event, self.link.as_ref())
+    }
+}
+
 /// A page of events. It can be short, or even empty, and still have a next page.
 #[derive(Default)]
 pub(crate) struct EventPage {
-    /// The events with their numbers.
-    pub(crate) events: Vec<(u64, Recorded)>,
+    pub(crate) events: Vec<SelectedEvent>,
     /// The `from` of the next page.
     pub(crate) next: Option<u64>,
     /// The log position that the page reflects.
@@ -159,7 +181,7 @@ impl EventSelection {
         console: &Arc<Console>,
         client: &Client,
         resolved: Resolved,
-        render: fn(u64, &Recorded) -> Vec<u8>,
+        render: fn(&SelectedEvent) -> Vec<u8>,
     ) -> Result<Option<(u64, Bytes)>> {
         self.load_category_rule(client, &resolved).await?;
         let number = self.number_of(&resolved);
@@ -170,7 +192,7 @@ impl EventSelection {
             let Some(event) = self.select(resolved) else {
                 return Ok(None);
             };
-            let rendered = render(number, &event);
+            let rendered = render(&event);
             let reservation = console.budget.reserve(client, rendered.len()).await;
             return Ok(Some((number, reservation.hold(rendered))));
         }
@@ -191,7 +213,7 @@ impl EventSelection {
             };
             let rendered = render_blocking(move || {
                 let _slot = slot;
-                reservation.hold(render(number, &event))
+                reservation.hold(render(&event))
             });
             Ok(Some((number, rendered.await)))
         });
@@ -203,7 +225,7 @@ impl EventSelection {
     }
 
     /// Reads the event with the number `from`. Returns `None` if it was removed or is not selected.
-    async fn read_first(&self, client: &Client) -> Result<Option<Recorded>> {
+    async fn read_first(&self, client: &Client) -> Result<Option<SelectedEvent>> {
         let query = Query {
             until: self.from.map(|from| self.place(from)),
             ..self.query()
@@ -272,17 +294,26 @@ impl EventSelection {
     }
 
     /// Returns the event to show, if it passes the filters.
-    fn select(&self, resolved: Resolved) -> Option<Recorded> {
+    fn select(&self, resolved: Resolved) -> Option<SelectedEvent> {
         if !self.is_in_range(resolved.original()?) {
             return None;
         }
-        // Only the link shows that a stream was deleted. Its target is hidden, or is ordinary metadata.
-        let event = match resolved.link {
-            Some(link) if reports_deletion(&link) => link,
-            _ => resolved.event?,
+        let number = self.number_of(&resolved);
+        let selected = match resolved.link {
+            Some(link) if link.reports_deletion() => SelectedEvent::new(number, link),
+            link => SelectedEvent {
+                number,
+                event: resolved.event?,
+                // The size of a page does not include the content of links.
+                link: link.map(|link| Recorded {
+                    data: Bytes::new(),
+                    metadata: Bytes::new(),
+                    ..link
+                }),
+            },
         };
-        if self.matches(&event) {
-            Some(event)
+        if self.matches(&selected.event) {
+            Some(selected)
         } else {
             None
         }
@@ -429,14 +460,15 @@ impl<'a> PageBuilder<'a> {
         }
 
         self.examined += 1;
-        if let Some(mut event) = self.selection.select(resolved) {
+        if let Some(mut selected) = self.selection.select(resolved) {
+            let event = &mut selected.event;
             self.bytes += event.data.len() + event.metadata.len();
             if self.selection.is_filtered() {
                 // The event shares a buffer with its neighbours. A copy lets the skipped ones be freed.
                 event.data = Bytes::copy_from_slice(&event.data);
                 event.metadata = Bytes::copy_from_slice(&event.metadata);
             }
-            self.page.events.push((number, event));
+            self.page.events.push(selected);
         }
 
         let is_full = self.page.events.len() == self.limit
@@ -572,13 +604,6 @@ pub(crate) async fn find(
     };
     let mut hidden = read(client, &query).await.unwrap_or_default();
     hidden.pop().map(EventSearch::Found).ok_or_else(not_found)
-}
-
-/// Returns true for the index entry that reports a deleted stream (docs/reference/protocol.md#deleted-streams).
-fn reports_deletion(link: &Recorded) -> bool {
-    let is_index_entry = link.stream.starts_with(names::CATEGORY)
-        || link.stream.strip_prefix(names::EVENT_TYPE) == Some("$deleted");
-    is_index_entry && json_field(&link.metadata, "$deleted").is_some()
 }
 
 #[cfg(test)]

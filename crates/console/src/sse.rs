@@ -7,7 +7,6 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use annals_client::Recorded;
 use axum::body::Body;
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse as _, Response};
@@ -15,10 +14,11 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 
-use crate::api::json::{self, ApiEvent};
+use crate::api::json;
 use crate::budget::FairPermit;
 use crate::context::Console;
 use crate::problem::Result;
+use crate::selection::SelectedEvent;
 
 /// The idle time after which a comment is sent, so that proxies keep the connection open.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -43,21 +43,12 @@ pub(crate) fn encode(event: Event) -> Bytes {
 ///
 /// The JSON can have 22 MiB, so it is written into a buffer that is allocated once. axum's buffer
 /// cannot be sized in advance, and would grow to twice the memory that is charged for it.
-pub(crate) fn encode_recorded(id: u64, event: &Recorded) -> Vec<u8> {
-    let base64_bytes = (event.data.len() + event.metadata.len()) / 3 * 4;
-    let mut message = Vec::with_capacity(base64_bytes + 1024);
-    message.extend_from_slice(format!("id: {id}\ndata: ").as_bytes());
-
-    let json_start = message.len();
-    serde_json::to_writer(&mut message, &ApiEvent::of(event))
-        .expect("all keys of an event are strings");
-
-    // A line break would end the field. In JSON it can occur only between tokens, where a space is equivalent.
-    for byte in &mut message[json_start..] {
-        if matches!(*byte, b'\r' | b'\n') {
-            *byte = b' ';
-        }
-    }
+pub(crate) fn encode_recorded(selected: &SelectedEvent) -> Vec<u8> {
+    let head = format!("id: {}\ndata: ", selected.number);
+    let event = selected.as_json();
+    let mut message = Vec::with_capacity(head.len() + event.size_hint() + 2);
+    message.extend_from_slice(head.as_bytes());
+    serde_json::to_writer(&mut message, &event).expect("all keys of an event are strings");
     message.extend_from_slice(b"\n\n");
     message
 }
@@ -130,20 +121,21 @@ mod tests {
 
     #[test]
     fn an_event_with_formatted_json_is_one_line() {
-        let message = encode_recorded(7, &event("order-1", "Placed", "{\r\n\"a\": 1\n}"));
+        let formatted = event("order-1", "Placed", "{\r\n\"a\": 1\n}");
+        let message = encode_recorded(&SelectedEvent::new(7, formatted));
         let message = String::from_utf8(message).expect("UTF-8");
         let data = message
             .strip_prefix("id: 7\ndata: ")
             .expect("an id and data");
         let data = data.strip_suffix("\n\n").expect("a blank line");
         assert!(!data.contains(['\r', '\n']), "{data}");
-        assert!(data.contains(r#""data":{  "a": 1 }"#), "{data}");
+        assert!(data.contains(r#""data":{"a":1}"#), "{data}");
     }
 
     #[test]
     fn the_buffer_of_a_large_event_is_not_much_larger_than_its_message() {
         let binary = event("scan-1", "Scanned", &"\0".repeat(3 << 20));
-        let message = encode_recorded(0, &binary);
+        let message = encode_recorded(&SelectedEvent::new(0, binary));
         assert!(message.capacity() - message.len() < 1024);
     }
 

@@ -785,7 +785,7 @@ def append_links(scene: Scene, stream: str) -> None:
         "api",
         [
             f"/api/streams/{stream}",
-            {"type": "$>", "binary": True, "data": {"base64": base64.b64encode(secret.encode()).decode()}},
+            {"type": "$>", "dataBase64": base64.b64encode(secret.encode()).decode()},
         ],
     )
     scene.assert_nothing_leaks(probes)

@@ -1,18 +1,16 @@
 //! `POST /api/streams/{name}`, and the parts that it shares with `POST /api/append`.
 
+use annals_client::event_json::{EventInput, InvalidEvent};
 use annals_client::{Client, Error, ErrorCode, Expected, NewEvent, Place};
 use axum::body::{Body, HttpBody as _};
 use axum::response::{IntoResponse as _, Response};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
-use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use super::json::{self, ApiAppended, ApiNewEvent};
+use super::json::{self, ApiAppended};
 use crate::budget::{FairPermit, SMALL_BYTES};
 use crate::context::Console;
 use crate::problem::{HttpProblem, Result};
@@ -24,11 +22,6 @@ pub(super) const EVENT_BYTES_MAX: usize = 16_760_000;
 pub(super) const EVENTS_MAX: usize = 10_000;
 /// The gRPC protocol interprets revisions from this one up as other expectations.
 pub(super) const REVISION_END: u64 = 1 << 63;
-
-#[derive(Deserialize)]
-struct Base64Data {
-    base64: String,
-}
 
 pub(super) async fn append(
     console: &Console,
@@ -44,7 +37,8 @@ pub(super) async fn append(
 
     let idempotency_key = idempotency_key(headers)?;
     let mut events = Vec::new();
-    for (index, event) in parse_body(&body)?.into_iter().enumerate() {
+    for (index, json) in parse_body(&body)?.into_iter().enumerate() {
+        let event = EventInput::for_append(json.get(), Some(stream)).map_err(invalid_event)?;
         let default_id = event_id(stream, idempotency_key, index);
         events.push(new_event(&body, stream, event, default_id)?);
     }
@@ -142,8 +136,8 @@ pub(super) fn event_id(stream: &str, idempotency_key: Option<&str>, index: usize
     }
 }
 
-/// Parses one event, or an array of 1 to [`EVENTS_MAX`] events.
-fn parse_body(body: &[u8]) -> Result<Vec<ApiNewEvent<'_>>> {
+/// Returns the JSON of one event, or that of each element of an array of 1 to [`EVENTS_MAX`] events.
+fn parse_body(body: &[u8]) -> Result<Vec<&RawValue>> {
     let invalid = |error: serde_json::Error| {
         HttpProblem::invalid(format!(
             "the body is neither an event nor an array of events: {error}"
@@ -169,31 +163,12 @@ fn parse_body(body: &[u8]) -> Result<Vec<ApiNewEvent<'_>>> {
 pub(super) fn new_event(
     body: &Bytes,
     stream: &str,
-    event: ApiNewEvent<'_>,
+    event: EventInput<'_>,
     default_id: Uuid,
 ) -> Result<NewEvent> {
-    if stream.starts_with('$') && !event.tags.is_empty() {
-        return Err(HttpProblem::invalid(
-            "events of system streams have no tags",
-        ));
-    }
-    let data = if event.binary {
-        decode_binary(event.data)?
-    } else {
-        body.slice_ref(event.data.get().as_bytes())
-    };
-    let metadata = match event.metadata {
-        Some(metadata) => body.slice_ref(metadata.get().as_bytes()),
-        None => Bytes::new(),
-    };
-    let untagged = NewEvent {
-        id: event.id.unwrap_or(default_id),
-        event_type: event.r#type,
-        json: !event.binary,
-        metadata,
-        data,
-    };
-    let event = untagged.with_tags(event.tags)?;
+    let event = event
+        .into_shared_event(stream, default_id, body)
+        .map_err(invalid_event)?;
     if event.data.len() + event.metadata.len() + event.event_type.len() > EVENT_BYTES_MAX {
         return Err(HttpProblem::too_large(format!(
             "an event must not exceed {EVENT_BYTES_MAX} bytes"
@@ -202,11 +177,8 @@ pub(super) fn new_event(
     Ok(event)
 }
 
-fn decode_binary(data: &RawValue) -> Result<Bytes> {
-    let invalid = || HttpProblem::invalid(r#"binary data must have the form {"base64": "…"}"#);
-    let data: Base64Data = annals_json::from_str(data.get()).map_err(|_| invalid())?;
-    let bytes = STANDARD.decode(data.base64).map_err(|_| invalid())?;
-    Ok(bytes.into())
+pub(super) fn invalid_event(error: InvalidEvent) -> HttpProblem {
+    HttpProblem::invalid(format!("the body has an invalid event: {error}"))
 }
 
 fn expected_revision(headers: &HeaderMap) -> Result<Expected> {
@@ -301,21 +273,23 @@ mod tests {
         assert_ne!(event_id("a", None, 0), event_id("a", None, 0));
     }
 
+    fn events(body: &Bytes) -> Result<Vec<NewEvent>> {
+        let mut events = Vec::new();
+        for json in parse_body(body)? {
+            let event = EventInput::for_append(json.get(), Some("a")).map_err(invalid_event)?;
+            events.push(new_event(body, "a", event, Uuid::nil())?);
+        }
+        Ok(events)
+    }
+
     #[test]
     fn data_is_stored_byte_for_byte() {
         let body = Bytes::from(
-            r#" [{"type":"T","data":{ "n": 9007199254740993 }},{"type":"T","binary":true,"data":{"base64":"AP8="}}]"#,
+            r#" [{"type":"T","data":{ "n": 9007199254740993 }},{"type":"T","dataBase64":"AP8="}]"#,
         );
-        let mut data = Vec::new();
-        for event in parse_body(&body).expect("two events") {
-            data.push(
-                new_event(&body, "a", event, Uuid::nil())
-                    .expect("a valid event")
-                    .data,
-            );
-        }
-        assert_eq!(data[0], r#"{ "n": 9007199254740993 }"#);
-        assert_eq!(data[1], vec![0_u8, 255]);
+        let events = events(&body).expect("two events");
+        assert_eq!(events[0].data, r#"{ "n": 9007199254740993 }"#);
+        assert_eq!(events[1].data, vec![0_u8, 255]);
     }
 
     #[test]
@@ -330,7 +304,7 @@ mod tests {
             r#"{"type":"T","data":1,"metdata":{}}"#,
             &too_many,
         ] {
-            assert!(parse_body(body.as_bytes()).is_err());
+            assert!(events(&Bytes::from(body.to_owned())).is_err());
         }
     }
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use annals_client::event_json::EventInput;
 use annals_client::{Client, Condition, ConditionalAppend, Expected};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -16,7 +17,7 @@ use uuid::Uuid;
 
 use super::append::{self, EVENT_BYTES_MAX, EVENTS_MAX, REVISION_END};
 use super::bounded::at_most;
-use super::json::{self, ApiNewEvent, TAGS_MAX};
+use super::json;
 use super::query::ApiQuery;
 use crate::context::Console;
 use crate::problem::{HttpProblem, Result};
@@ -34,35 +35,14 @@ const EXPECTED_BYTES_MAX: usize = 32;
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename = "ConditionalAppend", deny_unknown_fields)]
 pub(super) struct ApiConditionalAppend<'a> {
-    /// From 1 to 10,000 events.
+    /// From 1 to 10,000 events, each with its `stream`.
     #[serde(borrow, deserialize_with = "at_most::<_, _, EVENTS_MAX>")]
-    events: Vec<ApiStreamEvent<'a>>,
+    #[schemars(with = "Vec<EventInput<'static>>")]
+    events: Vec<&'a RawValue>,
     /// The states that streams or indexes must be in. A stream without a check may be in any state.
     #[serde(borrow, default, deserialize_with = "at_most::<_, _, CHECKS_MAX>")]
     checks: Vec<ApiCheck<'a>>,
     condition: Option<ApiCondition>,
-}
-
-/// An event to append, with its stream.
-#[derive(Deserialize, JsonSchema)]
-#[serde(rename = "NewStreamEvent", deny_unknown_fields)]
-struct ApiStreamEvent<'a> {
-    stream: String,
-    r#type: String,
-    /// If absent, the id is derived from `Idempotency-Key`, or generated.
-    id: Option<Uuid>,
-    /// At most 32. They are added to the metadata as `$tags`, and cannot be erased.
-    #[serde(default, deserialize_with = "at_most::<_, _, TAGS_MAX>")]
-    tags: Vec<String>,
-    /// True if `data` is `{"base64": "…"}` and the decoded bytes are to be stored.
-    #[serde(default)]
-    binary: bool,
-    /// Any JSON value. It is stored byte for byte.
-    #[serde(borrow)]
-    data: &'a RawValue,
-    /// Any JSON value. With `tags`, it must be an object without `$tags`.
-    #[serde(borrow)]
-    metadata: Option<&'a RawValue>,
 }
 
 /// The state that a stream or an index must be in, whether the append writes it or not.
@@ -155,8 +135,11 @@ fn parse_body(body: &Bytes, idempotency_key: Option<&str>) -> Result<Conditional
     // All events travel to the node in one message.
     let mut events = Vec::new();
     let mut bytes = 0;
-    for (index, event) in request.events.into_iter().enumerate() {
-        let (stream, event) = event.split();
+    for (index, json) in request.events.into_iter().enumerate() {
+        let mut event = EventInput::for_append(json.get(), None).map_err(append::invalid_event)?;
+        let Some(stream) = event.stream.take() else {
+            return Err(HttpProblem::invalid("each event must have a `stream`"));
+        };
         let default_id = append::event_id(&stream, idempotency_key, index);
         let event = append::new_event(body, &stream, event, default_id)?;
         let names_bytes = stream.len() + event.event_type.len();
@@ -182,20 +165,6 @@ fn parse_body(body: &Bytes, idempotency_key: Option<&str>) -> Result<Conditional
         checks,
         condition,
     })
-}
-
-impl<'a> ApiStreamEvent<'a> {
-    fn split(self) -> (String, ApiNewEvent<'a>) {
-        let event = ApiNewEvent {
-            r#type: self.r#type,
-            id: self.id,
-            tags: self.tags,
-            binary: self.binary,
-            data: self.data,
-            metadata: self.metadata,
-        };
-        (self.stream, event)
-    }
 }
 
 fn parse_expected(json: &RawValue) -> Result<Expected> {

@@ -6,6 +6,7 @@ mod erasures;
 #[cfg(test)]
 mod tests;
 
+use annals_client::event_json::{EventInput, EventJson};
 use http::Method;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -26,7 +27,7 @@ use utoipa::openapi::{
 
 use super::append_if::ApiConditionalAppend;
 use super::erasures::{ApiNewErasure, ApiNewHold, ApiPreview, ApiRetry};
-use super::json::{ApiAppended, ApiEvent, ApiNewEvent, ApiPage, ApiState};
+use super::json::{ApiAppended, ApiPage, ApiState};
 use super::query::ApiQueryRequest;
 use super::sql::{ApiSqlResult, ApiStatement};
 use super::states::ApiStatesResponse;
@@ -342,7 +343,7 @@ const ENDPOINTS: &[Endpoint] = &[
         path: "subscribe",
         summary: "Subscribes to a stream or the log with server-sent events. The data of a message is one event.",
         parameters: &[SUBSCRIPTION, FILTERS, TEXT_FILTERS],
-        response: SchemaGenerator::subschema_for::<ApiEvent>,
+        response: SchemaGenerator::subschema_for::<EventJson>,
     },
     Endpoint {
         id: "findEvents",
@@ -366,7 +367,7 @@ const ENDPOINTS: &[Endpoint] = &[
         path: "events/{id}",
         summary: "Reads one event. A long search by id responds with 307; follow the redirect to continue it.",
         parameters: &[SEARCH, MIN_POSITION, CONSISTENCY],
-        response: SchemaGenerator::subschema_for::<ApiEvent>,
+        response: SchemaGenerator::subschema_for::<EventJson>,
     },
     Endpoint {
         id: "readState",
@@ -612,7 +613,7 @@ fn response(description: &str, media_type: &str, body: &Schema) -> Response {
 
 /// Describes the body of an append: one event, or a non-empty array of events.
 fn append_body(schemas: &mut SchemaGenerator) -> RequestBody {
-    let event = reference(&schemas.subschema_for::<ApiNewEvent>());
+    let event = reference(&schemas.subschema_for::<EventInput>());
     let events = ArrayBuilder::new()
         .items(event.clone())
         .min_items(Some(1))

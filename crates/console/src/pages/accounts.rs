@@ -157,7 +157,7 @@ pub(super) async fn audit(context: &RequestContext) -> Result<WebPage> {
     let selection =
         EventSelection::parse(Some(names::AUDIT), &context.params, Direction::Backwards)?;
     let page = stream::read_page(context, &selection).await?;
-    let rows = html! { @for (_, event) in &page.events { (audit_row(event)) } };
+    let rows = html! { @for selected in &page.events { (audit_row(&selected.event)) } };
     let columns = ["Time", "User", "Address", "Action", "Object", "Decision"];
     let entries = html! { @if !page.events.is_empty() { (table("Audit trail", &columns, &rows)) } };
     let nothing = html! { p.empty { "No matching entries." } };

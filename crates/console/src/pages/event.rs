@@ -1,13 +1,14 @@
 //! `/events/<id>`: one event, with links to related events.
 
 use annals_client::conventions::{CategoryRule, Conventions};
+use annals_client::event_json::EventJson;
 use annals_client::system_streams::names;
 use annals_client::{Direction, Filter, Item, Place, Query, Recorded};
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
 use uuid::Uuid;
 
-use crate::api::json::{self, ApiEvent};
+use crate::api::json;
 use crate::context::RequestContext;
 use crate::parameters::url;
 use crate::problem::{HttpProblem, Result};
@@ -70,7 +71,7 @@ pub(super) async fn download(
     let search = selection::find(&context.client, id_or_position, None).await?;
     let bytes = match (search, part) {
         (EventSearch::Found(event), "data") => event.data,
-        (EventSearch::Found(event), "event.json") => json::text(&ApiEvent::of(&event)).into(),
+        (EventSearch::Found(event), "event.json") => EventJson::new(&event).to_line().into(),
         _ => return Err(HttpProblem::not_found("download not found")),
     };
     let body = context.console.budget.hold(&context.client, bytes)?;
@@ -127,7 +128,7 @@ async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
         @if is_copyable {
             details { summary { "As a command" } (copyable(&as_command(event))) }
             details { summary { "As code for the Node.js client" } (copyable(&as_javascript(event))) }
-            details { summary { "As JSON" } (copyable(&json::text(&ApiEvent::of(event)))) }
+            details { summary { "As JSON" } (copyable(&EventJson::new(event).to_line())) }
         }
         p { a href={ "/events/" (position) "/event.json" } { "Download the event as JSON" } }
     };

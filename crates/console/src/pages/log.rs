@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use annals_client::{Direction, Item, Recorded, Subscription};
+use annals_client::{Direction, Item, Subscription};
 use axum::response::Response;
 use axum::response::sse::Event;
 use futures::StreamExt as _;
@@ -19,7 +19,7 @@ use crate::context::RequestContext;
 use crate::export;
 use crate::parameters::url;
 use crate::problem::Result;
-use crate::selection::EventSelection;
+use crate::selection::{EventSelection, SelectedEvent};
 use crate::view::format::{escape_bidi_controls, shell_quote};
 use crate::view::layout::{WebPage, as_of};
 use crate::view::parts::{self, ROWS, checkbox, copyable, param_field};
@@ -161,8 +161,8 @@ impl RowSource {
     }
 }
 
-fn render_row(_position: u64, event: &Recorded) -> Vec<u8> {
-    let row = parts::event_row(event.revision, event, true);
+fn render_row(selected: &SelectedEvent) -> Vec<u8> {
+    let row = parts::event_row(selected.event.revision, selected, true);
     escape_bidi_controls(row.0).into_bytes()
 }
 
@@ -215,7 +215,8 @@ mod tests {
 
     #[test]
     fn a_name_cannot_reorder_a_row_of_the_tail() {
-        let row = render_row(1, &event("order-1", "a\u{202e}b", "{}"));
+        let reordering = event("order-1", "a\u{202e}b", "{}");
+        let row = render_row(&SelectedEvent::new(1, reordering));
         let row = String::from_utf8(row).expect("UTF-8");
         assert!(row.contains(r"a\u202eb"), "{row}");
     }

@@ -130,7 +130,8 @@ async fn recently_changed(context: &RequestContext) -> Markup {
     // Keep the latest event of each stream.
     let mut streams = HashSet::new();
     let mut latest_events = Vec::new();
-    for (_, event) in &page.events {
+    for selected in &page.events {
+        let event = &selected.event;
         if latest_events.len() < RECENT_ROWS && streams.insert(&event.stream) {
             latest_events.push(event);
         }

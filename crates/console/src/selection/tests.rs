@@ -33,7 +33,7 @@ fn page(selection: &EventSelection, limit: usize, stored: &[u64]) -> (Vec<u64>, 
             builder.add(numbered(*number, "{}"), Duration::ZERO);
         }
     }
-    let numbers = builder.page.events.iter().map(|(number, _)| *number);
+    let numbers = builder.page.events.iter().map(|selected| selected.number);
     (numbers.collect(), builder.page.next)
 }
 
@@ -138,4 +138,23 @@ fn only_an_index_entry_can_report_a_deletion() {
     };
     assert!(select("$ce-order").is_some());
     assert!(select("my-links").is_none());
+}
+
+#[test]
+fn a_resolved_link_is_kept_with_its_author() {
+    let link = Recorded {
+        revision: 7,
+        created_by: Some("eve".to_owned()),
+        ..event("my-links", "$>", "0@order-1")
+    };
+    let resolved = Resolved {
+        event: Some(event("order-1", "Placed", "{}")),
+        link: Some(link),
+    };
+    let selected = selection(Some("my-links"), "").select(resolved);
+    let line = selected.expect("it is selected").as_json().to_line();
+    let json = annals_json::tree(line.as_bytes()).expect("valid JSON");
+    assert_eq!(json["stream"], "order-1");
+    assert_eq!(json["link"]["revision"], 7);
+    assert_eq!(json["link"]["createdBy"], "eve");
 }

@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use annals_client::Recorded;
 use maud::{Markup, Render, html};
 
 use super::format::{clip, count, excerpt, time};
 use super::links;
 use crate::context::RequestContext;
 use crate::problem::HttpProblem;
+use crate::selection::SelectedEvent;
 
 /// The number of table rows on one page.
 pub(crate) const ROWS: usize = 50;
@@ -45,9 +45,11 @@ pub(crate) fn data_table(label: &str, titles: &Markup, rows: &Markup) -> Markup 
 }
 
 /// Returns a table of events. `stream` is the stream or index that was read, or `None` for the log.
-pub(crate) fn events(stream: Option<&str>, events: &[(u64, Recorded)]) -> Markup {
+pub(crate) fn events(stream: Option<&str>, events: &[SelectedEvent]) -> Markup {
     let show_stream = match stream {
-        Some(stream) => events.iter().any(|(_, event)| event.stream != stream),
+        Some(stream) => events
+            .iter()
+            .any(|selected| selected.event.stream != stream),
         None => true,
     };
     let mut columns = vec!["#Revision", "Type"];
@@ -57,20 +59,28 @@ pub(crate) fn events(stream: Option<&str>, events: &[(u64, Recorded)]) -> Markup
     columns.extend(["Created", "#Position", "Data"]);
 
     let rows = html! {
-        @for (number, event) in events {
+        @for selected in events {
             // In an index, show the revision of the index entry.
-            @let revision = if stream.is_some() { *number } else { event.revision };
-            (event_row(revision, event, show_stream))
+            @let revision = if stream.is_some() { selected.number } else { selected.event.revision };
+            (event_row(revision, selected, show_stream))
         }
     };
     table("Events", &columns, &rows)
 }
 
-pub(crate) fn event_row(revision: u64, event: &Recorded, show_stream: bool) -> Markup {
+pub(crate) fn event_row(revision: u64, selected: &SelectedEvent, show_stream: bool) -> Markup {
+    let event = &selected.event;
+    let linker = selected
+        .link
+        .as_ref()
+        .and_then(|link| link.created_by.as_ref());
     html! {
         tr {
             td.number { (links::event(event.position, &count(revision))) }
-            td.name { b { (links::event(event.position, &event.event_type)) } }
+            td.name {
+                b { (links::event(event.position, &event.event_type)) }
+                @if let Some(linker) = linker { " " small { "linked by " (linker) } }
+            }
             @if show_stream { td.name { (links::stream(&event.stream)) } }
             td { (time(event.created)) }
             td.number { (links::position(event.position)) }
@@ -233,7 +243,8 @@ mod tests {
     #[test]
     fn markup_in_an_event_is_escaped() {
         let hostile = "\"><img src=x>";
-        let html = events(None, &[(1, event(hostile, hostile, hostile))]).0;
+        let selected = SelectedEvent::new(1, event(hostile, hostile, hostile));
+        let html = events(None, &[selected]).0;
         assert_eq!(html.matches("&lt;img").count(), 3, "{html}");
         assert!(!html.contains("<img"), "{html}");
     }
