@@ -15,7 +15,7 @@ def test_c5_poison_is_parked_and_replayed_once():
     sink = Sink("postgres")
     sql(f"alter table {sink.name} add constraint lucky check (n <> 13)")
     events = sink.events(1_000)
-    events[400] = {"stream": events[400]["stream"], "contentType": "application/octet-stream", "dataBase64": "AP8="}
+    events[400] = {"stream": events[400]["stream"], "dataBase64": "AP8="}
     events[700]["data"]["n"] = "seven hundred"
     sink.last, worker = load(events), Worker()
     sink.verify(without=[13, 400, 700])

@@ -290,11 +290,25 @@ def test_a_body_is_json_with_the_values_of_the_event_or_is_not_sent():
     assert [(body["user"], body["v"], body["twice"]) for body in sink.system.read(sink.name)] == [("ada", 1, 2)]
 
 
-@pytest.mark.parametrize("kind", ["parquet", "ndjson"])
 @pytest.mark.parametrize(
-    ("columns", "expected"), [("", "admin"), ("columns.created_by = { value = '.data.by', type = 'text' }", "ada")]
+    ("kind", "columns", "column", "expected"),
+    [
+        ("ndjson", "", "createdBy", "admin"),
+        ("parquet", "", "created_by", "admin"),
+        ("parquet", "columns.created_by = { value = '.data.by', type = 'text' }", "created_by", "ada"),
+    ],
 )
-def test_a_file_has_the_author_unless_the_definition_has_a_column_of_that_name(kind, columns, expected):
+def test_a_file_has_the_author_unless_the_definition_has_a_column_of_that_name(kind, columns, column, expected):
     sink = Sink(kind, columns)
     append(sink, ['{"by":"ada"}'])(Worker())
-    assert sink.system.select(sink.name, "created_by") == [(expected,)]
+    assert sink.system.select(sink.name, column) == [(expected,)]
+
+
+def test_parquet_tells_binary_content_from_json():
+    sink = Sink("parquet")
+    json = '{"base64":"/wA="}'
+    binary = {"stream": f"{sink.name}-1", "type": "T", "dataBase64": "/wA=", "metadataBase64": "/wA="}
+    load([binary])
+    append(sink, [json], metadata=True)(Worker())
+    rows = sink.system.select(sink.name, '"json", data, data_base64, metadata, metadata_base64')
+    assert rows == [(False, None, "/wA=", None, "/wA="), (True, json, None, json, None)]

@@ -99,7 +99,7 @@ class Deployment:
             else:
                 page = self.request(path, json.dumps(body | parameters)).ok()
             assert_is_json(page)
-            events += re.split(rb'(?=\{"stream":")', page)[1:]
+            events += re.split(rb'(?<!"link":)(?=\{"stream":")', page)[1:]
             next_page = re.search(rb'"next":(\d+)', page[-100:])
             if not next_page:
                 return events
@@ -153,11 +153,8 @@ def has_content(text, field, content):
     """Returns whether the JSON form of an event has these bytes in a field, as JSON or as base64."""
     if not content:
         return True
-    encoded = base64.b64encode(content)
-    forms = [b'"%sBase64":"%s"' % (field, encoded), b'"%s":{"base64":"%s"}' % (field, encoded)]
-    # A form with one event on each line may drop line breaks. They are never within a string.
-    for value in {content, content.replace(b"\n", b""), content.replace(b"\n", b" ")}:
-        forms += [b'"%s":%s%s' % (field, value, end) for end in (b",", b"}")]
+    forms = [b'"%sBase64":"%s"' % (field, base64.b64encode(content))]
+    forms += [b'"%s":%s%s' % (field, content, end) for end in (b",", b"}")]
     return any(form in text for form in forms)
 
 

@@ -1,5 +1,6 @@
 """A connector worker, with an HTTP sink and a file sink. The sinks for other systems share their mapping."""
 
+import base64
 import http.server
 import json
 import subprocess
@@ -8,7 +9,7 @@ import threading
 import corpus
 import launcher
 import pytest
-from support import SERVER, assert_has_lines, assert_none
+from support import SERVER, WRITER, assert_has_lines, assert_none
 
 SOURCE = f'[source]\ncategories = ["{corpus.CATEGORY}"]\nfrom = "start"\n'
 
@@ -46,9 +47,9 @@ def connector(nodes, directory, worker):
     """Returns a function that starts a connector. It is deleted after the test."""
     names = []
 
-    def apply(name, target):
+    def apply(name, target, source=SOURCE):
         file = directory / f"{name}.toml"
-        file.write_text(f'name = "{name}"\n{SOURCE}\n[target]\n{target}\n')
+        file.write_text(f'name = "{name}"\n{source}\n[target]\n{target}\n')
         nodes.annals("connector", "apply", file, "--files-dir", directory)
         names.append(name)
         return file
@@ -108,3 +109,51 @@ def test_a_file_sink(nodes, directory, connector, written):
         return output if output and b"healthy-sentinel" in output else None
 
     assert_has_lines(nodes.wait_until(lines, "the sentinel is in a file"), written.events)
+
+
+def test_every_entry_point_has_the_same_json_form(nodes, admin, connector, receiver):
+    stream = "other-form"
+    odd = [b"", b"{\n}\n", b"null", b'{"n": 1.50}', b"\xff\x00", b'{"base64":"/wA="}', '"\u202e"'.encode()]
+    contents = [(data, metadata) for data in odd for metadata in odd]
+
+    def stored(name):
+        return [(event.data, event.metadata) for event in admin.read(name).events]
+
+    def append_over_http(name, lines):
+        response = nodes.request(f"/api/streams/{name}", b"[%s]" % b",".join(lines), user=WRITER)
+        assert response.status == 201, response.body[:300]
+
+    def line(data, metadata):
+        encoded = {"dataBase64": base64.b64encode(data).decode(), "metadataBase64": base64.b64encode(metadata).decode()}
+        return json.dumps({"type": "T", "json": True} | encoded).encode()
+
+    append_over_http(stream, [line(*content) for content in contents])
+    assert stored(stream) == contents
+    printed = nodes.annals("stream", "read", stream, "-o", "json", user=WRITER).splitlines()
+    events = [json.loads(text) for text in printed]
+
+    source = f'[source]\nstream = "{stream}"\nfrom = "start"\n'
+    connector("form", http_target(receiver, "/form") + 'format = "event"', source)
+    keys = [("/form", event["id"]) for event in events]
+    nodes.wait_until(lambda: all(key in receiver.bodies for key in keys), "all is sent")
+    sent = [receiver.bodies[key] for key in keys]
+    exported = nodes.annals("export", "--stream", stream).splitlines()
+    page = nodes.request(f"/api/streams/{stream}", user=WRITER).ok()
+    assert exported == sent
+    assert b'{"events":[%s],' % b",".join(sent) in page
+    assert events == [json.loads(text) for text in sent]
+
+    # What one entry point prints, another accepts.
+    append_over_http(f"{stream}-http", printed)
+    nodes.annals("stream", "append", f"{stream}-cli", stdin=b"\n".join(sent), user=WRITER)
+    assert stored(f"{stream}-http") == contents
+    assert stored(f"{stream}-cli") == contents
+
+    # A resolved link has both authors.
+    links = f"{stream}-links"
+    nodes.annals("stream", "append", links, "--type", "$>", "--data", f"0@{stream}", "--binary")
+    resolved = nodes.json("stream", "read", links, "--resolve-links")
+    assert json.loads(nodes.request(f"/api/streams/{links}").ok())["events"] == [resolved]
+    link = resolved.pop("link")
+    assert resolved == events[0]
+    assert (resolved["createdBy"], link["createdBy"], link["stream"], link["revision"]) == (WRITER, "admin", links, 0)

@@ -123,6 +123,8 @@ pub(crate) struct MessageShape {
 #[serde(rename_all = "lowercase")]
 pub(crate) enum BodyFormat {
     Cloudevents,
+    /// The JSON form of an event.
+    Event,
 }
 
 #[derive(Deserialize)]
@@ -273,17 +275,24 @@ pub(crate) struct StreamsTarget {
     pub(crate) r#type: JqExpression,
 }
 
-/// The columns that every file has.
-pub(crate) const FILE_COLUMNS: [&str; 11] = [
+/// The names of the built-in columns, in either format of files.
+pub(crate) const FILE_COLUMNS: [&str; 18] = [
     "position",
     "stream",
     "revision",
     "type",
     "id",
     "created",
+    "createdBy",
+    "tags",
+    "json",
     "data",
+    "dataBase64",
+    "data_base64",
     "metadata",
-    "binary",
+    "metadataBase64",
+    "metadata_base64",
+    "link",
     "column_errors",
     "date",
 ];
@@ -598,7 +607,7 @@ impl FilesSettings {
         )
     }
 
-    /// Returns true if files end with the built-in column `created_by`. Definitions that are older than that column
+    /// Returns true if Parquet files end with the built-in column `created_by`. Definitions that are older than that column
     /// may have their own of the same name, which then takes its place.
     pub(crate) fn has_author_column(&self) -> bool {
         let mut names = self.columns.keys();

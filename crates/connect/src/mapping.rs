@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use annals_client::connectors::ConnectorMark;
+use annals_client::event_json::EventJson;
 use annals_client::{Filter, Recorded};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -237,9 +238,8 @@ impl EventMapping<'_> {
                         outbound.body = value.to_string().into();
                         outbound.content_type = "application/json";
                     }
-                    (None, Some(BodyFormat::Cloudevents)) => {
-                        outbound.body = cloud_event(event, self.cluster);
-                        outbound.content_type = "application/cloudevents+json";
+                    (None, Some(format)) => {
+                        (outbound.body, outbound.content_type) = format.encode(event, self.cluster);
                     }
                     (None, None) => outbound.body = event.data.clone(),
                 }
@@ -247,6 +247,18 @@ impl EventMapping<'_> {
             }
         }
         Ok(true)
+    }
+}
+
+impl BodyFormat {
+    /// Returns the body of a message, and its content type.
+    fn encode(&self, event: &Recorded, cluster: &str) -> (Bytes, &'static str) {
+        match self {
+            BodyFormat::Cloudevents => {
+                (cloud_event(event, cluster), "application/cloudevents+json")
+            }
+            BodyFormat::Event => (EventJson::new(event).to_line().into(), "application/json"),
+        }
     }
 }
 
@@ -385,20 +397,10 @@ pub(crate) fn json_data(event: &Recorded) -> Option<&str> {
     }
 }
 
-/// Returns the metadata as JSON, or `None` if it is empty. Binary metadata is wrapped by [`base64_object`].
-pub(crate) fn json_metadata(event: &Recorded) -> Option<String> {
-    if event.metadata.is_empty() {
-        return None;
-    }
-    match as_json(&event.metadata) {
-        Some(json) => Some(json.to_owned()),
-        None => Some(base64_object(&event.metadata)),
-    }
-}
-
-/// Returns a JSON object that represents binary data.
-pub(crate) fn base64_object(bytes: &[u8]) -> String {
-    format!(r#"{{"base64":"{}"}}"#, STANDARD.encode(bytes))
+/// Returns the whole metadata, with any whitespace around it, if it is JSON.
+pub(crate) fn json_metadata(event: &Recorded) -> Option<&str> {
+    as_json(&event.metadata)?;
+    std::str::from_utf8(&event.metadata).ok()
 }
 
 /// Returns the CloudEvents attributes of an event.
@@ -427,7 +429,12 @@ fn cloud_event(event: &Recorded, cluster: &str) -> Bytes {
         fields.insert("annalscreatedby", string(author));
     }
     if let Some(metadata) = json_metadata(event) {
-        fields.insert("annalsmetadata", string(&metadata));
+        fields.insert("annalsmetadata", string(metadata));
+    } else if !event.metadata.is_empty() {
+        fields.insert(
+            "annalsmetadatabase64",
+            string(&STANDARD.encode(&event.metadata)),
+        );
     }
 
     // JSON data is embedded verbatim, so that numbers keep all their digits.
@@ -550,6 +557,26 @@ mod tests {
         let structured: serde_json::Value =
             annals_json::from_slice(&cloud_event(&order, "cluster")).expect("it is JSON");
         assert_eq!(structured["annalscreatedby"], "zoë");
+    }
+
+    #[test]
+    fn a_message_tells_binary_metadata_from_json() {
+        let body = |format: &str, metadata: &'static [u8]| {
+            let mut order = event("order-1", "{}");
+            order.metadata = Bytes::from_static(metadata);
+            let definition = http_sink("", &format!("format = '{format}'"));
+            let outbound = map(&definition, order).expect("it is selected");
+            annals_json::tree(&outbound.body).expect("it is JSON")
+        };
+        let binary = b"\xff\x00";
+        let json = br#"{"base64":"/wA="}"#;
+        assert_eq!(body("event", binary)["metadataBase64"], "/wA=");
+        assert_eq!(body("event", json)["metadata"]["base64"], "/wA=");
+        assert_eq!(body("cloudevents", binary)["annalsmetadatabase64"], "/wA=");
+        assert_eq!(
+            body("cloudevents", json)["annalsmetadata"],
+            r#"{"base64":"/wA="}"#
+        );
     }
 
     #[test]

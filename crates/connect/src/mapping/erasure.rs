@@ -6,8 +6,8 @@ use bytes::Bytes;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::{EventMapping, Outbound, OutboundKind, cloud_event, header_lines, input};
-use crate::definition::{BodyFormat, EraseMessage, TargetSettings};
+use super::{EventMapping, Outbound, OutboundKind, header_lines, input};
+use crate::definition::{EraseMessage, TargetSettings};
 
 /// The event type in the headers of a message for `on_erase`.
 const ERASED: &str = "$erased";
@@ -80,10 +80,10 @@ impl EventMapping<'_> {
             (Some(EraseMessage::Tombstone), Err(_)) => return Ok(None),
         };
 
-        match shape.format {
-            Some(BodyFormat::Cloudevents) => {
-                outbound.body = cloud_event(&outbound.event, self.cluster);
-                outbound.content_type = "application/cloudevents+json";
+        match &shape.format {
+            Some(format) => {
+                (outbound.body, outbound.content_type) =
+                    format.encode(&outbound.event, self.cluster);
             }
             None => outbound.body = outbound.event.data.clone(),
         }

@@ -30,7 +30,7 @@ use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
 use crate::definition::{PostgresSettings, SqlRule};
 use crate::fault::{ConnectorFault, RejectionReason, Result};
-use crate::mapping::{Outbound, OutboundKind, base64_object, json_metadata};
+use crate::mapping::{Outbound, OutboundKind, json_metadata};
 use crate::progress::ConnectorProgress;
 
 const CHECKPOINTS: &str = "annals_connector_checkpoint";
@@ -580,8 +580,9 @@ fn name_column(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// Returns the column `metadata`. What `jsonb` cannot hold exactly is wrapped like binary metadata. So is the
-/// metadata of an event with an escaped name, together with the original of that name.
+/// Returns the column `metadata`. An object with the key `base64` is a wrapper, which has the bytes. It is used for
+/// what `jsonb` cannot hold exactly, for JSON that could be taken for a wrapper, and for an event with an escaped
+/// name, together with the original of that name.
 fn metadata_column(event: &Recorded) -> Option<String> {
     let mut wrapper = serde_json::Map::new();
     for (field, name) in [
@@ -592,14 +593,39 @@ fn metadata_column(event: &Recorded) -> Option<String> {
             wrapper.insert(field.to_owned(), STANDARD.encode(name).into());
         }
     }
-    if !wrapper.is_empty() {
-        wrapper.insert("base64".to_owned(), STANDARD.encode(&event.metadata).into());
-        return Some(serde_json::Value::Object(wrapper).to_string());
+    if wrapper.is_empty() {
+        if event.metadata.is_empty() {
+            return None;
+        }
+        if let Some(json) = json_metadata(event)
+            && matches!(JsonbFit::of(json.trim_ascii()), JsonbFit::Exact)
+            && annals_json::last_value(&event.metadata, "base64").is_none()
+        {
+            return Some(json.to_owned());
+        }
     }
+    wrapper.insert("base64".to_owned(), STANDARD.encode(&event.metadata).into());
+    Some(serde_json::Value::Object(wrapper).to_string())
+}
 
-    let json = json_metadata(event)?;
-    match JsonbFit::of(&json) {
-        JsonbFit::Exact => Some(json),
-        JsonbFit::Lossy | JsonbFit::Impossible => Some(base64_object(&event.metadata)),
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::testing::event;
+
+    #[test]
+    fn json_metadata_is_never_taken_for_a_wrapper() {
+        let column = |metadata: &'static [u8]| {
+            let mut order = event("order-1", "{}");
+            order.metadata = Bytes::from_static(metadata);
+            metadata_column(&order)
+        };
+        let wrapper = r#"{"base64":"/wA="}"#;
+        assert_eq!(column(b""), None);
+        assert_eq!(column(b"{}").as_deref(), Some("{}"));
+        assert_eq!(column(b"\xff\x00").as_deref(), Some(wrapper));
+        assert_ne!(column(wrapper.as_bytes()).as_deref(), Some(wrapper));
     }
 }

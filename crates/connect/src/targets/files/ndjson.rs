@@ -1,53 +1,27 @@
-//! Newline-delimited JSON, compressed with zstd. The last line has the last position.
+//! Newline-delimited JSON, compressed with zstd. A line is the JSON form of an event, followed by the columns of
+//! the definition. The last line has the last position.
 
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
 
+use annals_client::event_json::EventJson;
 use serde_json::json;
 
 use super::FileEnd;
 use crate::definition::FilesSettings;
-use crate::mapping::{Outbound, base64_object, created, json_data, json_metadata};
+use crate::mapping::Outbound;
 
-/// The position is the first field of a line, and ends within this many bytes.
-const POSITION_BYTES_MAX: u64 = 64;
+/// Only the stream and the revision precede the position, so it ends within this many bytes of a line.
+const POSITION_BYTES_MAX: u64 = 4096;
 
 pub(super) fn encode(events: &[Outbound], settings: &FilesSettings) -> io::Result<Vec<u8>> {
-    // JSON has line breaks only between tokens, so replacing them changes no value.
-    let one_line = |json: &str| json.replace(['\r', '\n'], " ");
     let mut out = BufWriter::new(zstd::Encoder::new(Vec::new(), 0)?);
     for outbound in events {
-        let event = &outbound.event;
-        let stream = json!(event.stream);
-        let event_type = json!(event.event_type);
-        let data = json_data(event);
-        write!(
-            out,
-            r#"{{"position":{},"stream":{stream},"revision":{},"type":{event_type}"#,
-            event.position, event.revision
-        )?;
-        write!(
-            out,
-            r#","id":"{}","created":"{}","binary":{}"#,
-            event.id,
-            created(event),
-            data.is_none()
-        )?;
-        write!(
-            out,
-            r#","data":{}"#,
-            data.map_or_else(|| base64_object(&event.data), one_line)
-        )?;
-        write!(
-            out,
-            r#","metadata":{}"#,
-            one_line(json_metadata(event).as_deref().unwrap_or("null"))
-        )?;
+        let line = EventJson::new(&outbound.event).to_line();
+        let fields = line.strip_suffix('}').expect("an event is an object");
+        out.write_all(fields.as_bytes())?;
         write!(out, r#","column_errors":{}"#, json!(outbound.column_errors))?;
         for (name, value) in settings.columns.keys().zip(&outbound.columns) {
             write!(out, r#","{name}":{value}"#)?;
-        }
-        if settings.has_author_column() {
-            write!(out, r#","created_by":{}"#, json!(event.created_by))?;
         }
         out.write_all(b"}\n")?;
     }
@@ -70,11 +44,39 @@ pub(super) fn end(file: &[u8]) -> Option<FileEnd> {
             lines.skip_until(b'\n').ok()?;
         }
     }
-    let line = String::from_utf8_lossy(&last);
-    if line.is_empty() && !file.is_empty() {
+    if last.is_empty() && !file.is_empty() {
         return Some(FileEnd::Empty);
     }
-    let fields = line.strip_prefix(r#"{"position":"#)?;
-    let position = fields.split(',').next()?.parse().ok()?;
-    Some(FileEnd::At(position))
+    let position = annals_json::salvage_value(&last, "position")?;
+    position.parse().ok().map(FileEnd::At)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::definition::{ConnectorDefinition, ConnectorRoute, TargetSettings};
+    use crate::testing::{event, map};
+
+    #[test]
+    fn a_line_is_the_json_form_of_the_event_and_has_its_position() {
+        let toml = "name = 'test'\n[source]\nfrom = 'start'\n[target]\nkind = 'files'\npath = '/a'\nformat = 'ndjson'";
+        let definition: ConnectorDefinition = toml.parse().expect("the definition is valid");
+        let ConnectorRoute::Sink(_, TargetSettings::Files(settings)) = &definition.route else {
+            panic!("the connector does not write files");
+        };
+        let mut order = event(&"\"".repeat(512), "{\n\"position\":1}");
+        order.position = 4711;
+        order.metadata = Bytes::from(vec![0xff; 10_000]);
+
+        let outbound = map(&definition, order.clone()).expect("it is selected");
+        let file = encode(&[outbound], settings).expect("it is encoded");
+        assert!(matches!(end(&file), Some(FileEnd::At(4711))));
+
+        let line = zstd::decode_all(&file[..]).expect("it is compressed");
+        let line = String::from_utf8(line).expect("UTF-8");
+        let without_columns = line.replace(r#","column_errors":null"#, "");
+        assert_eq!(without_columns, EventJson::new(&order).to_line() + "\n");
+    }
 }

@@ -3,6 +3,8 @@
 use std::time::UNIX_EPOCH;
 
 use annals_client::Recorded;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use jaq_json::Val;
 use parquet::basic::Compression;
@@ -16,14 +18,15 @@ use parquet::schema::parser::parse_message_type;
 use super::FileEnd;
 use crate::definition::{ColumnType, FilesSettings};
 use crate::expression;
-use crate::mapping::{Outbound, base64_object, json_data, json_metadata};
+use crate::mapping::{Outbound, json_data, json_metadata};
 
 /// The key of the last position in the footer.
 const LAST: &str = "annals.last";
 /// The schema of the built-in columns, in the order in which [`write_builtin_columns`] writes them.
 const COLUMNS: &str = "optional int64 position; optional binary stream (STRING); optional int64 revision; \
     optional binary type (STRING); optional binary id (STRING); optional int64 created (TIMESTAMP(MICROS,true)); \
-    optional boolean binary; optional binary data (STRING); optional binary metadata (STRING); \
+    optional boolean json; optional binary data (STRING); optional binary data_base64 (STRING); \
+    optional binary metadata (STRING); optional binary metadata_base64 (STRING); \
     optional binary column_errors (STRING);";
 
 type RowGroup<'a> = SerializedRowGroupWriter<'a, Vec<u8>>;
@@ -71,21 +74,14 @@ fn schema(settings: &FilesSettings) -> String {
 
 fn write_builtin_columns(group: &mut RowGroup<'_>, rows: &[Outbound]) -> Result<()> {
     let events = || rows.iter().map(|row| &row.event);
-    let is_binary = Vec::from_iter(events().map(|event| json_data(event).is_none()));
 
     let positions = events().map(|event| Some(event.position.cast_signed()));
     let streams = events().map(|event| Some(event.stream.as_str().into()));
     let revisions = events().map(|event| Some(event.revision.cast_signed()));
     let types = events().map(|event| Some(event.event_type.as_str().into()));
     let ids = events().map(|event| Some(string(event.id.to_string())));
-    let data = events().zip(&is_binary).map(|(event, is_binary)| {
-        if *is_binary {
-            string(base64_object(&event.data))
-        } else {
-            event.data.clone().into()
-        }
-    });
-    let metadata = events().map(|event| json_metadata(event).map(string));
+    let data = events().map(|event| (&event.data, json_data(event).is_some()));
+    let metadata = events().map(|event| (&event.metadata, json_metadata(event).is_some()));
     let column_errors = rows.iter().map(|row| row.column_errors.clone().map(string));
 
     write_column::<Int64Type>(group, positions)?;
@@ -94,10 +90,34 @@ fn write_builtin_columns(group: &mut RowGroup<'_>, rows: &[Outbound]) -> Result<
     write_column::<ByteArrayType>(group, types)?;
     write_column::<ByteArrayType>(group, ids)?;
     write_column::<Int64Type>(group, events().map(created_micros))?;
-    write_column::<BoolType>(group, is_binary.iter().copied().map(Some))?;
-    write_column::<ByteArrayType>(group, data.map(Some))?;
-    write_column::<ByteArrayType>(group, metadata)?;
+    write_column::<BoolType>(group, events().map(|event| Some(event.is_json())))?;
+    write_content(group, data)?;
+    write_content(group, metadata)?;
     write_column::<ByteArrayType>(group, column_errors)
+}
+
+/// Writes the two columns of the data or the metadata: one for JSON, and one for other bytes in base64. Both are
+/// null if there is no content. Each item has the bytes, and whether they are JSON.
+fn write_content<'a>(
+    group: &mut RowGroup<'_>,
+    contents: impl Iterator<Item = (&'a Bytes, bool)>,
+) -> Result<()> {
+    let mut values = Vec::new();
+    let mut encoded = Vec::new();
+    for (bytes, is_json) in contents {
+        if is_json {
+            values.push(Some(ByteArray::from(bytes.clone())));
+            encoded.push(None);
+        } else if bytes.is_empty() {
+            values.push(None);
+            encoded.push(None);
+        } else {
+            values.push(None);
+            encoded.push(Some(string(STANDARD.encode(bytes))));
+        }
+    }
+    write_column::<ByteArrayType>(group, values.into_iter())?;
+    write_column::<ByteArrayType>(group, encoded.into_iter())
 }
 
 /// Writes the columns that the definition adds. The mapping has converted each value to the type of its column, so
