@@ -252,7 +252,7 @@ mod tests {
             Some("a-1".into())
         );
         assert_eq!(correlation_id(br#"{"x":{"$correlationId":"a"}}"#), None);
-        assert_eq!(correlation_id(br#"{"$correlationId":7}"#), None);
+        assert_eq!(correlation_id(br#"{"$correlationId":""}"#), None);
         assert_eq!(correlation_id(br#"$correlationId"#), None);
     }
 
@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     fn a_correlation_id_that_is_a_whole_number_is_its_text() {
-        let number = |json: &str| correlation_number(json.as_bytes());
+        let number = |json: &str| correlation_id(json.as_bytes());
         assert_eq!(number(r#"{"$correlationId":123}"#), Some("123".into()));
         assert_eq!(
             number("{\"a\":{\"$correlationId\":7}, \"$correlationId\" :\n -5 }"),
@@ -286,7 +286,6 @@ mod tests {
             Some(u64::MAX.to_string())
         );
         for none in [
-            r#"{"$correlationId":"123"}"#,
             r#"{"$correlationId":1.5}"#,
             r#"{"$correlationId":1e30}"#,
             r#"{"$correlationId":null}"#,

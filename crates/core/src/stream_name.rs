@@ -196,7 +196,7 @@ mod tests {
             ("$all", true),
             ("$ce-order", true),
             ("$et-T", true),
-            ("$rules", true),
+            (crate::cluster_version::STREAM, true),
             ("$at-1@order-1", true),
             ("$$$at-1@order-1", true),
             ("$load-cart-3@order-1", true),

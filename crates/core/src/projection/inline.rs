@@ -394,18 +394,6 @@ mod tests {
     }
 
     #[test]
-    fn a_definition_reports_whether_it_reads_the_author() {
-        for (inline, expected) in [
-            (r#"{"key":"/createdBy","on":{"A":"remove"}}"#, true),
-            (r#"{"on":{"A":{"by":{"set":"/createdBy"}}}}"#, true),
-            (r#"{"on":{"A":{"by":{"set":"/data/createdBy"}}}}"#, false),
-        ] {
-            let parsed = Inline::parse(&format!(r#"{{"inline":{inline}}}"#)).expect(inline);
-            assert_eq!(parsed.reads_author(), expected, "{inline}");
-        }
-    }
-
-    #[test]
     fn pointers_lead_into_data_metadata_and_the_event() {
         let data = [r#"{"a/b":[1,{"c":true}],"x":1,"x":2,"half":"\ud800"}"#];
         let found = |pointer: &str| folded(&format!(r#"{{"v":{{"set":"{pointer}"}}}}"#), &data).0;

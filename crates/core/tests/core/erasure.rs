@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, Placed, decide};
 use annals_core::erasure::{
     self, Answer, Change, EVENTS_MAX, HOLDS_MAX, Hold, Holds, InvalidHold, Protection, Redacted,
@@ -14,7 +13,7 @@ use annals_core::scavenge::Facts;
 use annals_core::system_streams::names;
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Head, Housekeeping, Import,
-    Imported, Outcome, Position, Principal, Proof, Properties, Reclaim, Registers, Revision, State,
+    Imported, Outcome, Position, Properties, Proposal, Reclaim, Registers, Revision, State,
     StreamName, Timestamp,
 };
 use bytes::Bytes;
@@ -32,15 +31,8 @@ struct Log {
 }
 
 impl Log {
-    /// Returns an empty log at the cluster version of new clusters.
-    fn new() -> Log {
-        let mut log = Log::default();
-        log.registers.raised_version = Some(ClusterVersion::NEWEST);
-        log
-    }
-
     fn run(&mut self, command: impl Into<Command>) -> Outcome {
-        let Ok(decision) = decide(self, &command.into());
+        let Ok(decision) = decide(self, &Proposal::of_node(command.into()));
         self.registers = self.registers.with(decision.registers);
         self.stubs
             .extend(decision.reclaimed.iter().map(|at| at.get()));
@@ -291,19 +283,6 @@ fn tombstone(stream: &str) -> Command {
     }
 }
 
-fn for_node(command: Command) -> Command {
-    let principal = Principal {
-        name: "ann".to_owned(),
-        groups: Vec::new(),
-        proof: Proof::Node,
-    };
-    Command::For {
-        principal,
-        seed: None,
-        command: Box::new(command),
-    }
-}
-
 fn create_projection(log: &mut Log) {
     let create = projection::Change::Create {
         name: Name::new("p").expect("a name"),
@@ -332,18 +311,8 @@ fn all_changes() -> [Change; 6] {
 }
 
 #[test]
-fn nothing_is_applied_below_the_cluster_version() {
-    let mut log = Log::new();
-    log.registers.raised_version = Some(ClusterVersion::SECOND);
-    log.append("a-1", "{}");
-    for change in all_changes() {
-        assert_eq!(log.rejects(change), Rejection::ClusterVersionTooLow);
-    }
-}
-
-#[test]
 fn a_redaction_names_each_event_once_and_has_no_content() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     for stream in ["a-1", "a-1", "b-1"] {
         log.append(stream, r#""secret""#);
     }
@@ -364,7 +333,7 @@ fn a_redaction_names_each_event_once_and_has_no_content() {
 
 #[test]
 fn an_event_that_a_client_wrote_is_not_a_redaction() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     log.append("a-1", "{}");
     log.applies(erase_events(1, &[1]));
 
@@ -379,7 +348,7 @@ fn an_event_that_a_client_wrote_is_not_a_redaction() {
 
 #[test]
 fn a_retried_request_writes_nothing_and_its_id_is_not_for_another_request() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     log.append("a-1", "{}");
     log.append("a-1", "{}");
     log.applies(erase_events(1, &[1]));
@@ -395,7 +364,7 @@ fn a_retried_request_writes_nothing_and_its_id_is_not_for_another_request() {
 
 #[test]
 fn a_retried_append_does_not_bring_a_redacted_event_back() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     let append = log.append_command("a-1", "{}");
     log.run(append.clone());
     log.applies(erase_events(1, &[1]));
@@ -407,7 +376,7 @@ fn a_retried_append_does_not_bring_a_redacted_event_back() {
 
 #[test]
 fn further_redactions_need_an_erasure_and_may_name_stubs() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     log.append("a-1", "{}");
     log.append("a-1", "{}");
     assert!(matches!(
@@ -424,7 +393,7 @@ fn further_redactions_need_an_erasure_and_may_name_stubs() {
 
 #[test]
 fn one_event_that_cannot_be_redacted_rejects_the_whole_request() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     let ordinary = log.append("a-1", "{}");
     let metadata = log.append("$$a-1", "{}");
     let settings = log.append("$settings", "{}");
@@ -459,7 +428,7 @@ fn one_event_that_cannot_be_redacted_rejects_the_whole_request() {
 
 #[test]
 fn erasing_a_stream_deletes_it_and_records_its_last_revision() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     log.append("a-1", "{}");
     log.append("a-1", "{}");
 
@@ -488,7 +457,7 @@ fn erasing_a_stream_deletes_it_and_records_its_last_revision() {
 
 #[test]
 fn a_hold_prevents_every_kind_of_erasure_until_it_is_lifted() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     let held = log.append("a-1", "{}");
     let free = log.append("b-1", "{}");
     log.applies(Change::PlaceHold(hold("a-", false)));
@@ -508,7 +477,7 @@ fn a_hold_prevents_every_kind_of_erasure_until_it_is_lifted() {
 
 #[test]
 fn holds_have_unique_names_and_a_maximum_number() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     assert!(matches!(log.rejects(lift()), Rejection::NoHold { .. }));
     log.applies(Change::PlaceHold(hold("a-", false)));
     log.applies(Change::PlaceHold(hold("a-", false)));
@@ -562,7 +531,7 @@ fn a_hold_covers_its_streams_and_their_metadata() {
 
 #[test]
 fn no_command_can_hide_events_under_an_immutable_hold() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     log.append("a-1", "{}");
     log.append("$$a-1", r#"{"$maxCount":5}"#);
     create_projection(&mut log);
@@ -585,7 +554,6 @@ fn no_command_can_hide_events_under_an_immutable_hold() {
     let commands = [
         delete("a-1"),
         tombstone("a-1"),
-        for_node(delete("a-1")),
         log.append_command("$$a-1", r#"{"$maxCount":4}"#),
         log.append_command("$$a-1", r#"{"$maxCount":5,"$maxAge":60}"#),
         Command::Import(import),
@@ -607,7 +575,7 @@ fn no_command_can_hide_events_under_an_immutable_hold() {
 
 #[test]
 fn a_scavenge_keeps_held_events_until_the_hold_is_lifted() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     let deleted = log.append("a-1", "{}");
     let tombstoned = log.append("a-2", "{}");
     let expired = log.append("a-3", "{}");
@@ -631,7 +599,7 @@ fn a_scavenge_keeps_held_events_until_the_hold_is_lifted() {
 
 #[test]
 fn a_hold_that_is_placed_during_a_scavenge_protects_the_remaining_events() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     log.append("a-1", "{}");
     log.append("a-1", "{}");
     log.run(delete("a-1"));
@@ -644,7 +612,7 @@ fn a_hold_that_is_placed_during_a_scavenge_protects_the_remaining_events() {
 
 #[test]
 fn a_scavenge_keeps_the_record_of_erasures_and_holds() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     log.append("a-1", "{}");
     log.applies(erase_events(1, &[1]));
     log.applies(Change::PlaceHold(hold("x-", false)));
@@ -658,7 +626,7 @@ fn a_scavenge_keeps_the_record_of_erasures_and_holds() {
 
 #[test]
 fn snapshots_of_a_stream_are_paused_after_a_redaction_in_it() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     log.append("a-1", "{}");
     log.append("b-1", "{}");
     log.applies(erase_events(1, &[1]));
@@ -675,7 +643,7 @@ fn snapshots_of_a_stream_are_paused_after_a_redaction_in_it() {
 
 #[test]
 fn no_snapshot_of_a_stream_is_imported_after_a_redaction_in_it() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     log.append("a-1", "{}");
     log.applies(erase_events(1, &[1]));
 
@@ -689,10 +657,8 @@ fn no_snapshot_of_a_stream_is_imported_after_a_redaction_in_it() {
         }],
         keeps_times: false,
     });
-    for command in [import.clone(), for_node(import)] {
-        let stream = "a-1".to_owned();
-        assert_eq!(log.rejects(command), Rejection::SnapshotImported { stream });
-    }
+    let stream = "a-1".to_owned();
+    assert_eq!(log.rejects(import), Rejection::SnapshotImported { stream });
 }
 
 #[test]
@@ -719,25 +685,29 @@ fn a_redacted_snapshot_does_not_compete_with_later_ones() {
 #[test]
 fn commands_are_decoded_as_they_were_encoded_and_count_as_housekeeping() {
     for change in all_changes() {
-        let plain = Command::from(change);
-        for command in [plain.clone(), for_node(plain)] {
-            let encoded = command.encode();
-            assert!(encoded.len() <= command.encoded_len(), "an upper bound");
-            assert!(Command::is_housekeeping(&encoded), "{command:?}");
-            assert!(command.can_free_space(), "{command:?}");
-            for len in 0..encoded.len() {
-                assert!(Command::decode(encoded.slice(..len)).is_err());
-            }
-            assert_eq!(Command::decode(encoded).expect("valid"), command);
+        let proposal = Proposal::of_node(Command::from(change));
+        let encoded = proposal.encode();
+        // The envelope of a node's own command has its flags, its proof and an empty name.
+        let command_len = encoded.len() - 6;
+        assert!(
+            command_len <= proposal.command.encoded_len(),
+            "an upper bound"
+        );
+        assert!(Proposal::is_housekeeping(&encoded), "{proposal:?}");
+        assert!(proposal.command.can_free_space(), "{proposal:?}");
+        for len in 0..encoded.len() {
+            assert!(Proposal::decode(encoded.slice(..len)).is_err());
         }
+        assert_eq!(Proposal::decode(encoded).expect("valid"), proposal);
     }
-    assert!(!Command::is_housekeeping(&for_node(delete("a-1")).encode()));
+    assert!(!delete("a-1").is_housekeeping());
 }
 
 #[test]
 fn a_command_with_too_many_events_is_not_decoded() {
     let numbers: Vec<u64> = (0..=EVENTS_MAX as u64).collect();
-    let decode = |numbers| Command::decode(Command::from(redact_more(1, numbers)).encode());
+    let decode =
+        |numbers| Proposal::decode(Proposal::of_node(redact_more(1, numbers).into()).encode());
     assert!(decode(&numbers[1..]).is_ok());
     assert!(decode(&numbers).is_err());
 }

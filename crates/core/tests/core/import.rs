@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, decide};
 use annals_core::import::Candidate;
 use annals_core::limits::EVENT_BYTES_MAX;
@@ -11,16 +10,14 @@ use annals_core::projection::Registry;
 use annals_core::scavenge::Facts;
 use annals_core::{
     Appended, Command, Content, Event, EventId, EventType, Head, Import, Imported, Outcome,
-    Position, Properties, Registers, Revision, StreamName, Timestamp,
+    Position, Properties, Proposal, Registers, Revision, StreamName, Timestamp,
 };
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::versions;
-
 /// A log in memory, one line an event: stream, revision, id.
+#[derive(Default)]
 struct Log {
-    version: ClusterVersion,
     events: Vec<(StreamName, Revision, EventId)>,
     heads: BTreeMap<StreamName, Head>,
 }
@@ -62,7 +59,7 @@ impl Heads for Log {
         Timestamp::from_ticks(1_000)
     }
     fn registers(&self) -> Registers {
-        versions::registers(self.version)
+        Registers::default()
     }
 
     fn projections(&self) -> Registry {
@@ -77,21 +74,13 @@ impl Heads for Log {
 }
 
 impl Log {
-    fn at(version: ClusterVersion) -> Log {
-        Log {
-            version,
-            events: Vec::new(),
-            heads: BTreeMap::new(),
-        }
-    }
-
     fn run(&mut self, events: Vec<Imported>) -> Result<(usize, Appended), Outcome> {
-        let command = Command::Import(Import {
+        let proposal = Proposal::of_node(Command::Import(Import {
             events,
             keeps_times: false,
-        });
-        assert_eq!(Command::decode(command.encode()).as_ref(), Ok(&command));
-        let Ok(decision) = decide(self, &command);
+        }));
+        assert_eq!(Proposal::decode(proposal.encode()).as_ref(), Ok(&proposal));
+        let Ok(decision) = decide(self, &proposal);
         let Outcome::Appended(appended) = decision.outcome else {
             assert!(decision.events.is_empty(), "a rejection writes nothing");
             return Err(decision.outcome);
@@ -141,83 +130,77 @@ fn history() -> Vec<Imported> {
 fn a_history_can_be_taken_in_again_in_any_batches_without_doubling() {
     for cut in 0..history().len() {
         for overlap in 0..=cut {
-            for version in versions::all() {
-                let mut log = Log::at(version);
-                let first = history()[..cut].to_vec();
-                let second = history()[overlap..].to_vec();
-                let written = log.run(first).expect("it fits").0;
-                let (rest, appended) = log.run(second).expect("it fits");
-                assert_eq!(written + rest, 5, "cut {cut}, overlap {overlap}");
-                assert_eq!(appended.position, Position::new(5));
-                assert_eq!(appended.repeated, overlap < cut);
-                assert_eq!(log.run(history()).expect("it fits").0, 0);
-            }
+            let mut log = Log::default();
+            let first = history()[..cut].to_vec();
+            let second = history()[overlap..].to_vec();
+            let written = log.run(first).expect("it fits").0;
+            let (rest, appended) = log.run(second).expect("it fits");
+            assert_eq!(written + rest, 5, "cut {cut}, overlap {overlap}");
+            assert_eq!(appended.position, Position::new(5));
+            assert_eq!(appended.repeated, overlap < cut);
+            assert_eq!(log.run(history()).expect("it fits").0, 0);
         }
     }
 }
 
 #[test]
 fn without_revisions_what_is_remembered_is_not_written_again() {
-    for version in versions::all() {
-        let mut log = Log::at(version);
-        log.run(vec![imported("a", None, 1), imported("a", None, 2)])
-            .expect("it fits");
-        let (written, appended) = log
-            .run(vec![imported("a", None, 2), imported("a", None, 3)])
-            .expect("it fits");
-        assert_eq!(written, 1);
-        let revisions: Vec<_> = appended
-            .revisions
-            .iter()
-            .map(|revision| revision.map(Revision::get))
-            .collect();
-        assert_eq!(revisions, [Some(1), Some(2)]);
-        // However a history is cut: here the repetition is in the same command.
-        let (written, appended) = log
-            .run(vec![
-                imported("a", None, 4),
-                imported("b", None, 4),
-                imported("a", None, 4),
-            ])
-            .expect("it fits");
-        assert_eq!((written, appended.repeated), (2, true));
-        let revisions: Vec<_> = appended
-            .revisions
-            .iter()
-            .map(|revision| revision.map(Revision::get))
-            .collect();
-        assert_eq!(revisions, [Some(3), Some(0), Some(3)]);
-    }
+    let mut log = Log::default();
+    log.run(vec![imported("a", None, 1), imported("a", None, 2)])
+        .expect("it fits");
+    let (written, appended) = log
+        .run(vec![imported("a", None, 2), imported("a", None, 3)])
+        .expect("it fits");
+    assert_eq!(written, 1);
+    let revisions: Vec<_> = appended
+        .revisions
+        .iter()
+        .map(|revision| revision.map(Revision::get))
+        .collect();
+    assert_eq!(revisions, [Some(1), Some(2)]);
+    // However a history is cut: here the repetition is in the same command.
+    let (written, appended) = log
+        .run(vec![
+            imported("a", None, 4),
+            imported("b", None, 4),
+            imported("a", None, 4),
+        ])
+        .expect("it fits");
+    assert_eq!((written, appended.repeated), (2, true));
+    let revisions: Vec<_> = appended
+        .revisions
+        .iter()
+        .map(|revision| revision.map(Revision::get))
+        .collect();
+    assert_eq!(revisions, [Some(3), Some(0), Some(3)]);
 }
 
 #[test]
 fn one_conflict_rejects_the_whole_import() {
-    for version in versions::all() {
-        let mut log = Log::at(version);
-        log.run(history()).expect("it fits");
-        for wrong in [
-            imported("a", Some(1), 9),
-            imported("a", Some(4), 9),
-            imported("c", Some(1), 9),
-            imported("b", Some(1), 9),
-            imported("b", None, 9),
-            imported("b", Some(Revision::TOMBSTONE.get()), 9),
-        ] {
-            let outcome = log
-                .run(vec![imported("new", Some(0), 8), wrong.clone()])
-                .expect_err("it does not fit");
-            let Outcome::Rejected(rejection) = outcome else {
-                panic!("{outcome:?}")
-            };
-            assert_eq!(
-                (rejection.violations.len(), rejection.violations[0].target),
-                (1, 1),
-                "{wrong:?}"
-            );
-            assert_eq!(rejection.violations[0].stream, wrong.stream);
-        }
-        assert_eq!(log.events.len(), 5);
+    let mut log = Log::default();
+    log.run(history()).expect("it fits");
+    for wrong in [
+        imported("a", Some(1), 9),
+        imported("a", Some(4), 9),
+        imported("c", Some(1), 9),
+        imported("b", Some(1), 9),
+        imported("b", None, 9),
+        imported("b", Some(Revision::TOMBSTONE.get()), 9),
+    ] {
+        let outcome = log
+            .run(vec![imported("new", Some(0), 8), wrong.clone()])
+            .expect_err("it does not fit");
+        let Outcome::Rejected(rejection) = outcome else {
+            panic!("{outcome:?}")
+        };
+        assert_eq!(
+            (rejection.violations.len(), rejection.violations[0].target),
+            (1, 1),
+            "{wrong:?}"
+        );
+        assert_eq!(rejection.violations[0].stream, wrong.stream);
     }
+    assert_eq!(log.events.len(), 5);
 }
 
 #[test]

@@ -4,5 +4,5 @@ mod erasure;
 mod import;
 mod model;
 mod projection;
+mod proposal;
 mod scavenge;
-mod versions;

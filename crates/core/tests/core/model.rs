@@ -3,27 +3,24 @@
 //! The model keeps the whole log as a list and computes every outcome by walking it: no heads, no
 //! overlay, no windows. It is written from the tables of docs/reference/protocol.md#expected-state
 //! and after, not from `decide`. Random commands over a few streams and a few ids are decided by
-//! both, at every cluster version; every outcome and every event must agree.
+//! both; every outcome and every event must agree.
 
 mod queries;
 
 use std::collections::HashMap;
 use std::convert::Infallible;
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, Placed, decide};
 use annals_core::projection::Registry;
 use annals_core::query::Indexes;
 use annals_core::scavenge::Facts;
 use annals_core::{
     Actual, Append, Batch, Command, Content, Event, EventId, EventType, Expected, Head, Outcome,
-    Position, Properties, Registers, Revision, Role, StreamName, Target, Timestamp,
+    Position, Properties, Proposal, Registers, Revision, Role, StreamName, Target, Timestamp,
 };
 use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
-
-use crate::versions;
 
 const TOMBSTONE: u64 = i64::MAX as u64;
 
@@ -195,10 +192,7 @@ impl Model {
     /// The outcome: revisions per target, or the indexes of the targets in violation.
     fn run(&mut self, command: &Command) -> Result<Vec<Option<u64>>, Vec<u32>> {
         match command {
-            Command::For { .. }
-            | Command::Import(_)
-            | Command::Project(_)
-            | Command::Housekeeping(_) => {
+            Command::Import(_) | Command::Project(_) | Command::Housekeeping(_) => {
                 unreachable!("not generated")
             }
             Command::Delete { stream, expected } => {
@@ -347,23 +341,15 @@ impl Model {
 
 // ------------------------------------------- the least that `decide` needs
 
+#[derive(Default)]
 struct Known {
     heads: HashMap<StreamName, Head>,
     log: Vec<Placed>,
-    registers: Registers,
 }
 
 impl Known {
-    fn at(version: ClusterVersion) -> Known {
-        Known {
-            heads: HashMap::new(),
-            log: Vec::new(),
-            registers: versions::registers(version),
-        }
-    }
-
     fn run(&mut self, command: &Command) -> Outcome {
-        let Ok(decision) = decide(self, command);
+        let Ok(decision) = decide(self, &Proposal::of_node(command.clone()));
         for placed in decision.events {
             assert_eq!(placed.position, self.tail().next());
             placed.advance(self.heads.entry(placed.stream.clone()).or_default());
@@ -418,7 +404,7 @@ impl Heads for Known {
         Timestamp::default()
     }
     fn registers(&self) -> Registers {
-        self.registers
+        Registers::default()
     }
     fn indexes(&self) -> &dyn Indexes<Infallible> {
         self
@@ -522,44 +508,42 @@ proptest! {
 
     #[test]
     fn every_outcome_and_event_is_as_the_model_says(commands in prop::collection::vec(command(), 1..24)) {
-        for version in versions::all() {
-            let mut known = Known::at(version);
-            let mut model = Model::default();
-            for command in &commands {
-                let states: Vec<Is> = match command {
-                    Command::Append(append) => append.targets.iter().map(|t| model.state(t.stream.as_str())).collect(),
-                    Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => vec![model.state(stream.as_str())],
-                    _ => vec![],
-                };
-                let length = known.log.len();
-                let outcome = known.run(command);
-                match (&outcome, model.run(command)) {
-                    (Outcome::Appended(appended), Ok(revisions)) => {
-                        let ours: Vec<_> = appended.revisions.iter().map(|r| r.map(Revision::get)).collect();
-                        prop_assert_eq!(ours, revisions, "{:?}", command);
-                        prop_assert!(!appended.repeated || known.log.len() == length);
-                    }
-                    (Outcome::Rejected(rejection), Err(indexes)) => {
-                        prop_assert_eq!(rejection.as_of, Position::new(length as u64));
-                        let violations = &rejection.violations;
-                        let ours: Vec<_> = violations.iter().map(|v| v.target).collect();
-                        prop_assert_eq!(ours, indexes, "{:?}", command);
-                        for violation in violations {
-                            let actual = match states[violation.target as usize] {
-                                Is::Empty => Actual::NoStream,
-                                Is::Live(n) => Actual::At(Revision::saturating(n)),
-                                Is::Soft(n) => Actual::SoftDeleted(Revision::saturating(n)),
-                                Is::Ended => Actual::Tombstoned,
-                            };
-                            prop_assert_eq!(violation.actual, actual);
-                        }
-                    }
-                    (ours, theirs) => prop_assert!(false, "{command:?}: {ours:?} but the model says {theirs:?}"),
+        let mut known = Known::default();
+        let mut model = Model::default();
+        for command in &commands {
+            let states: Vec<Is> = match command {
+                Command::Append(append) => append.targets.iter().map(|t| model.state(t.stream.as_str())).collect(),
+                Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => vec![model.state(stream.as_str())],
+                _ => vec![],
+            };
+            let length = known.log.len();
+            let outcome = known.run(command);
+            match (&outcome, model.run(command)) {
+                (Outcome::Appended(appended), Ok(revisions)) => {
+                    let ours: Vec<_> = appended.revisions.iter().map(|r| r.map(Revision::get)).collect();
+                    prop_assert_eq!(ours, revisions, "{:?}", command);
+                    prop_assert!(!appended.repeated || known.log.len() == length);
                 }
-                let ours: Vec<_> = known.log.iter().map(|p| (p.stream.as_str(), p.revision.get(), p.event.data().to_vec())).collect();
-                let theirs: Vec<_> = model.log.iter().map(|e| (e.0.as_str(), e.1, e.3.clone())).collect();
-                prop_assert_eq!(ours, theirs, "after {:?}", command);
+                (Outcome::Rejected(rejection), Err(indexes)) => {
+                    prop_assert_eq!(rejection.as_of, Position::new(length as u64));
+                    let violations = &rejection.violations;
+                    let ours: Vec<_> = violations.iter().map(|v| v.target).collect();
+                    prop_assert_eq!(ours, indexes, "{:?}", command);
+                    for violation in violations {
+                        let actual = match states[violation.target as usize] {
+                            Is::Empty => Actual::NoStream,
+                            Is::Live(n) => Actual::At(Revision::saturating(n)),
+                            Is::Soft(n) => Actual::SoftDeleted(Revision::saturating(n)),
+                            Is::Ended => Actual::Tombstoned,
+                        };
+                        prop_assert_eq!(violation.actual, actual);
+                    }
+                }
+                (ours, theirs) => prop_assert!(false, "{command:?}: {ours:?} but the model says {theirs:?}"),
             }
+            let ours: Vec<_> = known.log.iter().map(|p| (p.stream.as_str(), p.revision.get(), p.event.data().to_vec())).collect();
+            let theirs: Vec<_> = model.log.iter().map(|e| (e.0.as_str(), e.1, e.3.clone())).collect();
+            prop_assert_eq!(ours, theirs, "after {:?}", command);
         }
     }
 
@@ -572,42 +556,41 @@ proptest! {
         expected in expected(),
         between in prop::collection::vec((plain_stream(), 100u128..200, 0u8..4), 0..6),
     ) {
-        for version in versions::all() {
-            let mut known = Known::at(version);
-            for command in &before {
-                known.run(command);
-            }
-            let append = Command::Append(Append::single(stream.clone(), expected, vec![event(50, b"{}"), event(51, b"{}")]));
-            let Outcome::Appended(first) = known.run(&append) else { continue };
-            for (stream, id, what) in between.clone() {
-                known.run(&match what {
-                    0 => Command::Delete { stream, expected: Expected::Any },
-                    1 => Command::Append(Append::single(stream, Expected::NoStream, vec![event(id, b"{}")])),
-                    _ => Command::Append(Append::single(stream, Expected::Any, vec![event(id, b"{}")])),
-                });
-            }
-            let length = known.log.len();
-            let Outcome::Appended(second) = known.run(&append) else {
-                return Err(TestCaseError::fail("the repetition was rejected"));
-            };
-            prop_assert_eq!(known.log.len(), length);
-            prop_assert_eq!((first.position, &first.revisions), (second.position, &second.revisions));
-            prop_assert!(second.repeated);
+        let mut known = Known::default();
+        for command in &before {
+            known.run(command);
         }
+        let append = Command::Append(Append::single(stream.clone(), expected, vec![event(50, b"{}"), event(51, b"{}")]));
+        let Outcome::Appended(first) = known.run(&append) else { return Ok(()) };
+        for (stream, id, what) in between {
+            known.run(&match what {
+                0 => Command::Delete { stream, expected: Expected::Any },
+                1 => Command::Append(Append::single(stream, Expected::NoStream, vec![event(id, b"{}")])),
+                _ => Command::Append(Append::single(stream, Expected::Any, vec![event(id, b"{}")])),
+            });
+        }
+        let length = known.log.len();
+        let Outcome::Appended(second) = known.run(&append) else {
+            return Err(TestCaseError::fail("the repetition was rejected"));
+        };
+        prop_assert_eq!(known.log.len(), length);
+        prop_assert_eq!((first.position, &first.revisions), (second.position, &second.revisions));
+        prop_assert!(second.repeated);
     }
 
     #[test]
     fn commands_and_outcomes_survive_their_encoding(commands in prop::collection::vec(command(), 0..8)) {
-        let mut known = Known::at(ClusterVersion::NEWEST);
+        let mut known = Known::default();
         for command in &commands {
             let outcome = known.run(command);
             prop_assert_eq!(&Outcome::decode(outcome.encode()).expect("our own bytes"), &outcome);
         }
-        let encoded: Vec<Bytes> = commands.iter().map(Command::encode).collect();
+        let proposals: Vec<Proposal> = commands.into_iter().map(Proposal::of_node).collect();
+        let encoded: Vec<Bytes> = proposals.iter().map(Proposal::encode).collect();
         let batch = Batch::encode(Timestamp::from_ticks(7), &encoded);
         let decoded = Batch::decode(batch.clone()).expect("our own bytes");
         prop_assert_eq!(decoded.stamped, Timestamp::from_ticks(7));
-        prop_assert_eq!(decoded.commands, commands);
+        prop_assert_eq!(decoded.proposals, proposals);
         // Cut anywhere, it is an error and never a panic or another batch.
         for cut in 0..batch.len() {
             prop_assert!(Batch::decode(batch.slice(..cut)).is_err());
@@ -618,7 +601,7 @@ proptest! {
     fn hostile_bytes_are_an_error_and_never_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let bytes = Bytes::from(bytes);
         let _ = Batch::decode(bytes.clone());
-        let _ = Command::decode(bytes.clone());
+        let _ = Proposal::decode(bytes.clone());
         let _ = Outcome::decode(bytes);
     }
 }
@@ -630,12 +613,12 @@ fn a_flipped_bit_in_an_event_is_noticed() {
         Expected::Any,
         vec![event(1, b"{\"total\":1}")],
     );
-    let bytes = Command::Append(append).encode();
+    let bytes = Proposal::of_node(Command::Append(append)).encode();
     let at = bytes.len() - 3;
     let mut damaged = bytes.to_vec();
     damaged[at] ^= 1;
     assert!(matches!(
-        Command::decode(damaged.into()),
+        Proposal::decode(damaged.into()),
         Err(annals_core::DecodeError::Checksum { .. })
     ));
 }

@@ -9,8 +9,8 @@ mod erasure;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::sync::Arc;
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, Placed, decide};
 use annals_core::projection::{
     Answer, Change, Digest, Ending, Id, Mode, Name, Partition, REGISTRY, Reason, Registry,
@@ -19,14 +19,12 @@ use annals_core::projection::{
 use annals_core::scavenge::Facts;
 use annals_core::{
     Append, Command, Content, Denied, Event, EventId, EventType, Expected, Head, Housekeeping,
-    Outcome, Position, Principal, Projection, Properties, Registers, Revision, StreamName,
-    Timestamp,
+    Outcome, Position, Principal, Projection, Properties, Proposal, Registers, Revision,
+    StreamName, Timestamp,
 };
 use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
-
-use crate::versions;
 
 // ------------------------------------------- the least that `decide` needs
 
@@ -37,16 +35,19 @@ struct Log {
     registry: Registry,
     /// By projection, generation and partition.
     views: BTreeMap<(u32, u32, String), (u64, View)>,
-    cluster_version: Option<ClusterVersion>,
     last_redaction: Option<Position>,
 }
 
 impl Log {
     fn run(&mut self, command: &Command) -> Outcome {
-        let encoded = command.encode();
-        assert_eq!(Command::decode(encoded.clone()).as_ref(), Ok(command));
-        assert!(Command::decode(encoded.slice(..encoded.len() - 1)).is_err());
-        let Ok(decision) = decide(self, command);
+        self.propose(&Proposal::of_node(command.clone()))
+    }
+
+    fn propose(&mut self, proposal: &Proposal) -> Outcome {
+        let encoded = proposal.encode();
+        assert_eq!(Proposal::decode(encoded.clone()).as_ref(), Ok(proposal));
+        assert!(Proposal::decode(encoded.slice(..encoded.len() - 1)).is_err());
+        let Ok(decision) = decide(self, proposal);
         for placed in decision.events {
             assert_eq!(placed.position, self.tail().next());
             placed.advance(self.heads.entry(placed.stream.clone()).or_default());
@@ -126,7 +127,6 @@ impl Heads for Log {
     }
     fn registers(&self) -> Registers {
         Registers {
-            raised_version: self.cluster_version,
             last_redaction: self.last_redaction,
             ..Registers::default()
         }
@@ -308,11 +308,16 @@ fn event(id: u128, event_type: &str, data: &str) -> Event {
     )
 }
 
-fn ann() -> Principal {
-    Principal {
+fn for_ann(command: Command) -> Proposal {
+    let ann = Principal {
         name: "ann".into(),
         groups: Vec::new(),
         proof: annals_core::Proof::Account(Revision::FIRST),
+    };
+    Proposal {
+        principal: Arc::new(ann),
+        seed: None,
+        command,
     }
 }
 
@@ -326,16 +331,8 @@ struct Both {
 
 impl Both {
     fn new() -> Both {
-        Both::at(ClusterVersion::NEWEST)
-    }
-
-    fn at(version: ClusterVersion) -> Both {
-        let log = Log {
-            cluster_version: Some(version),
-            ..Log::default()
-        };
         let mut both = Both {
-            log,
+            log: Log::default(),
             model: Model::default(),
             digests: BTreeMap::new(),
         };
@@ -606,11 +603,7 @@ impl Both {
         let command = Command::Project(Box::new(step));
         let is_denied = random.is_anns && random.emitted.contains(&"$system");
         let outcome = match random.is_anns {
-            true => self.log.run(&Command::For {
-                principal: ann(),
-                seed: None,
-                command: Box::new(command),
-            }),
+            true => self.log.propose(&for_ann(command)),
             false => self.log.run(&command),
         };
         if is_denied {
@@ -854,32 +847,13 @@ proptest! {
 
     #[test]
     fn changes_and_steps_are_decided_as_the_model_does(happenings in prop::collection::vec(happening(), 1..60)) {
-        for version in versions::since(ClusterVersion::SECOND) {
-            let mut both = Both::at(version);
-            for what in &happenings {
-                both.happens(what);
-                both.are_same();
-                both.can_be_restored();
-            }
+        let mut both = Both::new();
+        for what in &happenings {
+            both.happens(what);
+            both.are_same();
+            both.can_be_restored();
         }
     }
-}
-
-#[test]
-fn below_their_cluster_version_there_are_no_projections() {
-    let mut log = Log::default();
-    let name = Name::new("p").expect("a name");
-    let change = Change::Enable { name };
-    let outcome = log.run(&Command::Housekeeping(Housekeeping::ChangeProjection(
-        change,
-    )));
-    assert_eq!(outcome, Outcome::Projection(Answer::ClusterVersionTooLow));
-    let step = Step::new(Id::new(1), 1, Position::START, Position::new(1));
-    assert_eq!(
-        log.run(&Command::Project(Box::new(step))),
-        Outcome::Projection(Answer::ClusterVersionTooLow)
-    );
-    assert!(log.events.is_empty());
 }
 
 #[test]
@@ -896,21 +870,17 @@ fn a_result_may_go_to_another_stream_only_if_its_owner_may_write_that() {
             event: event(9, "Result", "{}"),
             link: None,
         });
-        Command::For {
-            principal: ann(),
-            seed: None,
-            command: Box::new(Command::Project(Box::new(step))),
-        }
+        for_ann(Command::Project(Box::new(step)))
     };
     for foreign in ["$projections-q", "$projections-p-y-result", "$settings"] {
-        let outcome = both.log.run(&result(foreign));
+        let outcome = both.log.propose(&result(foreign));
         assert!(
             matches!(outcome, Outcome::Denied(_)),
             "{foreign}: {outcome:?}"
         );
     }
     assert!(matches!(
-        both.log.run(&result("$projections-p-x-result")),
+        both.log.propose(&result("$projections-p-x-result")),
         Outcome::Projection(Answer::Stepped(_))
     ));
 }

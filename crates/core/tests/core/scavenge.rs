@@ -8,22 +8,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, Placed, decide};
 use annals_core::projection::Registry;
 use annals_core::scavenge::{Answer, EVENTS_MAX, Facts, Phase};
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Head, Housekeeping, Outcome,
-    Position, Properties, Reclaim, Registers, Revision, Scavenge, StreamName, Timestamp,
+    Position, Properties, Proposal, Reclaim, Registers, Revision, Scavenge, StreamName, Timestamp,
 };
 use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use crate::versions;
-
+#[derive(Default)]
 struct Log {
-    version: ClusterVersion,
     events: Vec<(Placed, u64)>,
     heads: BTreeMap<StreamName, Head>,
     scavenge: Option<Scavenge>,
@@ -36,19 +33,8 @@ fn at(second: u64) -> Timestamp {
 }
 
 impl Log {
-    fn at(version: ClusterVersion) -> Log {
-        Log {
-            version,
-            events: Vec::new(),
-            heads: BTreeMap::new(),
-            scavenge: None,
-            reclaimed: BTreeSet::new(),
-            second: 0,
-        }
-    }
-
     fn run(&mut self, command: &Command) -> Outcome {
-        let Ok(decision) = decide(self, command);
+        let Ok(decision) = decide(self, &Proposal::of_node(command.clone()));
         let before = self.events.len() as u64;
         for position in &decision.reclaimed {
             assert!(position.get() <= before, "only what is there is reclaimed");
@@ -181,7 +167,7 @@ impl Heads for Log {
     fn registers(&self) -> Registers {
         Registers {
             scavenge: self.scavenge,
-            ..versions::registers(self.version)
+            ..Registers::default()
         }
     }
     fn projections(&self) -> Registry {
@@ -256,38 +242,36 @@ proptest! {
 
     #[test]
     fn visible_events_stay_and_all_others_are_reclaimed(steps in steps()) {
-        for version in versions::all() {
-            let mut log = Log::at(version);
-            for step in steps.clone() {
-                match step {
-                    Step::Command(command) => drop(log.run(&command)),
-                    Step::Wait(seconds) => log.second += seconds,
-                    Step::Start(id) => drop(log.run(&Command::Housekeeping(Housekeeping::StartScavenge { id: Uuid::from_u128(id) }))),
-                    Step::Reclaim(events) => drop(log.step(events)),
-                    Step::Stop => drop(log.run(&Command::Housekeeping(Housekeeping::StopScavenge { id: None }))),
-                }
+        let mut log = Log::default();
+        for step in steps {
+            match step {
+                Step::Command(command) => drop(log.run(&command)),
+                Step::Wait(seconds) => log.second += seconds,
+                Step::Start(id) => drop(log.run(&Command::Housekeeping(Housekeeping::StartScavenge { id: Uuid::from_u128(id) }))),
+                Step::Reclaim(events) => drop(log.step(events)),
+                Step::Stop => drop(log.run(&Command::Housekeeping(Housekeeping::StopScavenge { id: None }))),
             }
-            log.run(&Command::Housekeeping(Housekeeping::StopScavenge { id: None }));
-            let id = Uuid::from_u128(99);
-            log.run(&Command::Housekeeping(Housekeeping::StartScavenge { id }));
-            let point = log.scavenge.expect("started").point.get();
-            while let Some(answer) = log.step(3) {
-                prop_assert!(answer.carried_out);
-            }
-            let scavenge = log.scavenge.expect("it ran");
-            prop_assert_eq!((scavenge.id, scavenge.phase, scavenge.cursor), (id, Phase::Completed, scavenge.point));
-            for position in 1..=point {
-                prop_assert!(log.is_visible(position) || log.reclaimed.contains(&position), "{position} is left");
-            }
-            // The events about it can be read like any others.
-            let told: Vec<_> = log
-                .events
-                .iter()
-                .filter(|(e, _)| e.stream == scavenge.stream())
-                .map(|(e, _)| e.event.event_type().as_str())
-                .collect();
-            prop_assert_eq!(told.last(), Some(&"$scavengeCompleted"));
         }
+        log.run(&Command::Housekeeping(Housekeeping::StopScavenge { id: None }));
+        let id = Uuid::from_u128(99);
+        log.run(&Command::Housekeeping(Housekeeping::StartScavenge { id }));
+        let point = log.scavenge.expect("started").point.get();
+        while let Some(answer) = log.step(3) {
+            prop_assert!(answer.carried_out);
+        }
+        let scavenge = log.scavenge.expect("it ran");
+        prop_assert_eq!((scavenge.id, scavenge.phase, scavenge.cursor), (id, Phase::Completed, scavenge.point));
+        for position in 1..=point {
+            prop_assert!(log.is_visible(position) || log.reclaimed.contains(&position), "{position} is left");
+        }
+        // The events about it can be read like any others.
+        let told: Vec<_> = log
+            .events
+            .iter()
+            .filter(|(e, _)| e.stream == scavenge.stream())
+            .map(|(e, _)| e.event.event_type().as_str())
+            .collect();
+        prop_assert_eq!(told.last(), Some(&"$scavengeCompleted"));
     }
 
     #[test]
@@ -306,93 +290,90 @@ proptest! {
             Command::Housekeeping(Housekeeping::StopScavenge { id: Some(scavenge) }),
             Command::Housekeeping(Housekeeping::StopScavenge { id: None }),
         ] {
-            let bytes = command.encode();
-            prop_assert!(Command::is_housekeeping(&bytes));
-            prop_assert_eq!(Command::decode(bytes.clone()), Ok(command));
-            prop_assert!(Command::decode(bytes.slice(..bytes.len() - 1)).is_err());
+            let proposal = Proposal::of_node(command);
+            let bytes = proposal.encode();
+            prop_assert!(Proposal::is_housekeeping(&bytes));
+            prop_assert_eq!(Proposal::decode(bytes.clone()), Ok(proposal));
+            prop_assert!(Proposal::decode(bytes.slice(..bytes.len() - 1)).is_err());
         }
     }
 }
 
 #[test]
 fn a_step_is_not_applied_twice() {
-    for version in versions::all() {
-        let mut log = Log::at(version);
-        for id in 1..=4 {
-            log.run(&append("a", id, "{}"));
-        }
-        log.run(&Command::Delete {
-            stream: name("a"),
-            expected: Expected::Any,
-        });
-        log.run(&Command::Housekeeping(Housekeeping::StartScavenge {
-            id: Uuid::from_u128(1),
-        }));
-        let step = |from: u64, through: u64| {
-            let positions = (from + 1..=through).map(Position::new).collect();
-            Command::Housekeeping(Housekeeping::Reclaim(Reclaim {
-                scavenge: Uuid::from_u128(1),
-                from: Position::new(from),
-                through: Position::new(through),
-                positions,
-            }))
-        };
-        let answer = |outcome: Outcome| match outcome {
-            Outcome::Scavenge(answer) => answer,
-            other => panic!("{other:?}"),
-        };
-        let first = answer(log.run(&step(0, 2)));
-        assert!(first.carried_out);
-        assert_eq!(
-            first.last.map(|last| (last.events, last.cursor.get())),
-            Some((2, 2))
-        );
-        for stale in [step(0, 2), step(1, 3), step(2, 2), step(2, 99)] {
-            let again = answer(log.run(&stale));
-            assert_eq!((again.carried_out, again.last), (false, first.last));
-        }
-        // Another one does not begin meanwhile, and the same call again is the same.
-        let other = answer(log.run(&Command::Housekeeping(Housekeeping::StartScavenge {
-            id: Uuid::from_u128(2),
-        })));
-        assert_eq!((other.carried_out, other.last), (false, first.last));
-        assert!(
-            answer(log.run(&Command::Housekeeping(Housekeeping::StartScavenge {
-                id: Uuid::from_u128(1)
-            })))
-            .carried_out
-        );
-        assert!(
-            !answer(log.run(&Command::Housekeeping(Housekeeping::StopScavenge {
-                id: Some(Uuid::from_u128(2))
-            })))
-            .carried_out
-        );
-        assert!(
-            answer(log.run(&Command::Housekeeping(Housekeeping::StopScavenge {
-                id: Some(Uuid::from_u128(1))
-            })))
-            .carried_out
-        );
-        assert!(!answer(log.run(&step(2, 4))).carried_out, "it is stopped");
-        let outcome = log.run(&Command::Housekeeping(Housekeeping::StartScavenge {
-            id: Uuid::from_u128(3),
-        }));
-        assert_eq!(Outcome::decode(outcome.encode()), Ok(outcome.clone()));
-        assert_eq!(answer(outcome).last.map(|last| last.commands), Some(1));
+    let mut log = Log::default();
+    for id in 1..=4 {
+        log.run(&append("a", id, "{}"));
     }
+    log.run(&Command::Delete {
+        stream: name("a"),
+        expected: Expected::Any,
+    });
+    log.run(&Command::Housekeeping(Housekeeping::StartScavenge {
+        id: Uuid::from_u128(1),
+    }));
+    let step = |from: u64, through: u64| {
+        let positions = (from + 1..=through).map(Position::new).collect();
+        Command::Housekeeping(Housekeeping::Reclaim(Reclaim {
+            scavenge: Uuid::from_u128(1),
+            from: Position::new(from),
+            through: Position::new(through),
+            positions,
+        }))
+    };
+    let answer = |outcome: Outcome| match outcome {
+        Outcome::Scavenge(answer) => answer,
+        other => panic!("{other:?}"),
+    };
+    let first = answer(log.run(&step(0, 2)));
+    assert!(first.carried_out);
+    assert_eq!(
+        first.last.map(|last| (last.events, last.cursor.get())),
+        Some((2, 2))
+    );
+    for stale in [step(0, 2), step(1, 3), step(2, 2), step(2, 99)] {
+        let again = answer(log.run(&stale));
+        assert_eq!((again.carried_out, again.last), (false, first.last));
+    }
+    // Another one does not begin meanwhile, and the same call again is the same.
+    let other = answer(log.run(&Command::Housekeeping(Housekeeping::StartScavenge {
+        id: Uuid::from_u128(2),
+    })));
+    assert_eq!((other.carried_out, other.last), (false, first.last));
+    assert!(
+        answer(log.run(&Command::Housekeeping(Housekeeping::StartScavenge {
+            id: Uuid::from_u128(1)
+        })))
+        .carried_out
+    );
+    assert!(
+        !answer(log.run(&Command::Housekeeping(Housekeeping::StopScavenge {
+            id: Some(Uuid::from_u128(2))
+        })))
+        .carried_out
+    );
+    assert!(
+        answer(log.run(&Command::Housekeeping(Housekeeping::StopScavenge {
+            id: Some(Uuid::from_u128(1))
+        })))
+        .carried_out
+    );
+    assert!(!answer(log.run(&step(2, 4))).carried_out, "it is stopped");
+    let outcome = log.run(&Command::Housekeeping(Housekeeping::StartScavenge {
+        id: Uuid::from_u128(3),
+    }));
+    assert_eq!(Outcome::decode(outcome.encode()), Ok(outcome.clone()));
+    assert_eq!(answer(outcome).last.map(|last| last.commands), Some(1));
 }
 
 #[test]
 fn of_an_empty_log_a_scavenge_is_done_at_once() {
-    for version in versions::all() {
-        let mut log = Log::at(version);
-        log.run(&Command::Housekeeping(Housekeeping::StartScavenge {
-            id: Uuid::from_u128(1),
-        }));
-        assert_eq!(
-            log.scavenge.map(|scavenge| scavenge.phase),
-            Some(Phase::Completed)
-        );
-    }
+    let mut log = Log::default();
+    log.run(&Command::Housekeeping(Housekeeping::StartScavenge {
+        id: Uuid::from_u128(1),
+    }));
+    assert_eq!(
+        log.scavenge.map(|scavenge| scavenge.phase),
+        Some(Phase::Completed)
+    );
 }

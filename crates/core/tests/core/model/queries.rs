@@ -5,7 +5,6 @@
 
 use std::convert::Infallible;
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads as _, Placed};
 use annals_core::query::{
     Condition, ITEMS_MAX, Indexes, Query, QueryItem, SEEKS_MAX, Search, SearchStep, TYPES_MAX,
@@ -14,7 +13,7 @@ use annals_core::query::{
 use annals_core::tag::{Tag, TagList};
 use annals_core::{
     Actual, Append, Command, Content, Event, EventId, EventType, Expected, Outcome, Position,
-    Properties, Revision, Role, StreamName, Target,
+    Properties, Proposal, Revision, Role, StreamName, Target,
 };
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -66,10 +65,6 @@ fn with_tags(tags: &[&'static str]) -> Item {
 // ---------------------------------------------------------------- the rules
 
 impl Known {
-    fn with_tags() -> Known {
-        Known::at(ClusterVersion::NEWEST)
-    }
-
     fn newest(
         &self,
         after: Position,
@@ -240,7 +235,7 @@ proptest! {
         searched in any::<Index>(),
         seeks in 1..5_usize,
     ) {
-        let mut known = Known::with_tags();
+        let mut known = Known::default();
         known.add(&log);
         let after = after.index(log.len() + 1);
         let searched = after + searched.index(log.len() - after + 1);
@@ -251,7 +246,8 @@ proptest! {
         condition.advance(position(searched), found);
 
         let command = conditional(known.append_of(&event), condition);
-        prop_assert_eq!(&Command::decode(command.encode()).expect("our own bytes"), &command);
+        let proposal = Proposal::of_node(command.clone());
+        prop_assert_eq!(&Proposal::decode(proposal.encode()).expect("our own bytes"), &proposal);
         let outcome = known.run(&command);
         prop_assert_eq!(&Outcome::decode(outcome.encode()).expect("our own bytes"), &outcome);
 
@@ -272,7 +268,7 @@ proptest! {
         event in any_event(),
         between in any_log(),
     ) {
-        let mut known = Known::with_tags();
+        let mut known = Known::default();
         known.add(&before);
         let append = known.append_of(&event);
         let mut condition = condition(&[], before.len());
@@ -297,7 +293,7 @@ proptest! {
         tag in select(&TAGS[..]),
         seen in prop::option::of(any::<Index>()),
     ) {
-        let mut known = Known::with_tags();
+        let mut known = Known::default();
         known.add(&log);
         let seen = seen.map(|seen| seen.index(log.len() + 1));
         let expected = seen.map_or(Expected::NoStream, |seen| Expected::Exactly(revision(seen)));
@@ -313,7 +309,7 @@ proptest! {
         event in any_event(),
         seen in prop::option::of(0..8_usize),
     ) {
-        let mut known = Known::with_tags();
+        let mut known = Known::default();
         known.add(&log);
         let expected = seen.map_or(Expected::NoStream, |seen| Expected::Exactly(revision(seen)));
 
@@ -334,7 +330,7 @@ fn tagged(tag: &'static str) -> Labelled {
 
 #[test]
 fn a_position_beyond_the_tail_never_holds() {
-    let mut known = Known::with_tags();
+    let mut known = Known::default();
     known.add(&[tagged("a")]);
     let event = tagged("b");
 
@@ -349,7 +345,7 @@ fn a_position_beyond_the_tail_never_holds() {
 
 #[test]
 fn apply_leaves_a_long_search_to_the_accepting_node() {
-    let mut known = Known::with_tags();
+    let mut known = Known::default();
     for _ in 0..SEEKS_MAX * 3 / 5 {
         known.add(&[tagged("a"), tagged("b")]);
     }
@@ -371,7 +367,7 @@ fn apply_leaves_a_long_search_to_the_accepting_node() {
 /// Otherwise an append could not be decided as long as others keep appending events with the tag.
 #[test]
 fn apply_skips_the_events_of_a_frequent_tag_that_have_other_types() {
-    let mut known = Known::with_tags();
+    let mut known = Known::default();
     let rare = Labelled {
         event_type: "B",
         ..tagged("a")
@@ -398,7 +394,7 @@ fn apply_skips_the_events_of_a_frequent_tag_that_have_other_types() {
 
 #[test]
 fn apply_decides_a_query_with_the_most_types_after_an_unrelated_append() {
-    let mut known = Known::with_tags();
+    let mut known = Known::default();
     known.add(&[tagged("a")]);
     let item = Item {
         types: vec!["B"; TYPES_MAX],

@@ -1,7 +1,5 @@
 //! The rules by which an erasure fences a projection and corrects its views.
 
-use std::sync::Arc;
-
 use annals_core::origin::SaltSeed;
 use annals_core::projection::Inline;
 
@@ -157,16 +155,6 @@ fn a_fault_reason_is_in_no_event_and_can_be_replaced() {
 }
 
 #[test]
-fn fences_and_corrections_need_the_third_cluster_version() {
-    let mut both = with_projection();
-    both.log.cluster_version = Some(ClusterVersion::SECOND);
-    let fence = Change::Fence { projection: ID };
-    assert_eq!(both.change(fence), Answer::ClusterVersionTooLow);
-    let correction = correction(&both);
-    assert!(!is_applied(&mut both, correction));
-}
-
-#[test]
 fn only_a_correction_is_accepted_on_a_full_disk() {
     let both = with_projection();
     for is_correction in [false, true] {
@@ -174,14 +162,12 @@ fn only_a_correction_is_accepted_on_a_full_disk() {
             is_correction,
             ..correction(&both)
         }));
-        let for_owner = |seed| Command::For {
-            principal: ann(),
-            seed,
-            command: Box::new(plain.clone()),
+        let salted = Proposal {
+            seed: Some(SaltSeed([7; 16])),
+            ..for_ann(plain.clone())
         };
-        let salted = for_owner(Some(Box::new(SaltSeed([7; 16]))));
-        for command in [plain.clone(), for_owner(None), salted] {
-            assert_eq!(Command::is_housekeeping(&command.encode()), is_correction);
+        for proposal in [Proposal::of_node(plain.clone()), for_ann(plain), salted] {
+            assert_eq!(Proposal::is_housekeeping(&proposal.encode()), is_correction);
         }
     }
 }

@@ -1,0 +1,117 @@
+//! The encoding of proposals and batches.
+
+use std::sync::Arc;
+
+use annals_core::origin::SaltSeed;
+use annals_core::{
+    Batch, Command, DecodeError, Expected, Housekeeping, Principal, Proof, Proposal, Revision,
+    StreamName, Timestamp,
+};
+
+fn ann(proof: Proof) -> Arc<Principal> {
+    Arc::new(Principal {
+        name: "ann".to_owned(),
+        groups: vec!["sales".to_owned(), "$admins".to_owned()],
+        proof,
+    })
+}
+
+fn delete() -> Command {
+    Command::Delete {
+        stream: StreamName::new("order-1").expect("a name"),
+        expected: Expected::Any,
+    }
+}
+
+/// Returns each kind of principal with and without a seed, for a client's command and for housekeeping.
+fn proposals() -> Vec<Proposal> {
+    let external = |revocation| Proof::External {
+        providers: Revision::saturating(4),
+        revocation,
+    };
+    let principals = [
+        Arc::new(Principal::anonymous()),
+        Principal::open(),
+        Principal::node(),
+        Principal::vouched("ann"),
+        ann(Proof::Account(Revision::saturating(3))),
+        ann(external(None)),
+        ann(external(Some(Revision::FIRST))),
+    ];
+    let housekeeping = Command::Housekeeping(Housekeeping::StopScavenge { id: None });
+
+    let mut proposals = Vec::new();
+    for principal in principals {
+        for command in [delete(), housekeeping.clone()] {
+            for seed in [None, Some(SaltSeed([7; 16]))] {
+                proposals.push(Proposal {
+                    principal: Arc::clone(&principal),
+                    seed,
+                    command: command.clone(),
+                });
+            }
+        }
+    }
+    proposals
+}
+
+#[test]
+fn a_proposal_is_decoded_as_it_was_encoded_and_only_in_full() {
+    for proposal in proposals() {
+        let encoded = proposal.encode();
+        assert_eq!(Proposal::decode(encoded.clone()).as_ref(), Ok(&proposal));
+        assert_eq!(
+            Proposal::is_housekeeping(&encoded),
+            proposal.command.is_housekeeping()
+        );
+
+        for len in 0..encoded.len() {
+            assert!(Proposal::decode(encoded.slice(..len)).is_err(), "{len}");
+        }
+        let longer = [&encoded[..], &[0]].concat();
+        assert!(Proposal::decode(longer.into()).is_err());
+    }
+}
+
+#[test]
+fn a_local_token_has_no_name_and_no_permission_in_the_log() {
+    let proposal = Proposal {
+        principal: ann(Proof::LocalToken),
+        seed: None,
+        command: delete(),
+    };
+    let decoded = Proposal::decode(proposal.encode()).expect("valid");
+    assert_eq!(*decoded.principal, Principal::anonymous());
+}
+
+/// Otherwise a client's command could pass for housekeeping, and be accepted on a full disk.
+#[test]
+fn flags_that_do_not_match_the_proposal_are_rejected() {
+    for proposal in proposals() {
+        for bit in 0..8 {
+            let mut encoded = proposal.encode().to_vec();
+            encoded[0] ^= 1 << bit;
+            let decoded = Proposal::decode(encoded.into());
+            assert!(decoded.is_err(), "bit {bit} of {proposal:?}: {decoded:?}");
+        }
+    }
+}
+
+#[test]
+fn an_unknown_proof_is_rejected() {
+    let mut encoded = Proposal::of_node(delete()).encode().to_vec();
+    encoded[1] = 5;
+    let expected = DecodeError::Tag {
+        what: "proof",
+        tag: 5,
+    };
+    assert_eq!(Proposal::decode(encoded.into()), Err(expected));
+}
+
+#[test]
+fn a_batch_of_another_format_is_rejected() {
+    let mut encoded = Batch::encode(Timestamp::default(), &[]).to_vec();
+    encoded[0] = 1;
+    let expected = DecodeError::Version { found: 1, known: 2 };
+    assert_eq!(Batch::decode(encoded.into()), Err(expected));
+}
