@@ -1,5 +1,7 @@
 //! Real encodings that seed the corpora.
 
+use std::sync::Arc;
+
 use annals_core::erasure::{self, Hold, Protection, Request, Scope, Subject};
 use annals_core::origin::SaltSeed;
 use annals_core::projection::{
@@ -7,8 +9,8 @@ use annals_core::projection::{
 };
 use annals_core::{
     Actual, Append, Appended, Batch, Command, Content, Denied, Event, EventId, EventType, Expected,
-    Housekeeping, Outcome, Permission, Position, Principal, Properties, Rejection, Revision,
-    StreamName, Timestamp, Violation,
+    Housekeeping, Outcome, Permission, Position, Principal, Proof, Properties, Proposal, Rejection,
+    Revision, StreamName, Timestamp, Violation,
 };
 use annals_proto::annals::v1 as own;
 use annals_proto::event_store::client as v1;
@@ -41,6 +43,11 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     seeds.extend(of_a_directory());
     seeds.extend(of_people());
     seeds
+}
+
+/// Returns the seed for a command of the cluster itself.
+pub(crate) fn of_command(command: Command) -> (&'static str, Vec<u8>) {
+    ("command", Proposal::of_node(command).encode().to_vec())
 }
 
 fn name() -> StreamName {
@@ -95,28 +102,39 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
         stream: name(),
         expected: Expected::Any,
     };
-    let principal = Principal {
-        name: "alice".to_owned(),
-        groups: vec!["$ops".to_owned()],
-        proof: annals_core::Proof::Account(Revision::FIRST),
+    let alice = |proof| {
+        Arc::new(Principal {
+            name: "alice".to_owned(),
+            groups: vec!["$ops".to_owned()],
+            proof,
+        })
     };
-    let on_behalf = Command::For {
+    let on_behalf = |principal| Proposal {
         principal,
         seed: None,
-        command: Box::new(delete.clone()),
+        command: delete.clone(),
     };
-    let salted = Command::For {
+    let external = Proof::External {
+        providers: Revision::FIRST,
+        revocation: None,
+    };
+    let salted = Proposal {
         principal: Principal::vouched("$node"),
-        seed: Some(Box::new(SaltSeed([7; 16]))),
-        command: Box::new(append.clone()),
+        seed: Some(SaltSeed([7; 16])),
+        command: append,
     };
+    let proposals = [
+        salted.encode(),
+        on_behalf(Principal::open()).encode(),
+        on_behalf(alice(Proof::Account(Revision::FIRST))).encode(),
+        on_behalf(alice(external)).encode(),
+    ];
     let denied = Denied::Permission {
         as_of: Position::new(7),
         stream: name(),
         permission: Permission::Write,
-        reason: Some("the $acl of the stream does not grant $w".into()),
+        reason: "the $acl of the stream does not grant $w".into(),
     };
-    let commands = [append.encode(), delete.encode()];
     let violation = Violation {
         target: 0,
         stream: name(),
@@ -133,41 +151,24 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
         repeated: false,
     };
     vec![
-        ("command", commands[0].to_vec()),
-        ("command", commands[1].to_vec()),
-        (
-            "command",
-            Command::Tombstone {
-                stream: name(),
-                expected: Expected::NoStream,
-            }
-            .encode()
-            .to_vec(),
-        ),
-        ("command", on_behalf.encode().to_vec()),
-        ("command", salted.encode().to_vec()),
-        (
-            "command",
-            Command::Housekeeping(Housekeeping::StartScavenge { id: uuid(7) })
-                .encode()
-                .to_vec(),
-        ),
-        (
-            "command",
-            Command::Housekeeping(Housekeeping::StopScavenge { id: Some(uuid(7)) })
-                .encode()
-                .to_vec(),
-        ),
-        (
-            "command",
-            Command::Housekeeping(Housekeeping::ChangeProjection(change))
-                .encode()
-                .to_vec(),
-        ),
-        (
-            "command",
-            Command::Project(Box::new(step)).encode().to_vec(),
-        ),
+        ("command", proposals[0].to_vec()),
+        ("command", proposals[1].to_vec()),
+        ("command", proposals[2].to_vec()),
+        ("command", proposals[3].to_vec()),
+        of_command(Command::Tombstone {
+            stream: name(),
+            expected: Expected::NoStream,
+        }),
+        of_command(Command::Housekeeping(Housekeeping::StartScavenge {
+            id: uuid(7),
+        })),
+        of_command(Command::Housekeeping(Housekeeping::StopScavenge {
+            id: Some(uuid(7)),
+        })),
+        of_command(Command::Housekeeping(Housekeeping::ChangeProjection(
+            change,
+        ))),
+        of_command(Command::Project(Box::new(step))),
         (
             "outcome",
             Outcome::Projection(Answer::Stepped(Checkpoint::default()))
@@ -176,7 +177,7 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
         ),
         (
             "batch-of-commands",
-            Batch::encode(Timestamp::from_ticks(99), &commands).to_vec(),
+            Batch::encode(Timestamp::from_ticks(99), &proposals).to_vec(),
         ),
         ("outcome", rejected.encode().to_vec()),
         ("outcome", Outcome::Denied(denied).encode().to_vec()),
@@ -237,7 +238,7 @@ fn of_erasures() -> Vec<(&'static str, Vec<u8>)> {
 
     let mut seeds = Vec::new();
     for change in changes {
-        seeds.push(("command", Command::from(change).encode().to_vec()));
+        seeds.push(of_command(change.into()));
     }
     for answer in answers {
         seeds.push(("outcome", Outcome::Erasure(answer).encode().to_vec()));
@@ -278,10 +279,7 @@ fn of_indexes() -> Vec<(&'static str, Vec<u8>)> {
     };
     vec![
         ("schema", format!("{declaration}\n{state}").into_bytes()),
-        (
-            "command",
-            Command::Project(Box::new(step)).encode().to_vec(),
-        ),
+        of_command(Command::Project(Box::new(step))),
         ("select", select.encode_to_vec()),
     ]
 }

@@ -84,7 +84,7 @@ pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     vec![
         ("tags", [vec![0], JSON.to_vec()].concat()),
         ("tags", [vec![1], properties.encode_to_vec()].concat()),
-        ("command", Command::Append(append).encode().to_vec()),
+        crate::seeds::of_command(Command::Append(append)),
         ("records", [vec![2], request().encode_to_vec()].concat()),
         ("outcome", matched.encode().to_vec()),
     ]

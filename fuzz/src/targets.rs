@@ -4,7 +4,7 @@ use annals_client::Settings;
 use annals_core::access::policies::Policies;
 use annals_core::filter::{Filter, Subject};
 use annals_core::projection::Schema;
-use annals_core::{Batch, Command, Metadata, Outcome, StreamName, metadata};
+use annals_core::{Batch, Command, Metadata, Outcome, Proposal, StreamName, metadata};
 use annals_identity::ldap::Dn;
 use annals_identity::ldap::reply::{Body, Reply};
 use annals_server::Config;
@@ -164,10 +164,14 @@ pub const TARGETS: &[Target] = &[
 ];
 
 fn command(bytes: &[u8]) -> String {
-    match Command::decode(Bytes::copy_from_slice(bytes)) {
-        Ok(command) => {
-            assert_eq!(Command::decode(command.encode()), Ok(command.clone()));
-            match command {
+    match Proposal::decode(Bytes::copy_from_slice(bytes)) {
+        Ok(proposal) => {
+            assert_eq!(Proposal::decode(proposal.encode()).as_ref(), Ok(&proposal));
+            assert_eq!(
+                Proposal::is_housekeeping(bytes),
+                proposal.command.is_housekeeping()
+            );
+            match proposal.command {
                 Command::Append(append) => format!(
                     "{} {} {}",
                     append.targets.len().min(3),
@@ -184,12 +188,12 @@ fn command(bytes: &[u8]) -> String {
 fn batch(bytes: &[u8]) -> String {
     match Batch::decode(Bytes::copy_from_slice(bytes)) {
         Ok(batch) => {
-            let commands: Vec<_> = batch.commands.iter().map(Command::encode).collect();
+            let proposals: Vec<_> = batch.proposals.iter().map(Proposal::encode).collect();
             assert_eq!(
-                Batch::decode(Batch::encode(batch.stamped, &commands)),
+                Batch::decode(Batch::encode(batch.stamped, &proposals)),
                 Ok(batch)
             );
-            commands.len().min(3).to_string()
+            proposals.len().min(3).to_string()
         }
         Err(error) => error.to_string(),
     }
