@@ -14,7 +14,7 @@
 //! - *Transfer*: leadership moves to another voter.
 //! - *Lease*: one node at a time is allowed to restart ([`crate::leadership::lease`]).
 //! - *Raise*: a new cluster version takes effect, because all members support it
-//!   ([`annals_core::rules`]).
+//!   ([`annals_core::cluster_version`]).
 //!
 //! A change of the voters takes two entries (joint consensus): first a membership in which both the
 //! old and the new voters decide, then the new membership alone. If the leader that wrote the first
@@ -123,7 +123,7 @@ pub(crate) struct Actor<M: RaftStateMachine<TypeConfig> = StateMachine> {
     pub(crate) proposer: Proposer,
     pub(crate) peers: Arc<dyn Peers>,
     /// Returns the current cluster version, and the latest one that this node supports.
-    pub(crate) rules: Box<dyn Fn() -> ClusterVersions + Send + Sync>,
+    pub(crate) versions: Box<dyn Fn() -> ClusterVersions + Send + Sync>,
 }
 
 impl Admin {
@@ -230,9 +230,10 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
             log: mut version,
             newest,
             is_log_empty,
-        } = (self.rules)();
+        } = (self.versions)();
 
-        // The first event of a log records the newest version, or else the oldest.
+        // The first event of a log records the newest version, or else the oldest: a member that is
+        // unreachable or has an earlier release must not keep the cluster from starting.
         if is_log_empty {
             let is_supported = newest == version || self.check_all_support(newest).await.is_ok();
             let first = if is_supported { newest } else { version };
@@ -429,7 +430,7 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
             node,
             address: address.to_owned(),
             founders: Vec::new(),
-            cluster_version: (self.rules)().log.get().into(),
+            cluster_version: (self.versions)().log.get().into(),
         };
         let adoption = self.peers.adopt(address, request);
         let reply = match tokio::time::timeout(RESPONSE_TIMEOUT, adoption).await {
@@ -457,7 +458,7 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
         address: &str,
         probe: &pb::ProbeReply,
     ) -> Result<(), AdminError> {
-        let version = (self.rules)().log;
+        let version = (self.versions)().log;
         let known = probe.cluster_version;
         if known >= u32::from(version.get()) {
             return Ok(());

@@ -43,7 +43,7 @@ pub(crate) struct Running<S: EventStore = Store, L: SnapshotStorage = LogStore> 
     /// Gets read indexes for local reads from the current leader.
     pub(crate) reads: ReadIndex,
     pub(crate) admin: Admin,
-    /// Set once the log is known to have an event, or the latest cluster version.
+    /// Set once the log is known to have an event.
     version_settled: OnceCell<()>,
     pub(crate) catch_ups: Arc<CatchUps>,
     /// Set when this node is no longer a member.
@@ -132,13 +132,13 @@ impl<S: EventStore, L: SnapshotStorage + RaftLogStorage<TypeConfig>> Running<S, 
             }
         });
         let store = machine.store().clone();
-        let rules = Box::new(move || store.cluster_versions());
+        let versions = Box::new(move || store.cluster_versions());
         let (admin, administering) = Admin::new(Actor {
             raft: raft.clone(),
             identity,
             proposer: proposer.clone(),
             peers,
-            rules,
+            versions,
         });
         // The proposer exits on its own once its proposals have their outcomes.
         tasks.start(proposing);
@@ -171,8 +171,8 @@ impl<S: EventStore, L: SnapshotStorage + RaftLogStorage<TypeConfig>> Running<S, 
 }
 
 impl Running {
-    /// Commits a command as the leader ([`Proposer::append_until`]). A log without events first gets
-    /// the event that records the latest cluster version, because it has no earlier release to roll back to.
+    /// Commits a command as the leader ([`Proposer::append_until`]). No command is proposed before the
+    /// log has its first event, which records the cluster version.
     pub(crate) async fn append(
         &self,
         command: Bytes,
@@ -181,13 +181,23 @@ impl Running {
         given_up: impl Future<Output = ()>,
     ) -> Result<Outcome, AppendError> {
         if !self.version_settled.initialized() {
-            // Ignore a failure: either the append fails too, or the cluster has the oldest version.
-            let _ = tokio::time::timeout_at(
-                deadline.into(),
-                self.version_settled
-                    .get_or_try_init(|| self.settle_version(deadline)),
-            )
-            .await;
+            let settling = self
+                .version_settled
+                .get_or_try_init(|| self.settle_version(deadline));
+            let settled = tokio::time::timeout_at(deadline.into(), settling).await;
+
+            // If the log has an event, the failure does not matter: the proposer checks the leadership.
+            if self.is_log_empty() {
+                return Err(match settled {
+                    Ok(Err(BarrierError::ShuttingDown)) => AppendError::ShuttingDown,
+                    Ok(Err(BarrierError::NoLeader | BarrierError::NotLeader { .. })) => {
+                        AppendError::NotLeader { leader: None }
+                    }
+                    Ok(Ok(_) | Err(BarrierError::TimedOut)) | Err(_) => {
+                        AppendError::NotReady("the cluster has not recorded its version yet".into())
+                    }
+                });
+            }
         }
         let kind = CommandKind::of(&command);
         self.proposer
@@ -195,6 +205,12 @@ impl Running {
             .await
     }
 
+    fn is_log_empty(&self) -> bool {
+        self.machine.store().cluster_versions().is_log_empty
+    }
+
+    /// Writes the first event of a new cluster, unless the log has one. That event records the latest
+    /// version that all members support, because there is no earlier release to roll back to.
     async fn settle_version(&self, deadline: Instant) -> Result<(), BarrierError> {
         // A leader that has just started may have applied nothing of a long log.
         let entries = self.leader_reads.get().await?;
@@ -203,7 +219,7 @@ impl Running {
             .wait_for(|now| *now >= entries)
             .await
             .map_err(|_| BarrierError::ShuttingDown)?;
-        if !self.machine.store().cluster_versions().is_log_empty {
+        if !self.is_log_empty() {
             return Ok(());
         }
         match self
@@ -218,6 +234,9 @@ impl Running {
                 )
             }
             Err(AdminError::NoLeader) => return Err(BarrierError::NoLeader),
+            Err(AdminError::ShuttingDown) => return Err(BarrierError::ShuttingDown),
+            // The next command tries again.
+            Err(_) if self.is_log_empty() => return Err(BarrierError::TimedOut),
             Err(error) => {
                 tracing::warn!(%error, "the cluster starts with an earlier cluster version; to raise it, run `annals cluster \
                      raise`")
