@@ -141,7 +141,9 @@ fn failure_of(error: VerifyError) -> Failure {
     match error {
         VerifyError::NotThere { .. } => Failure::new(Code::NotFound, error),
         VerifyError::Audience(source) => Failure::from(source),
-        VerifyError::InUse { .. } | VerifyError::Lock { .. } => Failure::new(Code::Failed, error),
+        VerifyError::Format(_) | VerifyError::InUse { .. } | VerifyError::Lock { .. } => {
+            Failure::new(Code::Failed, error)
+        }
     }
 }
 

@@ -325,6 +325,11 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
+    use crate::config::Config;
+    use crate::node::Node;
+    use crate::offline::recover::{RecoverError, Recovery};
+    use crate::offline::restore::{Restoration, RestoreError};
+    use crate::offline::verify::{Audience, VerifyError, verify};
 
     fn identity(node: u64) -> Identity {
         Identity {
@@ -390,16 +395,85 @@ mod tests {
         assert_eq!(lineage(&MetadataMap::new()), Lineage::default());
     }
 
+    /// Returns a valid identity file of another format.
+    fn file_of_format(format: u32) -> String {
+        let boots = if format == 1 { "" } else { "boots 0\n" };
+        sealed(format!(
+            "annals identity {format}\ncluster 00000000-0000-0000-0000-000000000001\nnode 7\n\
+             incarnation 00000000-0000-0000-0000-00000000006b\n{boots}"
+        ))
+    }
+
     #[test]
-    fn an_identity_from_before_starts_were_counted_is_read() {
+    fn only_an_intact_identity_file_names_another_format() {
         let dir = tempfile::tempdir().expect("a directory");
-        let old = "annals identity 1\ncluster 00000000-0000-0000-0000-000000000001\nnode 7\n\
-                   incarnation 00000000-0000-0000-0000-00000000006b\nchecksum 5d62ab80\n";
-        fs::write(dir.path().join(FILE), old).expect("written");
-        assert_eq!(
-            Identity::load(dir.path()).expect("readable"),
-            Some(identity(7))
-        );
+        check_format(dir.path()).expect("a new directory");
+        identity(7).store(dir.path()).expect("written");
+        check_format(dir.path()).expect("the current format");
+
+        for format in [1, 2, FORMAT + 1] {
+            let text = file_of_format(format);
+            fs::write(dir.path().join(FILE), &text).expect("written");
+            for error in [
+                check_format(dir.path()).err(),
+                Identity::load(dir.path()).err(),
+            ] {
+                assert!(
+                    matches!(error, Some(OpenError::Format { found, .. }) if found == format),
+                    "{error:?}"
+                );
+            }
+
+            fs::write(dir.path().join(FILE), text.replace("node 7", "node 8")).expect("written");
+            assert!(matches!(
+                Identity::load(dir.path()),
+                Err(OpenError::Damaged { .. })
+            ));
+        }
+    }
+
+    struct Nobody;
+
+    impl Audience for Nobody {
+        fn event(&mut self, _: &annals_store::Record) -> io::Result<()> {
+            Ok(())
+        }
+
+        fn progress(&mut self, _: &'static str, _: u64, _: u64) {}
+    }
+
+    #[tokio::test]
+    async fn no_node_and_no_tool_changes_a_directory_of_an_earlier_format() {
+        for format in [1, 2] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let data = dir.path();
+            fs::write(data.join(FILE), file_of_format(format)).expect("written");
+            let files = || -> BTreeMap<_, _> {
+                let entries = fs::read_dir(data).expect("readable");
+                let paths = entries.map(|entry| entry.expect("readable").path());
+                paths
+                    .map(|path| (path.clone(), fs::read(path).expect("a file")))
+                    .collect()
+            };
+            let before = files();
+
+            let config = Config::new(data, "127.0.0.1:1");
+            let error = Node::open(config).await.err();
+            assert!(matches!(error, Some(OpenError::Format { .. })), "{error:?}");
+            assert!(matches!(
+                Recovery::open(data),
+                Err(RecoverError::Identity(OpenError::Format { .. }))
+            ));
+            assert!(matches!(
+                verify(data, &mut Nobody),
+                Err(VerifyError::Format(_))
+            ));
+            assert!(matches!(
+                Restoration::start(data, "a backup"),
+                Err(RestoreError::NotEmpty { .. })
+            ));
+            assert_eq!(files(), before);
+        }
     }
 
     #[test]

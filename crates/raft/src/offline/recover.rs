@@ -168,6 +168,7 @@ impl Recovery {
         if !data.is_dir() {
             return Err(not_there());
         }
+        identity::check_format(data)?;
         let lock = lock(data)?;
 
         // A removed or outdated node may lack entries that it acknowledged.

@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use self::log::LogFound;
 use crate::codec::{self, LogIdForm, VoteForm};
+use crate::error::OpenError;
 use crate::log::witness::{Acknowledged, Witness};
 use crate::membership::identity::{self, Identity};
 use crate::membership::peer_boots::PeerBoots;
@@ -82,6 +83,9 @@ pub enum VerifyError {
         /// The directory.
         path: PathBuf,
     },
+    /// It has a format that this release does not read, so nothing is known about its integrity.
+    #[error(transparent)]
+    Format(OpenError),
     /// Its lock cannot be taken.
     #[error("cannot lock {}", path.display())]
     Lock {
@@ -107,6 +111,7 @@ pub fn verify(data: &Path, audience: &mut dyn Audience) -> Result<Verification, 
             path: data.to_owned(),
         });
     }
+    identity::check_format(data).map_err(VerifyError::Format)?;
     let _lock = lock(data)?;
     let mut found = Verification::default();
     let owner = owner(data, &mut found);
