@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_core::{
-    Append, Command, Content, Event, EventId, EventType, Expected, Outcome, Properties, Revision,
-    Role, StreamName, Target,
+    Append, Command, Content, Event, EventId, EventType, Expected, Outcome, Properties, Proposal,
+    Revision, Role, StreamName, Target,
 };
 use bytes::Bytes;
 use futures::future::{BoxFuture, join};
@@ -135,11 +135,10 @@ fn make_order(
         targets,
         events,
         condition: None,
-    })
-    .encode();
+    });
     Order {
         name: format!("append {client}.{number}"),
-        command,
+        command: Proposal::of_node(command).encode(),
         streams,
     }
 }
@@ -301,14 +300,15 @@ pub(crate) async fn must_append(
             number,
         );
         // The stream may be at any revision.
-        let Ok(Command::Append(mut append)) = Command::decode(order.command.clone()) else {
+        let decoded = Proposal::decode(order.command.clone()).map(|proposal| proposal.command);
+        let Ok(Command::Append(mut append)) = decoded else {
             return false;
         };
         append
             .targets
             .iter_mut()
             .for_each(|target| target.expected = Expected::Any);
-        order.command = Command::Append(append).encode();
+        order.command = Proposal::of_node(Command::Append(append)).encode();
         order
     };
     let result = send(world, &order, host, Duration::from_secs(5)).await;

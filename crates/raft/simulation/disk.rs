@@ -59,7 +59,7 @@ pub(crate) struct Totals {
     pub(crate) chain: ChainHash,
     pub(crate) time: Timestamp,
     pub(crate) last_node: u64,
-    /// The cluster version, if it was raised.
+    /// The cluster version, if an event has recorded it.
     pub(crate) raised_version: Option<ClusterVersion>,
 }
 

@@ -24,8 +24,8 @@
 //! The initial members initialize their log. Clients (`clients`), faults and operators (`nemesis`)
 //! then run for about ten seconds, while the `oracle` checks everything that happens. Some machines
 //! run a release that supports one cluster version less, until they are restarted. As soon as no
-//! member does, the cluster version is raised. From then on several concurrent runners may run a
-//! projection (`projections`).
+//! member does, the cluster version is raised. Several concurrent runners run a projection
+//! (`projections`).
 //!
 //! Finally all links are healed and all machines run. Within a bounded time there must be one
 //! leader, every member must commit an append and serve a linearizable read, and all must be at the

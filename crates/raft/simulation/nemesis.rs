@@ -324,14 +324,15 @@ pub(crate) async fn raise(world: Arc<World>, until: Instant) {
 /// Tries to raise the cluster version. Returns true if the latest version is in effect.
 pub(crate) async fn is_raised(world: &Arc<World>) -> bool {
     administer(world, AdminRequest::RaiseClusterVersion).await
-        == Ok(u64::from(ClusterVersion::FIRST.next().get()))
+        == Ok(u64::from(ClusterVersion::OLDEST.next().get()))
 }
 
 /// Upgrades the machines that still run the previous release.
 pub(crate) fn finish_upgrade(world: &Arc<World>) {
     let mut random = Random::new(world.seed).fork(70_000);
     for host in world.hosts() {
-        if world.node(host).is_some() && world.newest_cluster_version(host) == ClusterVersion::FIRST
+        if world.node(host).is_some()
+            && world.newest_cluster_version(host) == ClusterVersion::OLDEST
         {
             world.kill(host, &mut random);
         }

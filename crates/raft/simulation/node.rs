@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use annals_core::{Batch, Command, Outcome, Timestamp};
+use annals_core::{Batch, Outcome, Timestamp};
 use annals_proto::annals::internal::v1 as pb;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -277,7 +277,7 @@ impl SimulatedNode {
         deadline: Instant,
     ) -> Result<Outcome, AppendError> {
         if self.world.mutation == Some(Mutation::AckBeforeCommit)
-            && let Ok(decoded) = Command::decode(command.clone())
+            && let Ok(decoded) = annals_core::Proposal::decode(command.clone())
             && running.raft.metrics().borrow_watched().state == ServerState::Leader
         {
             let outcome = running.machine.store().predict(&decoded);

@@ -14,7 +14,7 @@ use annals_core::projection::{
 };
 use annals_core::{
     Command, Content, Event, EventType, Housekeeping, Outcome, Position, Projection, Properties,
-    StreamName,
+    Proposal, StreamName,
 };
 use annals_store::{PageLimit, Record};
 use bytes::Bytes;
@@ -210,7 +210,7 @@ fn fold(
 
 async fn propose(world: &Arc<World>, timeout: Duration, host: u64, command: Command) {
     let deadline = Instant::now() + timeout;
-    let encoded = command.encode();
+    let encoded = Proposal::of_node(command.clone()).encode();
     let answer = ask(world, host, move |node| {
         Box::pin(async move { node.append(encoded, deadline).await })
     })

@@ -14,7 +14,7 @@ use annals_core::decide::{Decision, Heads, decide};
 use annals_core::projection::{self, Registry};
 use annals_core::scavenge::Facts;
 use annals_core::{
-    Batch, Command, EventId, Head, Housekeeping, Metadata, Outcome, Position, Projection,
+    Batch, Command, EventId, Head, Housekeeping, Metadata, Outcome, Position, Projection, Proposal,
     Registers, Revision, StreamName, Timestamp,
 };
 use annals_store::{ChainHash, Durable, Mark, PageLimit, Record, StoredViews};
@@ -146,8 +146,8 @@ impl StoreState {
 
     /// A seeded bug: decides a command without comparing the step's start with the generation's
     /// checkpoint.
-    fn decide_anywhere(&mut self, command: &Command) -> Decision {
-        let Command::Project(step) = command else {
+    fn decide_anywhere(&mut self, proposal: &Proposal) -> Decision {
+        let Command::Project(step) = &proposal.command else {
             unreachable!("asked for steps only")
         };
         let registry = self.projections.registry.clone();
@@ -159,7 +159,7 @@ impl StoreState {
             projection
         });
         self.projections.registry = Registry::new(registry.last_id(), moved.collect::<Vec<_>>());
-        let Ok(decision) = decide(self, command);
+        let Ok(decision) = decide(self, proposal);
         self.projections.registry = registry;
         decision
     }
@@ -312,9 +312,9 @@ impl SimulatedStore {
             .clone()
     }
 
-    /// Returns the outcome that a command would have now.
-    pub(crate) fn predict(&self, command: &Command) -> Outcome {
-        let Ok(decision) = decide(&*self.shared.state.lock(), command);
+    /// Returns the outcome that a proposal would have now.
+    pub(crate) fn predict(&self, proposal: &Proposal) -> Outcome {
+        let Ok(decision) = decide(&*self.shared.state.lock(), proposal);
         decision.outcome
     }
 
@@ -357,18 +357,19 @@ impl EventStore for SimulatedStore {
             }
             let raises = batch
                 .iter()
-                .flat_map(|batch| &batch.commands)
-                .any(|command| {
+                .flat_map(|batch| &batch.proposals)
+                .any(|proposal| {
                     matches!(
-                        command,
-                        Command::Housekeeping(Housekeeping::RaiseClusterVersion { .. })
+                        &proposal.command,
+                        Command::Housekeeping(Housekeeping::RaiseClusterVersion { to })
+                            if *to > ClusterVersion::OLDEST
                     )
                 });
-            for (stamped, command) in batch.into_iter().flat_map(|batch| {
+            for (stamped, proposal) in batch.into_iter().flat_map(|batch| {
                 batch
-                    .commands
+                    .proposals
                     .into_iter()
-                    .map(move |command| (batch.stamped, command))
+                    .map(move |proposal| (batch.stamped, proposal))
             }) {
                 let stamped = match world.mutation {
                     Some(Mutation::ClockInApply) => super::clock(),
@@ -376,20 +377,21 @@ impl EventStore for SimulatedStore {
                 };
                 let is_early =
                     world.mutation == Some(Mutation::RuleObeyedEarly) && raises && host % 2 == 1;
-                let stamped = if state.totals.raised_version.is_some() || is_early {
+                let is_raised = state.registers().cluster_version() > ClusterVersion::OLDEST;
+                let stamped = if is_raised || is_early {
                     by_new_rule(stamped)
                 } else {
                     stamped
                 };
                 let created: Timestamp = stamped.max(state.totals.time);
-                let Ok(mut decision) = decide(&*state, &command);
-                if let Command::Project(_) = &command {
+                let Ok(mut decision) = decide(&*state, &proposal);
+                if let Command::Project(_) = &proposal.command {
                     match world.mutation {
                         Some(Mutation::StepWithoutCheckpoint) => {
-                            decision = state.decide_anywhere(&command)
+                            decision = state.decide_anywhere(&proposal)
                         }
                         Some(Mutation::EmittedWithoutCheckpoint) => {
-                            decision.events = state.decide_anywhere(&command).events;
+                            decision.events = state.decide_anywhere(&proposal).events;
                         }
                         _ => {}
                     }
@@ -416,11 +418,13 @@ impl EventStore for SimulatedStore {
         world
             .oracle()
             .applied(*host, &mark, &made, chain, last_node, &outcomes);
-        let ClusterVersions { log, newest } = self.cluster_versions();
+        let ClusterVersions { log, newest, .. } = self.cluster_versions();
         if log > newest {
             world.oracle().fail(
                 "rules",
-                format!("h{host} knows rules up to level {newest} and applies level {log}"),
+                format!(
+                    "h{host} supports cluster versions up to {newest} and applies version {log}"
+                ),
             );
         }
         let (flush, torn) = {
@@ -444,7 +448,7 @@ impl EventStore for SimulatedStore {
 
     /// Sometimes, and by the log alone: a run must be the same each time.
     fn try_apply(&self, mark: Mark, batch: Batch) -> Result<Option<Vec<Outcome>>, Infallible> {
-        let is_at_hand = mark.index.is_multiple_of(2) && batch.commands.len() == 1;
+        let is_at_hand = mark.index.is_multiple_of(2) && batch.proposals.len() == 1;
         is_at_hand
             .then(|| self.apply(mark, Some(batch)))
             .transpose()
@@ -521,13 +525,12 @@ impl EventStore for SimulatedStore {
         let Shared {
             host, world, state, ..
         } = &*self.shared;
+        let newest = world.newest_cluster_version(*host);
+        let state = state.lock();
         ClusterVersions {
-            log: state
-                .lock()
-                .totals
-                .raised_version
-                .unwrap_or(ClusterVersion::FIRST),
-            newest: world.newest_cluster_version(*host),
+            log: state.registers().cluster_version(),
+            newest,
+            is_log_empty: state.records.is_empty(),
         }
     }
 
@@ -544,7 +547,7 @@ impl EventStore for SimulatedStore {
     }
 }
 
-/// The only rule that cluster version 2 adds here: events are created at whole seconds.
+/// The only rule of the next cluster version, which exists only here: events are created at whole seconds.
 fn by_new_rule(stamped: Timestamp) -> Timestamp {
     Timestamp::from_ticks(
         stamped.ticks() / Timestamp::TICKS_PER_SECOND * Timestamp::TICKS_PER_SECOND,

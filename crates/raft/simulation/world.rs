@@ -197,9 +197,9 @@ impl World {
         let begins_upgraded = Random::new(self.seed).fork(60_000 + host).chance(500);
         let is_upgraded = begins_upgraded || self.machines.lock()[&host].runs > 1;
         if is_upgraded {
-            ClusterVersion::FIRST.next()
+            ClusterVersion::OLDEST.next()
         } else {
-            ClusterVersion::FIRST
+            ClusterVersion::OLDEST
         }
     }
 

@@ -110,7 +110,7 @@ fn describe_entry(bytes: Bytes) -> String {
             match &entry.payload {
                 openraft::EntryPayload::Normal(proposal) => {
                     match annals_core::Batch::decode(proposal.batch.clone()) {
-                        Ok(batch) => format!("a batch of {}", batch.commands.len().min(3)),
+                        Ok(batch) => format!("a batch of {}", batch.proposals.len().min(3)),
                         Err(error) => format!("a batch: {error}"),
                     }
                 }

@@ -18,7 +18,7 @@ mod waiting;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Once, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use annals_core::Position;
@@ -46,7 +46,6 @@ use crate::network::address_book::AddressBook;
 use crate::network::connector::Connector;
 use crate::network::peer::Channels;
 use crate::node::running::Running;
-use crate::request::deadline::WaitLimits;
 use crate::request::forward::Forwarder;
 use crate::request::read_index::leader_of;
 use crate::request::wall_clock::WallClock;

@@ -78,8 +78,7 @@ impl fmt::Display for Proposal {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Applied(pub(crate) Vec<Outcome>);
 
-/// A node in the replicated membership. [`crate::codec`] writes the fields after `incarnation`
-/// only if a node of the membership uses one of them.
+/// A node in the replicated membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeInfo {
     /// Its `host:port`.

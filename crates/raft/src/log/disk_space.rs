@@ -144,7 +144,7 @@ impl From<pb::Disk> for Disk {
 #[cfg(test)]
 mod tests {
     use annals_core::{
-        Append, Content, Event, EventId, EventType, Expected, Properties, StreamName,
+        Append, Command, Content, Event, EventId, EventType, Expected, Properties, StreamName,
     };
 
     use super::*;
@@ -168,14 +168,15 @@ mod tests {
             Bytes::new(),
             Bytes::from(vec![b' '; bytes]),
         );
-        Command::Append(Append::single(stream(name), Expected::Any, vec![event])).encode()
+        let append = Append::single(stream(name), Expected::Any, vec![event]);
+        Proposal::of_node(Command::Append(append)).encode()
     }
 
     fn delete() -> Bytes {
-        Command::Delete {
+        Proposal::of_node(Command::Delete {
             stream: stream("orders-1"),
             expected: Expected::Any,
-        }
+        })
         .encode()
     }
 

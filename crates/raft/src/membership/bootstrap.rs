@@ -190,7 +190,7 @@ fn check_can_form(list: &[String], probes: &[pb::ProbeReply]) -> Result<(), Stri
 
     let coordinator = &probes[0];
     for ((id, address), probe) in (1..).zip(list).zip(probes) {
-        if !probe.address.is_empty() && probe.address != *address {
+        if probe.address != *address {
             return Err(format!(
                 "the node that responds at {address} has the address {}",
                 probe.address
@@ -268,6 +268,7 @@ mod tests {
     fn empty() -> pb::ProbeReply {
         pb::ProbeReply {
             bootstrap: list(),
+            cluster_version: ClusterVersion::OLDEST.get().into(),
             ..Default::default()
         }
     }
@@ -281,28 +282,46 @@ mod tests {
         }
     }
 
+    /// Checks the probes of the nodes in the list. A probe without an address gets that of its node.
+    fn check(mut probes: [pb::ProbeReply; 3]) -> Result<(), String> {
+        for (probe, address) in probes.iter_mut().zip(list()) {
+            if probe.address.is_empty() {
+                probe.address = address;
+            }
+        }
+        check_can_form(&list(), &probes)
+    }
+
+    #[test]
+    fn a_newer_release_may_bootstrap_but_one_with_older_formats_may_not() {
+        let supporting = |version: u16| pb::ProbeReply {
+            cluster_version: version.into(),
+            ..empty()
+        };
+        let next = ClusterVersion::NEWEST.next().get();
+        assert_eq!(check([empty(), supporting(next), empty()]), Ok(()));
+        for older in [0, ClusterVersion::OLDEST.get() - 1] {
+            let why = check([empty(), supporting(older), empty()]).expect_err("too old");
+            assert!(why.starts_with("b:1 runs annals"), "{why}");
+        }
+    }
+
     #[test]
     fn empty_nodes_with_the_same_list_may_bootstrap() {
-        assert_eq!(
-            check_can_form(&list(), &[empty(), empty(), empty()]),
-            Ok(())
-        );
+        assert_eq!(check([empty(), empty(), empty()]), Ok(()));
     }
 
     #[test]
     fn an_interrupted_bootstrap_resumes() {
-        assert_eq!(
-            check_can_form(&list(), &[adopted(1, 1), adopted(1, 2), empty()]),
-            Ok(())
-        );
+        assert_eq!(check([adopted(1, 1), adopted(1, 2), empty()]), Ok(()));
     }
 
     #[test]
     fn a_node_that_belongs_to_a_cluster_prevents_bootstrap() {
         // The coordinator's disk was wiped: the others remember.
-        assert!(check_can_form(&list(), &[empty(), adopted(1, 2), adopted(1, 3)]).is_err());
-        assert!(check_can_form(&list(), &[adopted(1, 1), adopted(2, 2), empty()]).is_err());
-        assert!(check_can_form(&list(), &[adopted(1, 1), adopted(1, 3), empty()]).is_err());
+        assert!(check([empty(), adopted(1, 2), adopted(1, 3)]).is_err());
+        assert!(check([adopted(1, 1), adopted(2, 2), empty()]).is_err());
+        assert!(check([adopted(1, 1), adopted(1, 3), empty()]).is_err());
     }
 
     #[test]
@@ -311,8 +330,7 @@ mod tests {
             address: "c:1".into(),
             ..empty()
         };
-        let rejected =
-            check_can_form(&list(), &[empty(), lost, empty()]).expect_err("b:1 is not c:1");
+        let rejected = check([empty(), lost, empty()]).expect_err("b:1 is not c:1");
         assert_eq!(
             rejected,
             "the node that responds at b:1 has the address c:1"
@@ -323,13 +341,13 @@ mod tests {
     fn a_differing_list_or_a_log_prevents_bootstrap() {
         let other = pb::ProbeReply {
             bootstrap: vec!["a:1".into()],
-            ..Default::default()
+            ..empty()
         };
-        assert!(check_can_form(&list(), &[empty(), other, empty()]).is_err());
+        assert!(check([empty(), other, empty()]).is_err());
         let logged = pb::ProbeReply {
             initialized: true,
             ..adopted(1, 2)
         };
-        assert!(check_can_form(&list(), &[adopted(1, 1), logged, empty()]).is_err());
+        assert!(check([adopted(1, 1), logged, empty()]).is_err());
     }
 }

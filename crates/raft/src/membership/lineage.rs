@@ -45,7 +45,7 @@ impl Boot {
     }
 }
 
-/// The boots of a node. Empty if it was never started by a release that records them.
+/// The boots of a node. Empty if it was never started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lineage {
     starts: u64,

@@ -246,7 +246,7 @@ mod tests {
         memory
             .verify_and_record(2, &Lineage::default())
             .await
-            .expect("of a release that tells nothing");
+            .expect("an empty lineage proves nothing");
         assert!(!dir.path().join(FILE).exists());
         memory.verify_and_record(2, &after(1)).await.expect("new");
         fs::remove_file(dir.path().join(FILE)).expect("it is there");

@@ -77,7 +77,7 @@ async fn poll_member(node: &Node, cluster: Uuid, member: &Member) -> Option<(u64
     };
 
     // Another node may have the address by now.
-    if !reply.address.is_empty() && reply.address != member.address {
+    if reply.address != member.address {
         node.address_book().disconnect(&member.address);
     }
     let is_same_node = reply.cluster[..] == cluster.as_bytes()[..] && reply.node == member.id;

@@ -32,8 +32,8 @@ pub enum Route {
 }
 
 impl Node {
-    /// Commits a command of the cluster itself: replicates it to a quorum and applies it on the leader. An `Ok` outcome
-    /// is final, and may itself be a rejection.
+    /// Commits a command of the cluster itself: replicates it to a quorum and applies it on the leader.
+    /// An `Ok` outcome is final, and may itself be a rejection.
     ///
     /// Dropping the future does not withdraw a command that was proposed.
     ///
@@ -49,8 +49,8 @@ impl Node {
             .await
     }
 
-    /// As [`Node::append`], for any principal. With a ticket, the command is not applied after a later command of the
-    /// ticket's [`crate::Pipeline`], unless the result is [`AppendError::Unknown`].
+    /// As [`Node::append`], for any principal. With a ticket, the command is not applied after a later
+    /// command of the ticket's [`crate::Pipeline`], unless the result is [`AppendError::Unknown`].
     ///
     /// After [`Denied::Account`] the same ticket may be used again, for the command with the new
     /// account. After any other result it must be dropped.

@@ -539,7 +539,7 @@ where
 mod tests {
     use annals_background::{Budget, Kind, Settings};
     use annals_core::{
-        Append, Batch, Command, Content, Event, EventId, EventType, Expected, Properties,
+        Append, Batch, Command, Content, Event, EventId, EventType, Expected, Properties, Proposal,
         StreamName, Timestamp,
     };
     use annals_store::{Mark, Options, Store};
@@ -566,7 +566,7 @@ mod tests {
             let append = Append::single(stream.clone(), Expected::Any, vec![event]);
             let batch = Batch {
                 stamped: Timestamp::from_ticks(index as u64),
-                commands: vec![Command::Append(append)],
+                proposals: vec![Proposal::of_node(Command::Append(append))],
             };
             let mark = Mark {
                 index: index as u64,

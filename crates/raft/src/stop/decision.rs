@@ -36,7 +36,7 @@ pub enum StopDecision {
 /// What is known about another voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Presence {
-    /// It responded to the latest probe. Releases before 0.3.0 count as serving.
+    /// It responded to the latest probe.
     Responds(StopState),
     /// It did not respond, but this node or another voter has just heard from it.
     Heard,

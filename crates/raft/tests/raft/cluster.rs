@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
+use annals_core::cluster_version::ClusterVersion;
 use annals_core::{Command, Expected, Outcome, Position, Timestamp};
 use annals_proto::annals::internal::v1 as pb;
 use annals_proto::annals::internal::v1::coordination_client::CoordinationClient;
@@ -756,7 +757,7 @@ fn a_node_whose_disk_was_wiped_is_not_listened_to_under_its_old_id() {
             node: wiped as u64 + 1,
             address,
             founders: Vec::new(),
-            cluster_version: 0,
+            cluster_version: ClusterVersion::OLDEST.get().into(),
         };
         client
             .adopt(adopt)

@@ -3,22 +3,22 @@
 use annals_core::cluster_version::ClusterVersion;
 use annals_raft::{AdminError, AdminRequest, Config, OpenError, Phase};
 
-use crate::support::{Cluster, Server, eventually};
+use crate::support::{Cluster, INITIAL_EVENTS, Server, eventually, position};
 
-/// A node of the first release.
+/// A node of this release.
 fn release(config: &mut Config) {
-    config.store.newest_cluster_version = ClusterVersion::FIRST;
+    config.store.newest_cluster_version = ClusterVersion::OLDEST;
 }
 
 /// A node of the next release, which supports one more cluster version.
 fn next_release(config: &mut Config) {
-    config.store.newest_cluster_version = ClusterVersion::SECOND;
+    config.store.newest_cluster_version = ClusterVersion::OLDEST.next();
 }
 
-fn all_have(cluster: &Cluster, level: ClusterVersion) -> bool {
+fn all_have(cluster: &Cluster, version: ClusterVersion) -> bool {
     cluster
         .running()
-        .all(|server| server.node.store().registers().cluster_version() == level)
+        .all(|server| server.node.store().registers().raised_version == Some(version))
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn the_cluster_version_is_raised_permanently_once_all_members_support_it() {
         cluster
             .server(0)
             .administer(AdminRequest::RaiseClusterVersion),
-        Ok(1),
+        Ok(u64::from(ClusterVersion::OLDEST.get())),
         "nobody knows more"
     );
 
@@ -55,21 +55,21 @@ fn the_cluster_version_is_raised_permanently_once_all_members_support_it() {
         });
         cluster.server(place).append("a-1", 1).expect("appended");
     }
-    let level = ClusterVersion::SECOND;
+    let version = ClusterVersion::OLDEST.next();
     assert_eq!(
         cluster
             .server(0)
             .administer(AdminRequest::RaiseClusterVersion),
-        Ok(u64::from(level.get()))
+        Ok(u64::from(version.get()))
     );
     assert_eq!(
         cluster
             .server(0)
             .administer(AdminRequest::RaiseClusterVersion),
-        Ok(u64::from(level.get())),
+        Ok(u64::from(version.get())),
         "and again"
     );
-    eventually("it holds everywhere", || all_have(&cluster, level));
+    eventually("it holds everywhere", || all_have(&cluster, version));
     cluster.server(0).append("a-1", 1).expect("appended");
     cluster.assert_equal();
 
@@ -102,5 +102,22 @@ fn the_cluster_version_is_raised_permanently_once_all_members_support_it() {
 #[test]
 fn a_new_cluster_begins_with_the_newest_cluster_version() {
     let cluster = Cluster::start(3, next_release);
-    eventually("they hold", || all_have(&cluster, ClusterVersion::SECOND));
+    eventually("they hold", || {
+        all_have(&cluster, ClusterVersion::OLDEST.next())
+    });
+}
+
+#[test]
+fn a_new_cluster_with_one_member_of_an_earlier_release_begins_with_the_oldest_version() {
+    // The first node has the earlier release. Any of the three may become the leader.
+    let cluster = Cluster::start(3, |config| {
+        if config.bootstrap[0] == config.address {
+            release(config);
+        } else {
+            next_release(config);
+        }
+    });
+    let outcome = cluster.server(1).append("a-1", 1).expect("appended");
+    assert_eq!(position(&outcome), INITIAL_EVENTS + 1);
+    assert!(all_have(&cluster, ClusterVersion::OLDEST));
 }

@@ -26,7 +26,7 @@ use uuid::Uuid;
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The number of events with which a new cluster starts: the one that raises its cluster version.
+/// The number of events with which a new cluster starts: the one that records its cluster version.
 pub(crate) const INITIAL_EVENTS: u64 = 1;
 
 /// A node that is running.
@@ -329,12 +329,12 @@ impl Cluster {
                 .running()
                 .all(|server| server.status().phase == Phase::Ready)
         });
-        // A node is ready before the founder has raised the version.
+        // A node is ready before the founder has recorded the version.
         let newest = cluster.config(0).store.newest_cluster_version;
         eventually("every node has the latest cluster version", || {
             cluster
                 .running()
-                .all(|server| server.node.store().registers().cluster_version() == newest)
+                .all(|server| server.node.store().registers().raised_version == Some(newest))
         });
         cluster
     }
