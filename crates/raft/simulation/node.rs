@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use annals_core::{Batch, Outcome, Timestamp};
+use annals_core::{Batch, Outcome, Proposal, Timestamp};
 use annals_proto::annals::internal::v1 as pb;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -52,7 +52,7 @@ use crate::request::wall_clock::WallClock;
 use crate::state::event_store::PurgedLog;
 use crate::state::machine::StateMachine;
 use crate::state::transfers::Transfers;
-use crate::types::{Metrics, NodeInfo, Proposal, index_of};
+use crate::types::{EncodedBatch, Metrics, NodeInfo, index_of};
 
 type Machine = StateMachine<SimulatedStore, SimulatedLog>;
 type Raft = crate::state::machine::Raft<Machine>;
@@ -277,16 +277,13 @@ impl SimulatedNode {
         deadline: Instant,
     ) -> Result<Outcome, AppendError> {
         if self.world.mutation == Some(Mutation::AckBeforeCommit)
-            && let Ok(decoded) = annals_core::Proposal::decode(command.clone())
+            && let Ok(decoded) = Proposal::decode(command.clone())
             && running.raft.metrics().borrow_watched().state == ServerState::Leader
         {
             let outcome = running.machine.store().predict(&decoded);
-            let proposal = Proposal::new(Batch::encode(super::clock(), &[command]));
+            let payload = EncodedBatch::new(Batch::encode(super::clock(), &[command]));
             let (responder, _) = ProgressResponder::complete_only();
-            let _ = running
-                .raft
-                .client_write_ff(proposal, Some(responder))
-                .await;
+            let _ = running.raft.client_write_ff(payload, Some(responder)).await;
             return Ok(outcome);
         }
         running

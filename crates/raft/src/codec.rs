@@ -20,7 +20,8 @@ use openraft::EntryPayload;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::types::{
-    Entry, LeaderId, LogId, Membership, NodeInfo, Proposal, SnapshotMeta, StoredMembership, Vote,
+    EncodedBatch, Entry, LeaderId, LogId, Membership, NodeInfo, SnapshotMeta, StoredMembership,
+    Vote,
 };
 
 pub(crate) use messages::{
@@ -291,7 +292,7 @@ const KIND_MEMBERSHIP: u8 = 2;
 
 /// The entry's encoding. An entry that has one already is not encoded again.
 pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
-    if let EntryPayload::Normal(Proposal {
+    if let EntryPayload::Normal(EncodedBatch {
         encoded: Some(encoded),
         ..
     }) = &entry.payload
@@ -302,7 +303,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
     let encoded;
     let (kind, payload): (u8, &[u8]) = match &entry.payload {
         EntryPayload::Blank => (KIND_BLANK, &[]),
-        EntryPayload::Normal(proposal) => (KIND_BATCH, &proposal.batch),
+        EntryPayload::Normal(payload) => (KIND_BATCH, &payload.batch),
         EntryPayload::Membership(membership) => {
             encoded = encode(&MembershipForm::from(membership));
             (KIND_MEMBERSHIP, &encoded)
@@ -323,11 +324,11 @@ pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
 /// encoded nor held a second time.
 pub(crate) fn seal_entry(entry: &mut Entry) -> Bytes {
     let encoded = encode_entry(entry);
-    if let EntryPayload::Normal(proposal) = &mut entry.payload {
-        *proposal = Proposal {
+    if let EntryPayload::Normal(payload) = &mut entry.payload {
+        *payload = EncodedBatch {
             batch: encoded.slice(ENTRY_HEADER..),
             encoded: Some(encoded.clone()),
-            arrived: proposal.arrived,
+            arrived: payload.arrived,
         };
     }
     encoded
@@ -362,7 +363,7 @@ pub(crate) fn decode_entry(bytes: Bytes) -> Result<Entry, CodecError> {
     let index = rest.get_u64_le();
     let payload = match kind {
         KIND_BLANK => EntryPayload::Blank,
-        KIND_BATCH => EntryPayload::Normal(Proposal {
+        KIND_BATCH => EntryPayload::Normal(EncodedBatch {
             batch: rest,
             encoded: Some(bytes),
             arrived: std::time::Instant::now(),
@@ -480,7 +481,7 @@ mod tests {
     fn an_entry_of_each_kind_comes_back_as_it_was() {
         let payloads = [
             EntryPayload::Blank,
-            EntryPayload::Normal(Proposal::new(Bytes::from_static(b"a batch"))),
+            EntryPayload::Normal(EncodedBatch::new(Bytes::from_static(b"a batch"))),
             EntryPayload::Membership(membership()),
         ];
         for payload in payloads {
@@ -496,7 +497,7 @@ mod tests {
     fn every_flipped_bit_of_an_entry_is_noticed() {
         let entry = Entry {
             log_id: log_id(3, 2, 7),
-            payload: EntryPayload::Normal(Proposal::new(Bytes::from_static(b"xyz"))),
+            payload: EntryPayload::Normal(EncodedBatch::new(Bytes::from_static(b"xyz"))),
         };
         let good = encode_entry(&entry);
         for bit in 0..good.len() * 8 {
@@ -519,7 +520,7 @@ mod tests {
     fn an_entry_is_encoded_once() {
         let mut entry = Entry {
             log_id: log_id(3, 2, 7),
-            payload: EntryPayload::Normal(Proposal::new(Bytes::from_static(b"xyz"))),
+            payload: EntryPayload::Normal(EncodedBatch::new(Bytes::from_static(b"xyz"))),
         };
         let encoded = seal_entry(&mut entry);
         assert_eq!(encode_entry(&entry).as_ptr(), encoded.as_ptr());
@@ -535,7 +536,7 @@ mod tests {
     fn the_encoding_of_an_entry_does_not_change() {
         let entry = Entry {
             log_id: log_id(3, 2, 7),
-            payload: EntryPayload::Normal(Proposal::new(Bytes::from_static(b"xyz"))),
+            payload: EntryPayload::Normal(EncodedBatch::new(Bytes::from_static(b"xyz"))),
         };
         let hex: String = encode_entry(&entry)
             .iter()

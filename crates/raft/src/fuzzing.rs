@@ -108,8 +108,8 @@ fn describe_entry(bytes: Bytes) -> String {
             let again = codec::decode_entry(encoded).expect("as it was encoded");
             assert_eq!(again.log_id, entry.log_id);
             match &entry.payload {
-                openraft::EntryPayload::Normal(proposal) => {
-                    match annals_core::Batch::decode(proposal.batch.clone()) {
+                openraft::EntryPayload::Normal(payload) => {
+                    match annals_core::Batch::decode(payload.batch.clone()) {
                         Ok(batch) => format!("a batch of {}", batch.proposals.len().min(3)),
                         Err(error) => format!("a batch: {error}"),
                     }

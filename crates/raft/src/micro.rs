@@ -7,7 +7,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 
 use crate::codec::{self, EncodedMembership, LogIdForm};
-use crate::types::{Entry, LogId, Membership, NodeInfo, Proposal, StoredMembership};
+use crate::types::{EncodedBatch, Entry, LogId, Membership, NodeInfo, StoredMembership};
 
 /// An entry of the log.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ impl LogEntry {
     pub fn new(batch: Bytes) -> Self {
         LogEntry(Entry {
             log_id: log_id(),
-            payload: EntryPayload::Normal(Proposal::new(batch)),
+            payload: EntryPayload::Normal(EncodedBatch::new(batch)),
         })
     }
 

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 openraft::declare_raft_types!(
     /// The node's choice of types.
     pub(crate) TypeConfig:
-        D = Proposal,
+        D = EncodedBatch,
         R = Applied,
         Node = NodeInfo,
         AsyncRuntime = crate::runtime::Runtime,
@@ -29,23 +29,23 @@ pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
-/// A proposal: an encoded [`annals_core::Batch`], opaque to everything but `apply`.
+/// The payload of an entry: an encoded [`annals_core::Batch`], opaque to everything but `apply`.
 ///
 /// Once its entry was encoded or decoded, it also holds the entry's encoding, of which the batch is
 /// a suffix. The log and every follower then get the same bytes, and the checksum is computed only
 /// once.
 #[derive(Clone)]
-pub(crate) struct Proposal {
+pub(crate) struct EncodedBatch {
     pub(crate) batch: Bytes,
     pub(crate) encoded: Option<Bytes>,
     /// The time at which this node proposed the batch, received it, or read it from its log.
     pub(crate) arrived: Instant,
 }
 
-impl Proposal {
+impl EncodedBatch {
     /// A batch that is in no entry yet.
     pub(crate) fn new(batch: Bytes) -> Self {
-        Proposal {
+        EncodedBatch {
             batch,
             encoded: None,
             arrived: Instant::now(),
@@ -53,21 +53,21 @@ impl Proposal {
     }
 }
 
-impl PartialEq for Proposal {
+impl PartialEq for EncodedBatch {
     fn eq(&self, other: &Self) -> bool {
         self.batch == other.batch
     }
 }
 
-impl Eq for Proposal {}
+impl Eq for EncodedBatch {}
 
-impl fmt::Debug for Proposal {
+impl fmt::Debug for EncodedBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-impl fmt::Display for Proposal {
+impl fmt::Display for EncodedBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes", self.batch.len())
     }

@@ -122,7 +122,7 @@ pub(crate) fn size(entry: &Entry) -> usize {
     ENTRY_HEADER
         + match &entry.payload {
             EntryPayload::Blank => 0,
-            EntryPayload::Normal(proposal) => proposal.batch.len(),
+            EntryPayload::Normal(payload) => payload.batch.len(),
             EntryPayload::Membership(_) => 256,
         }
 }
@@ -133,7 +133,7 @@ mod tests {
 
     use super::*;
     use crate::codec::LogIdForm;
-    use crate::types::Proposal;
+    use crate::types::EncodedBatch;
 
     fn entry(index: u64) -> Entry {
         let log_id = LogIdForm {
@@ -144,7 +144,7 @@ mod tests {
         .into();
         Entry {
             log_id,
-            payload: EntryPayload::Normal(Proposal::new(Bytes::from(vec![0; 100]))),
+            payload: EntryPayload::Normal(EncodedBatch::new(Bytes::from(vec![0; 100]))),
         }
     }
 

@@ -30,7 +30,7 @@ use std::path::{Path, PathBuf};
 
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Properties,
-    StreamName, Timestamp,
+    Proposal, StreamName, Timestamp,
 };
 use annals_store::{Options, Store};
 use bytes::Bytes;
@@ -43,7 +43,7 @@ use crate::codec::{self, LogIdForm, VoteForm};
 use crate::log::segments::{self, Record, Segments, Values, Writer};
 use crate::log::witness::{Acknowledged, Witness};
 use crate::membership::identity::{self, Identity, write_durably};
-use crate::types::{Entry, LogId, Membership, NodeInfo, Proposal, Vote};
+use crate::types::{EncodedBatch, Entry, LogId, Membership, NodeInfo, Vote};
 
 /// The stream that records the recovery.
 pub const STREAM: &str = annals_core::system_streams::names::RECOVERIES;
@@ -319,7 +319,7 @@ impl Recovery {
         let marker = self.marker(cluster, address, first, now);
         for payload in [
             EntryPayload::Membership(alone),
-            EntryPayload::Normal(Proposal::new(marker)),
+            EntryPayload::Normal(EncodedBatch::new(marker)),
         ] {
             let log_id = LogIdForm {
                 term,
@@ -401,7 +401,7 @@ impl Recovery {
         ];
         Batch::encode(
             now,
-            &commands.map(|command| annals_core::Proposal::of_node(command).encode()),
+            &commands.map(|command| Proposal::of_node(command).encode()),
         )
     }
 }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use annals_core::{Batch, Outcome};
+use annals_core::{Batch, Outcome, Proposal};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -40,7 +40,7 @@ use crate::request::deadline::unless;
 use crate::request::pipeline::Turn;
 use crate::request::wall_clock::WallClock;
 use crate::state::machine::{Raft, StateMachine};
-use crate::types::{Proposal, TypeConfig};
+use crate::types::{EncodedBatch, TypeConfig};
 
 /// The maximum size of a batch that holds more than one command.
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -98,7 +98,7 @@ pub(crate) enum CommandKind {
 impl CommandKind {
     /// The kind of an encoded command that came from a client.
     pub(crate) fn of(command: &[u8]) -> CommandKind {
-        if annals_core::Proposal::is_housekeeping(command) {
+        if Proposal::is_housekeeping(command) {
             CommandKind::Housekeeping
         } else {
             CommandKind::Append
@@ -340,7 +340,7 @@ impl<M: RaftStateMachine<TypeConfig>> Task<M> {
 
         // Propose them as one entry. The outcome arrives later, through `in_flight`.
         let timestamp = self.deps.clock.stamp().await;
-        let proposal = Proposal::new(Batch::encode(timestamp, &commands));
+        let payload = EncodedBatch::new(Batch::encode(timestamp, &commands));
         // The batch is a copy. Free the commands before the log copies the batch.
         drop(commands);
         let started = Instant::now();
@@ -348,7 +348,7 @@ impl<M: RaftStateMachine<TypeConfig>> Task<M> {
         if self
             .deps
             .raft
-            .client_write_ff(proposal, Some(responder))
+            .client_write_ff(payload, Some(responder))
             .await
             .is_err()
         {

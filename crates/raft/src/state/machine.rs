@@ -179,10 +179,10 @@ impl<S: EventStore, L: SnapshotStorage> Shared<S, L> {
         let mut contents = Contents::default();
         let batch = match entry.payload {
             EntryPayload::Blank => None,
-            EntryPayload::Normal(proposal) => {
-                bytes = proposal.batch.len();
-                let batch = decode(&log_id, proposal.batch);
-                contents = Contents::of(&batch, proposal.arrived);
+            EntryPayload::Normal(payload) => {
+                bytes = payload.batch.len();
+                let batch = decode(&log_id, payload.batch);
+                contents = Contents::of(&batch, payload.arrived);
                 Some(batch)
             }
             EntryPayload::Membership(membership) => {
@@ -214,16 +214,16 @@ impl<S: EventStore, L: SnapshotStorage> Shared<S, L> {
     /// Applies an entry if that does not block. Otherwise returns none, and the entry is still
     /// to be applied.
     fn try_apply(&self, entry: &Entry) -> Option<Vec<Outcome>> {
-        let EntryPayload::Normal(proposal) = &entry.payload else {
+        let EntryPayload::Normal(payload) = &entry.payload else {
             return None;
         };
         let log_id = &entry.log_id;
-        let bytes = proposal.batch.len();
+        let bytes = payload.batch.len();
         if bytes > INLINE_BYTES_MAX {
             return None;
         }
-        let batch = decode(log_id, proposal.batch.clone());
-        let contents = Contents::of(&batch, proposal.arrived);
+        let batch = decode(log_id, payload.batch.clone());
+        let contents = Contents::of(&batch, payload.arrived);
         let started = Instant::now();
         match self.store.try_apply(self.mark(log_id), batch) {
             Ok(outcomes) => {

@@ -9,7 +9,7 @@ use rand::{Rng, RngCore, SeedableRng};
 
 use super::*;
 use crate::codec::LogIdForm;
-use crate::types::Proposal;
+use crate::types::EncodedBatch;
 
 fn log_id(term: u64, index: u64) -> LogId {
     LogIdForm {
@@ -25,7 +25,7 @@ fn entry(term: u64, index: u64, bytes: usize) -> Entry {
     StdRng::seed_from_u64(index).fill_bytes(&mut payload);
     let mut entry = Entry {
         log_id: log_id(term, index),
-        payload: EntryPayload::Normal(Proposal::new(payload.into())),
+        payload: EntryPayload::Normal(EncodedBatch::new(payload.into())),
     };
     codec::seal_entry(&mut entry);
     entry

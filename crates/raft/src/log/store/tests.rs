@@ -11,7 +11,7 @@ use openraft::{EntryPayload, StorageError};
 use tempfile::TempDir;
 
 use super::*;
-use crate::types::{Applied, LeaderId, Proposal, SnapshotMeta, StoredMembership};
+use crate::types::{Applied, EncodedBatch, LeaderId, SnapshotMeta, StoredMembership};
 
 // ------------------------------------------------------------- the suite --
 
@@ -134,7 +134,7 @@ fn log_id(term: u64, index: u64) -> LogId {
 }
 
 fn entry(term: u64, index: u64) -> Entry {
-    let payload = EntryPayload::Normal(Proposal::new(Bytes::from(format!(
+    let payload = EntryPayload::Normal(EncodedBatch::new(Bytes::from(format!(
         "entry {index} of term {term}"
     ))));
     Entry {
@@ -318,7 +318,7 @@ async fn a_bounded_read_stops_at_its_bytes_but_gives_at_least_one_entry() {
     let mut store = open(dir.path());
     let large = |index| Entry {
         log_id: log_id(1, index),
-        payload: EntryPayload::Normal(Proposal::new(Bytes::from(vec![0; 700 * 1024]))),
+        payload: EntryPayload::Normal(EncodedBatch::new(Bytes::from(vec![0; 700 * 1024]))),
     };
     append(&mut store, (0..4).map(large)).await;
     for _ in 0..2 {

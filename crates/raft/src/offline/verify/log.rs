@@ -174,8 +174,8 @@ fn check_entry(entry: Entry, found: &mut LogFound, problems: &mut Problems) {
             "log entry {index} is of an earlier term than the entry before it"
         ));
     }
-    if let EntryPayload::Normal(proposal) = entry.payload
-        && let Err(error) = Batch::decode(proposal.batch)
+    if let EntryPayload::Normal(payload) = entry.payload
+        && let Err(error) = Batch::decode(payload.batch)
     {
         problems.add_error(
             format!("log entry {index} is not a valid batch of commands"),
