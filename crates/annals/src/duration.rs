@@ -2,28 +2,13 @@
 
 use std::time::Duration;
 
-/// Parses `80s`, `10m`, `1h`, or a number of seconds.
+use annals_client::when::parse_duration;
+
+/// Parses `80s`, `10m`, `1h`, `2d`, or a number of seconds. It must not be zero.
 pub(crate) fn time(text: &str) -> Result<Duration, String> {
-    let (number, unit) = match text
-        .char_indices()
-        .find(|(_, letter)| !letter.is_ascii_digit())
-    {
-        Some((at, _)) => text.split_at(at),
-        None => (text, "s"),
-    };
-    let factor = match unit {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3_600,
-        _ => return Err("expected a duration such as 80s, 10m or 1h".to_owned()),
-    };
-    let seconds = number
-        .parse::<u64>()
-        .ok()
-        .and_then(|number| number.checked_mul(factor))
-        .filter(|number| *number > 0);
-    seconds
-        .map(Duration::from_secs)
+    parse_duration(text)
+        .or_else(|| parse_duration(&format!("{text}s")))
+        .filter(|duration| !duration.is_zero())
         .ok_or_else(|| "expected a duration such as 80s, 10m or 1h".to_owned())
 }
 
@@ -52,7 +37,8 @@ mod tests {
         assert_eq!(time("80"), Ok(Duration::from_secs(80)));
         assert_eq!(time("10m"), Ok(Duration::from_secs(600)));
         assert_eq!(time("1h"), Ok(Duration::from_secs(3_600)));
-        for text in ["", "s", "0s", "1d", "-1s", "1.5m", "99999999999999999999h"] {
+        assert_eq!(time("1d"), Ok(Duration::from_secs(86_400)));
+        for text in ["", "s", "0s", "1w", "-1s", "1.5m", "99999999999999999999h"] {
             assert!(time(text).is_err(), "{text}");
         }
     }

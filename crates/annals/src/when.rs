@@ -1,13 +1,7 @@
 //! Points in time on the command line. [`annals_client::when`] defines their forms.
 
-use annals_client::when::{self, InvalidTime};
-pub(crate) use annals_client::when::{at, until};
+pub(crate) use annals_client::when::{since, until};
 use annals_client::{Place, Query};
-
-/// Parses a lower bound. It cannot be in the future, because a subscription cannot start there.
-pub(crate) fn since(text: &str) -> Result<Place, InvalidTime> {
-    when::reject_future(when::since(text)?)
-}
 
 /// The part of the log to read.
 #[derive(clap::Args, Clone, Copy)]
@@ -15,7 +9,7 @@ pub(crate) struct TimeRange {
     /// Read the log as of this point in time: a position, a timestamp with a time zone, the end of a
     /// day or month (2026-01-31, 2026-01), or an age such as 2h. Days and months are in UTC, unless
     /// they have an offset (2026-01-31+01:00). Links to later events are not resolved.
-    #[arg(long, value_name = "WHEN", value_parser = at)]
+    #[arg(long, value_name = "WHEN", value_parser = until)]
     pub(crate) at: Option<Place>,
     /// Print only events after this point in time, or from the start of this day or month. Same
     /// format as --at.

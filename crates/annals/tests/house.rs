@@ -18,7 +18,11 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
     BTreeMap::from([
         ("annals-json", BTreeSet::from([])),
         ("annals-system-streams", BTreeSet::from([])),
-        ("annals-core", BTreeSet::from(["annals-system-streams"])),
+        ("annals-time", BTreeSet::from([])),
+        (
+            "annals-core",
+            BTreeSet::from(["annals-system-streams", "annals-time"]),
+        ),
         ("annals-proto", BTreeSet::from(["tonic"])),
         ("annals-store", BTreeSet::from(["annals-core", "rocksdb"])),
         (
@@ -121,7 +125,12 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
         ),
         (
             "annals-client",
-            BTreeSet::from(["annals-proto", "annals-system-streams", "tonic"]),
+            BTreeSet::from([
+                "annals-proto",
+                "annals-system-streams",
+                "annals-time",
+                "tonic",
+            ]),
         ),
         (
             "annals-backup",

@@ -12,7 +12,7 @@ use crate::client::{Deadline, MESSAGE_BYTES_MAX};
 use crate::read::WINDOW;
 use crate::scan::{ScanQuery, Scanning};
 use crate::subscribe::Wanted;
-use crate::{Client, Direction, Error, EventQuery, Filter, Reading, Subscription};
+use crate::{Client, Direction, Error, EventQuery, Filter, Reading, Subscription, when};
 
 /// Point-in-time reads, and reads of time ranges.
 #[derive(Clone)]
@@ -182,11 +182,37 @@ impl Events {
             .await
     }
 
+    /// Returns the position at which the log ends. Unlike a read of the log, it needs no permission.
+    ///
+    /// # Errors
+    /// As [`Events::scan`].
+    pub async fn end(&self) -> Result<u64, Error> {
+        let without_rows = ScanQuery {
+            limit: Some(0),
+            ..ScanQuery::default()
+        };
+        Ok(self.scan(&without_rows).await?.as_of())
+    }
+
+    /// As [`Events::locate`], for the place after which a consumer group or a connector starts.
+    ///
+    /// # Errors
+    /// As [`Events::locate`], or the place is a time in the future.
+    pub async fn locate_start(&self, after: Place, stream: Option<&str>) -> Result<Located, Error> {
+        if let Place::Time(time) = after
+            && let Err(error) = annals_time::check_start(time.into(), when::now())
+        {
+            return Err(Status::invalid_argument(error.to_string()).into());
+        }
+        self.locate(after, stream).await
+    }
+
     /// Finds the last event before a position or a time. With a stream, also returns the revision
     /// of its last event before that place.
     ///
     /// # Errors
-    /// The node cannot be reached, or the caller may not read the stream.
+    /// The node cannot be reached, the caller may not read the stream, or the position is beyond the
+    /// end of the log.
     pub async fn locate(&self, at: Place, stream: Option<&str>) -> Result<Located, Error> {
         let message = LocateRequest {
             at: Some(at.into()),

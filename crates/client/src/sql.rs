@@ -18,9 +18,9 @@ mod transport;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use annals_time::rfc3339;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use chrono::{DateTime, SecondsFormat, Utc};
 
 pub use self::column::Column;
 pub use self::error::{Diagnostic, Error};
@@ -112,7 +112,7 @@ impl SessionOptions {
             None => {}
             Some(Place::Position(position)) => settings.push(format!("-c annals.as_of={position}")),
             Some(Place::Time(time)) => {
-                let time = DateTime::<Utc>::from(time).to_rfc3339_opts(SecondsFormat::Micros, true);
+                let time = rfc3339::exact(time.into());
                 settings.push(format!("-c annals.as_of={time}"));
             }
             Some(Place::Revision(_)) => {

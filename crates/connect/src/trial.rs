@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use annals_client::connectors::{ConnectorEntry, ConnectorMark, RedactedEvent};
-use annals_client::{Client, Direction, Error, Item, Place, Query, Recorded};
+use annals_client::{Client, Direction, Error, Item, Query, Recorded, when};
 use futures::future::BoxFuture;
 use jaq_json::Val;
 
@@ -33,11 +33,11 @@ impl Beginning {
     /// Returns the position after which the connector starts.
     ///
     /// # Errors
-    /// The cluster cannot be reached, or the position is beyond the end of its log.
+    /// The cluster cannot be reached, or the start is beyond the end of its log or in the future.
     pub async fn after(self, client: &Client) -> Result<u64, Error> {
         let events = client.linearizable().events();
-        let place = match self {
-            Beginning::Start => return Ok(0),
+        match self {
+            Beginning::Start => Ok(0),
             Beginning::End => {
                 // Any read reports the position that it reflects.
                 let last_event = Query {
@@ -45,13 +45,13 @@ impl Beginning {
                     direction: Direction::Backwards,
                     ..Query::default()
                 };
-                return Ok(events.read(&last_event).await?.as_of().unwrap_or_default());
+                Ok(events.read(&last_event).await?.as_of().unwrap_or_default())
             }
-            Beginning::Position(position) => Place::Position(position.saturating_sub(1)),
-            Beginning::Time(time) => Place::Time(time - Duration::from_nanos(1)),
-        };
-        let located = events.locate(place, None).await?;
-        Ok(located.position.unwrap_or_default())
+            Beginning::At(start) => {
+                let located = events.locate_start(when::before(start), None).await?;
+                Ok(located.position.unwrap_or_default())
+            }
+        }
     }
 }
 

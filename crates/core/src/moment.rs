@@ -3,10 +3,11 @@
 //! A point in time is a boundary between two events, identified by a position or a timestamp. The
 //! protocol has no field for either, so clients put it in the stream name: `$at-<point>@<stream>`
 //! is a stream as it was then, and `$at-<point>@$all` is the log. `$at-<after>..<until>@<stream>`
-//! is the part of a stream between two points.
+//! is the part of a stream between two points. [`When`] defines how a point is written.
 
 use std::fmt;
-use std::str::FromStr;
+
+use annals_time::{InvalidTime, Point, When};
 
 use crate::{Position, Timestamp, rfc3339};
 
@@ -21,27 +22,38 @@ pub enum PointInTime {
 
 /// A string that is neither a position nor a time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{0:?} is not a valid point in time: use a position, such as 4711, or a time with a time zone, such as 2026-01-31T12:00:00Z or \
-     2026-01-31T13:00:00+01:00"
-)]
-pub struct InvalidPointInTime(String);
+#[error("{text:?} is not a valid point in time: {}", InvalidTime::Syntax)]
+pub struct InvalidPointInTime {
+    text: String,
+}
 
-impl FromStr for PointInTime {
-    type Err = InvalidPointInTime;
-
-    fn from_str(text: &str) -> Result<Self, InvalidPointInTime> {
+impl InvalidPointInTime {
+    fn new(text: &str) -> Self {
         // Short enough to be quoted.
-        let invalid = || InvalidPointInTime(text.chars().take(64).collect());
-        if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-            return text
-                .parse()
-                .map(|at| PointInTime::Position(Position::new(at)))
-                .map_err(|_| invalid());
+        let text = text.chars().take(64).collect();
+        InvalidPointInTime { text }
+    }
+}
+
+impl From<Point> for PointInTime {
+    fn from(point: Point) -> Self {
+        match point {
+            Point::Position(position) => PointInTime::Position(Position::new(position)),
+            Point::Time(time) => PointInTime::Time(time),
         }
-        rfc3339::parse_point_in_time(text)
-            .map(PointInTime::Time)
-            .ok_or_else(invalid)
+    }
+}
+
+impl PointInTime {
+    /// Checks that a subscription or a consumer group can start here.
+    ///
+    /// # Errors
+    /// As [`annals_time::check_start`].
+    pub fn check_start(self, now: Timestamp) -> Result<(), InvalidTime> {
+        match self {
+            PointInTime::Position(_) => Ok(()),
+            PointInTime::Time(time) => annals_time::check_start(time, now),
+        }
     }
 }
 
@@ -104,36 +116,40 @@ impl Period {
             Period::Range { until: Some(_), .. } => None,
         }
     }
-}
 
-impl FromStr for Period {
-    type Err = InvalidPointInTime;
-
-    fn from_str(text: &str) -> Result<Self, InvalidPointInTime> {
+    fn parse(text: &str, now: Timestamp) -> Result<Self, InvalidPointInTime> {
+        let when = |text: &str| {
+            text.parse::<When>()
+                .map_err(|_| InvalidPointInTime::new(text))
+        };
         let bound = |text: &str| match text {
             "" => Ok(None),
-            point => point.parse().map(Some),
+            point => when(point).map(Some),
         };
         match text.split_once("..") {
-            None | Some(("", "")) => text.parse().map(Period::At),
+            None | Some(("", "")) => Ok(Period::At(when(text)?.until(now).into())),
             Some((after, until)) => Ok(Period::Range {
-                after: bound(after)?,
-                until: bound(until)?,
+                after: bound(after)?.map(|after| after.since(now).into()),
+                until: bound(until)?.map(|until| until.until(now).into()),
             }),
         }
     }
 }
 
-/// Splits the name `$at-<period>@<stream>`. Returns `None` for names without that prefix.
+/// Splits the name `$at-<period>@<stream>`. Returns `None` for names without that prefix. An age, such
+/// as `2h`, counts from `now`.
 ///
 /// # Errors
 /// [`InvalidPointInTime`] if a point in time is invalid or the stream is missing.
-pub fn split_name(name: &str) -> Option<Result<(Period, &str), InvalidPointInTime>> {
+pub fn split_name(
+    name: &str,
+    now: Timestamp,
+) -> Option<Result<(Period, &str), InvalidPointInTime>> {
     let rest = name.strip_prefix(AT)?;
     // A point in time never contains `@`, but a stream name may.
     let (moment, stream) = rest.split_once('@').unwrap_or((rest, ""));
-    Some(match moment.parse() {
-        Ok(_) if stream.is_empty() => Err(InvalidPointInTime(name.chars().take(64).collect())),
+    Some(match Period::parse(moment, now) {
+        Ok(_) if stream.is_empty() => Err(InvalidPointInTime::new(name)),
         moment => moment.map(|moment| (moment, stream)),
     })
 }
@@ -142,32 +158,37 @@ pub fn split_name(name: &str) -> Option<Result<(Period, &str), InvalidPointInTim
 mod tests {
     use super::*;
 
+    fn exact(text: &str) -> Timestamp {
+        rfc3339::parse(text).expect("a valid time")
+    }
+
+    fn time(text: &str) -> PointInTime {
+        PointInTime::Time(exact(text))
+    }
+
+    fn position(number: u64) -> PointInTime {
+        PointInTime::Position(Position::new(number))
+    }
+
+    fn split(name: &str) -> Option<Result<(Period, &str), InvalidPointInTime>> {
+        split_name(name, exact("2026-01-01T13:00:00Z"))
+    }
+
     #[test]
     fn a_name_is_split_into_a_point_in_time_and_a_stream() {
-        let time = rfc3339::parse_point_in_time("2026-01-01T12:00:00Z").expect("a time");
+        let noon = time("2026-01-01T12:00:00.0000009Z");
         for (name, moment, stream) in [
-            (
-                "$at-4711@order-1",
-                PointInTime::Position(Position::new(4711)),
-                "order-1",
-            ),
-            (
-                "$at-2026-01-01T12:00:00Z@order-1",
-                PointInTime::Time(time),
-                "order-1",
-            ),
-            (
-                "$at-2026-01-01T14:00:00+02:00@a@b",
-                PointInTime::Time(time),
-                "a@b",
-            ),
-            ("$at-0@$all", PointInTime::Position(Position::START), "$all"),
+            ("$at-4711@order-1", position(4711), "order-1"),
+            ("$at-2026-01-01T12:00:00Z@order-1", noon, "order-1"),
+            ("$at-2026-01-01T14:00:00+02:00@a@b", noon, "a@b"),
+            ("$at-1h@a", time("2026-01-01T12:00:00Z"), "a"),
+            ("$at-0@$all", position(0), "$all"),
         ] {
             let expected = (Period::At(moment), stream);
-            assert_eq!(split_name(name), Some(Ok(expected)), "{name}");
+            assert_eq!(split(name), Some(Ok(expected)), "{name}");
         }
         for name in ["order-1", "at-1@a", "$ce-a"] {
-            assert_eq!(split_name(name), None, "{name}");
+            assert_eq!(split(name), None, "{name}");
         }
         for name in [
             "$at-",
@@ -176,40 +197,36 @@ mod tests {
             "$at-@a",
             "$at--1@a",
             "$at-2026-01-01T12:00:00@a",
-            "$at-1h@a",
         ] {
-            assert!(matches!(split_name(name), Some(Err(_))), "{name}");
+            assert!(matches!(split(name), Some(Err(_))), "{name}");
         }
-        assert!(
-            format!("$at-{}@a", u64::MAX)
-                .parse::<PointInTime>()
-                .is_err()
-        );
     }
 
     #[test]
     fn a_name_can_specify_a_range() {
-        let position = Some(PointInTime::Position(Position::new(7)));
-        let time = "2026-01-01T12:00:00.5Z".parse().ok();
-        assert!(time.is_some());
+        let seven = Some(position(7));
+        let noon = Some(time("2026-01-01T12:00:00.5000009Z"));
+        let before_january = Some(time("2025-12-31T23:59:59.9999999Z"));
+        let end_of_january = Some(time("2026-01-31T23:59:59.9999999Z"));
         for (name, after, until) in [
-            ("$at-7..2026-01-01T12:00:00.5Z@a..b", position, time),
-            ("$at-2026-01-01T12:00:00.5Z..@a..b", time, None),
-            ("$at-..7@a..b", None, position),
+            ("$at-7..2026-01-01T12:00:00.5Z@a..b", seven, noon),
+            ("$at-2026-01-01T12:00:00.5Z..@a..b", noon, None),
+            ("$at-..7@a..b", None, seven),
+            ("$at-2026-01..2026-01@a..b", before_january, end_of_january),
         ] {
             let expected = (Period::Range { after, until }, "a..b");
-            assert_eq!(split_name(name), Some(Ok(expected)), "{name}");
+            assert_eq!(split(name), Some(Ok(expected)), "{name}");
         }
         for name in ["$at-..@a", "$at-1...2@a", "$at-1..2..3@a", "$at-1..2"] {
-            assert!(matches!(split_name(name), Some(Err(_))), "{name}");
+            assert!(matches!(split(name), Some(Err(_))), "{name}");
         }
     }
 
     #[test]
     fn a_point_in_time_survives_a_round_trip() {
-        for text in ["4711", "2026-01-01T12:00:00.1234567Z"] {
-            let moment: PointInTime = text.parse().expect("a moment");
-            assert_eq!(moment.to_string(), text);
+        for moment in [position(4711), time("2026-01-01T12:00:00.1234567Z")] {
+            let name = format!("$at-{moment}@a");
+            assert_eq!(split(&name), Some(Ok((Period::At(moment), "a"))));
         }
     }
 }

@@ -1,6 +1,9 @@
 //! The settings of a session that affect the results of statements.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
+
+use annals_client::{Place, when};
 
 use super::error::{Error, Result, code, excerpt};
 use super::types::{Zone, cast, datetime};
@@ -15,31 +18,30 @@ pub(crate) enum Consistency {
     Local,
 }
 
-/// A point in the history of the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PointInTime {
-    Position(u64),
-    /// Microseconds since 1970. It covers the whole microsecond.
-    Time(i64),
+/// Parses a point in time as every entry point does. Drivers send a `timestamptz` in the formats of
+/// PostgreSQL, so those are accepted too.
+pub(crate) fn parse_point_in_time(text: &str) -> Result<Place> {
+    when::until(text)
+        .ok()
+        .or_else(|| datetime::parse_with_zone(text).map(end_of_microsecond))
+        .ok_or_else(|| invalid_point_in_time(text))
 }
 
-impl PointInTime {
-    /// Parses a position, or a timestamp with a time zone.
-    pub(crate) fn parse(text: &str) -> Result<Self> {
-        if let Ok(position) = text.trim().parse() {
-            return Ok(PointInTime::Position(position));
-        }
-        match datetime::parse_with_zone(text) {
-            Some(micros) => Ok(PointInTime::Time(micros)),
-            None => Err(PointInTime::invalid(text)),
-        }
-    }
+pub(crate) fn invalid_point_in_time(text: &str) -> Error {
+    let message = format!("invalid point in time: \"{}\"", excerpt(text));
+    Error::new(code::INVALID_PARAMETER, message).with_hint(
+        "Use a log position, a timestamp with a time zone such as 2026-01-31T10:15:00Z, a day or \
+         month in UTC such as '2026-01-31', or an age such as '2h'.",
+    )
+}
 
-    pub(crate) fn invalid(text: &str) -> Error {
-        let message = format!("invalid point in time: \"{}\"", excerpt(text));
-        Error::new(code::INVALID_PARAMETER, message).with_hint(
-            "Use a log position, or a timestamp with a time zone such as 2026-01-31T10:15:00Z.",
-        )
+/// Returns the place after the last of the ten ticks of a microsecond since 1970.
+pub(crate) fn end_of_microsecond(micros: i64) -> Place {
+    match u64::try_from(micros) {
+        Ok(micros) => {
+            Place::Time(UNIX_EPOCH + Duration::from_micros(micros) + Duration::from_nanos(900))
+        }
+        Err(_) => Place::Position(0),
     }
 }
 
@@ -57,7 +59,7 @@ pub(crate) struct Settings {
     pub(crate) consistency: Consistency,
     pub(crate) min_position: Option<u64>,
     /// The point in time of tables without `AS OF`, and the text that it was set with.
-    pub(crate) as_of: Option<(PointInTime, String)>,
+    pub(crate) as_of: Option<(Place, String)>,
     /// False if nodes must evaluate no conditions, orders and limits.
     pub(crate) pushdown: bool,
 }
@@ -112,7 +114,7 @@ impl Settings {
             }
             ("annals.as_of", "") => self.as_of = None,
             ("annals.as_of", _) => {
-                self.as_of = Some((PointInTime::parse(value)?, value.to_owned()))
+                self.as_of = Some((parse_point_in_time(value)?, value.to_owned()))
             }
             ("annals.pushdown", "") => self.pushdown = true,
             ("annals.pushdown", _) => {

@@ -13,6 +13,7 @@ use annals_backup::erasures::LaterErasures;
 use annals_backup::place::BackupState;
 use annals_backup::restore::{self, Recomputed, RestoreReport, Until};
 use annals_backup::{Error, Kind, Manifest, Place, Position, rfc3339, verify};
+use annals_client::when;
 use schemars::JsonSchema;
 use serde::Serialize;
 use uuid::Uuid;
@@ -126,7 +127,8 @@ Examples:
         /// Restore only events up to this position, which must not be inside an append.
         #[arg(long, value_name = "POSITION", conflicts_with = "to_time")]
         to_position: Option<u64>,
-        /// Restore only events that were created up to this time (RFC 3339).
+        /// Restore only events that were created up to this time: a timestamp with a time zone, the
+        /// end of a day or month in UTC, or an age such as 2h.
         #[arg(long, value_name = "TIME")]
         to_time: Option<String>,
         /// Address at which clients and peers will reach the node.
@@ -336,10 +338,11 @@ fn restore_limit(position: Option<u64>, time: Option<&str>) -> Result<Until, Fai
     let Some(text) = time else {
         return Ok(Until::End);
     };
-    match rfc3339::parse(text) {
-        Some(time) => Ok(Until::Time(time)),
-        None => Err(Failure::usage(format!(
-            "\"{text}\" is not a valid time: use a format such as 2026-01-01T12:00:00Z"
+    // A number is rejected, so that a year is not mistaken for a position.
+    match when::until(text) {
+        Ok(annals_client::Place::Time(time)) => Ok(Until::Time(time.into())),
+        Ok(_) | Err(_) => Err(Failure::usage(format!(
+            "\"{text}\" is not a valid time: use a format such as 2026-01-01T12:00:00Z, 2026-01-01 or 2h"
         ))),
     }
 }

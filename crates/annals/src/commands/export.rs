@@ -76,7 +76,7 @@ pub(crate) struct Arguments {
     since: Option<Place>,
 
     /// Export only events up to this point in time.
-    #[arg(long, value_name = "WHEN", value_parser = when::at, visible_alias = "at")]
+    #[arg(long, value_name = "WHEN", value_parser = when::until, visible_alias = "at")]
     until: Option<Place>,
 }
 

@@ -23,7 +23,7 @@ Examples:
   annals log locate 2h --stream orders-1 -o json")]
     Locate {
         /// A position, a timestamp with a time zone, or an age such as 2h.
-        #[arg(value_name = "WHEN", value_parser = when::at)]
+        #[arg(value_name = "WHEN", value_parser = when::until)]
         at: Place,
         /// Also find the revision of this stream or index.
         #[arg(long, add = ArgValueCompleter::new(complete::streams))]

@@ -347,7 +347,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
 /// Returns the cursor of a source's first event after a point in time.
 async fn cursor_after(client: &Client, source: &str, since: Place) -> Result<Cursor, Failure> {
     let stream = if source == "$all" { None } else { Some(source) };
-    let located = client.events().locate(since, stream).await?;
+    let located = client.events().locate_start(since, stream).await?;
     let last = if stream.is_some() {
         located.revision
     } else {

@@ -53,7 +53,7 @@ pub(crate) struct Arguments {
 
     /// Read all tables as of this point in time: a position, a timestamp with a time zone, the end
     /// of a day or month in UTC, or an age such as 2h.
-    #[arg(long, value_name = "WHEN", value_parser = when::at)]
+    #[arg(long, value_name = "WHEN", value_parser = when::until)]
     at: Option<Place>,
 
     /// Address of annals-sql, if the one that the node reports is not reachable from here.

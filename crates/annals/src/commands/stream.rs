@@ -89,7 +89,7 @@ Examples:
         stream: String,
         /// A point in time: a position, a day in UTC, a timestamp with a time zone, or an age such
         /// as 2h. Pass it twice for a range, or once for all events since then.
-        #[arg(long, value_name = "WHEN", value_parser = when::at, required = true)]
+        #[arg(long, value_name = "WHEN", value_parser = when::until, required = true)]
         at: Vec<Place>,
         /// Resolve links to the events they point to.
         #[arg(long)]

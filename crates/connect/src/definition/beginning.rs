@@ -1,8 +1,8 @@
 //! The setting `from` of a source.
 
 use std::str::FromStr;
-use std::time::SystemTime;
 
+use annals_client::when::When;
 use serde::Deserialize;
 
 use super::InvalidConnector;
@@ -15,27 +15,20 @@ pub enum Beginning {
     Start,
     /// The next event to be appended.
     End,
-    /// The event at this position of the log.
-    Position(u64),
-    /// The first event created at or after this time.
-    Time(SystemTime),
+    /// The first event at or after this position or time.
+    At(When),
 }
 
 impl FromStr for Beginning {
     type Err = InvalidConnector;
 
     fn from_str(text: &str) -> Result<Self, InvalidConnector> {
-        if text == "start" {
-            Ok(Beginning::Start)
-        } else if text == "end" {
-            Ok(Beginning::End)
-        } else if let Ok(position) = text.parse() {
-            Ok(Beginning::Position(position))
-        } else if let Ok(time) = chrono::DateTime::parse_from_rfc3339(text) {
-            Ok(Beginning::Time(time.into()))
-        } else {
-            let usage = "expected start, end, a position, or a time such as 2026-01-31T12:00:00Z";
-            Err(InvalidConnector(usage.to_owned()))
+        match text {
+            "start" => Ok(Beginning::Start),
+            "end" => Ok(Beginning::End),
+            _ => text.parse().map(Beginning::At).map_err(|error| {
+                InvalidConnector(format!("neither start, end nor a point in time: {error}"))
+            }),
         }
     }
 }

@@ -3,9 +3,8 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_client::system_streams::{self, StreamKind, names};
-use annals_client::{Direction, Place};
+use annals_client::{Direction, Place, when};
 use axum::response::Response;
-use chrono::NaiveDateTime;
 use http::StatusCode;
 use maud::{Markup, html};
 use serde_json::value::RawValue;
@@ -180,15 +179,14 @@ async fn time_span(
 /// Returns the time from the date field (`utc`) or the slider (`ms`), as sent without JavaScript.
 fn requested_time(params: &Parameters) -> Result<Option<SystemTime>> {
     if let Some(text) = params.get("utc") {
-        // Browsers omit the seconds if they are zero.
-        for format in ["%FT%T%.f", "%FT%R"] {
-            if let Ok(time) = NaiveDateTime::parse_from_str(text, format) {
-                return Ok(Some(time.and_utc().into()));
-            }
-        }
-        return Err(HttpProblem::invalid(
-            "enter a time such as 2026-01-31T12:00",
-        ));
+        return match when::until(&format!("{text}Z")) {
+            Ok(Place::Time(time)) => Ok(Some(time)),
+            // The time is before 1970.
+            Ok(_) => Ok(Some(UNIX_EPOCH)),
+            Err(_) => Err(HttpProblem::invalid(
+                "enter a time such as 2026-01-31T12:00",
+            )),
+        };
     }
     let Some(millis) = params.number("ms")? else {
         return Ok(None);

@@ -6,7 +6,7 @@
 //! - Only administrators learn anything about another user, including whether it exists.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use annals_access::external::Explained;
 use annals_core::access::policies::{self, Privilege};
@@ -239,7 +239,7 @@ impl Question {
 /// Returns the stream that a read of `$at-…` or `$load-…` shows. Any other name is returned unchanged.
 fn viewed_stream(name: StreamName) -> Result<StreamName, Failure> {
     let mut viewed = name.as_str();
-    if let Some(split) = moment::split_name(viewed) {
+    if let Some(split) = moment::split_name(viewed, SystemTime::now().into()) {
         (_, viewed) = split.map_err(|error| Failure::invalid("stream", error.to_string()))?;
     }
     if let Some((_, loaded)) = viewed

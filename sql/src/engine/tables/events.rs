@@ -8,10 +8,10 @@ use arrow::array::ArrayRef;
 use futures::{StreamExt, stream};
 
 use super::predicate::{Predicate, Test};
-use super::snapshot::end_of_microsecond;
 use super::{Definition, Kind, Pages, Pushed, Snapshot, bigint, owned_columns, timestamp};
 use crate::engine::error::{Error, Result, excerpt};
 use crate::engine::plan::{Comparison, Direction};
+use crate::engine::settings::end_of_microsecond;
 use crate::engine::types::{Type, Value, arrays, json};
 
 /// Each column, with the field that it is made from.
@@ -247,12 +247,12 @@ impl EventScan {
         let after = match (self.positions.min, self.times.min) {
             (0, 0) => None,
             (position, 0) => Some(Place::Position(position as u64 - 1)),
-            (_, time) => Some(end_of_microsecond(time as u64 - 1)),
+            (_, time) => Some(end_of_microsecond(time - 1)),
         };
         let until = match (self.positions.max, self.times.max) {
             (i64::MAX, i64::MAX) => None,
             (position, i64::MAX) => Some(Place::Position(position as u64)),
-            (_, time) => Some(end_of_microsecond(time as u64)),
+            (_, time) => Some(end_of_microsecond(time)),
         };
         let revisions = Revisions {
             min: self.revisions.min as u64,

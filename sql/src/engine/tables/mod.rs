@@ -24,7 +24,7 @@ use self::streams::StreamScan;
 use super::Settings;
 use super::error::{Error, Result};
 use super::plan::{ColumnId, Direction, Expr, Row};
-use super::settings::PointInTime;
+use super::settings::{end_of_microsecond, invalid_point_in_time, parse_point_in_time};
 use super::types::{Type, Value, Zone};
 
 /// Some rows of a table: their number, and an array for each requested column.
@@ -220,9 +220,15 @@ impl Scan {
             return Ok(snapshot.position);
         };
         let point = match as_of.evaluate(&Row::empty(&snapshot.context))? {
-            Value::Timestamptz(micros) => PointInTime::Time(micros),
-            Value::Null => return Err(PointInTime::invalid("NULL")),
-            other => PointInTime::parse(&other.to_text(snapshot.context.zone())?)?,
+            Value::Timestamptz(micros) => end_of_microsecond(micros),
+            Value::Null => return Err(invalid_point_in_time("NULL")),
+            // In SQL a date is the start of its day in the session's zone, unlike the same day as a string.
+            date @ Value::Date(_) => {
+                return Err(invalid_point_in_time(
+                    &date.to_text(snapshot.context.zone())?,
+                ));
+            }
+            other => parse_point_in_time(&other.to_text(snapshot.context.zone())?)?,
         };
         snapshot.resolve(point).await
     }

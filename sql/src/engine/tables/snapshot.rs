@@ -1,16 +1,15 @@
 //! The position of a statement, and its connection to a node.
 
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
 
 use annals_client::scan::ScanQuery;
 use annals_client::{Client, Place};
 use parking_lot::Mutex;
 
 use super::{Definition, states};
-use crate::engine::error::{Error, Result, Warning, code};
+use crate::engine::error::{Result, Warning, code};
 use crate::engine::functions::Context;
-use crate::engine::settings::{Consistency, PointInTime, Settings};
+use crate::engine::settings::{Consistency, Settings};
 
 /// The connections of a session.
 ///
@@ -91,34 +90,13 @@ impl Snapshot {
     }
 
     /// Returns the position of a point in time. A time in the future means the statement's position.
-    pub(crate) async fn resolve(&self, point: PointInTime) -> Result<u64> {
-        match point {
-            PointInTime::Time(..0) => Ok(0),
-            PointInTime::Time(micros) => {
-                let position =
-                    probe(&self.client(), Some(end_of_microsecond(micros as u64))).await?;
-                Ok(position.min(self.latest))
-            }
-            PointInTime::Position(position) => {
-                // The node would wait for a position that does not exist yet.
-                if position > self.latest {
-                    let end = probe(&self.connection.linearizable(), None).await?;
-                    if position > end {
-                        let message = format!(
-                            "position {position} does not exist yet; the log ends at position {end}"
-                        );
-                        return Err(Error::new(code::INVALID_PARAMETER, message));
-                    }
-                }
-                probe(&self.client(), Some(Place::Position(position))).await
-            }
+    pub(crate) async fn resolve(&self, point: Place) -> Result<u64> {
+        let position = probe(&self.client(), Some(point)).await?;
+        if matches!(point, Place::Time(_)) {
+            return Ok(position.min(self.latest));
         }
+        Ok(position)
     }
-}
-
-/// Returns the place after the last of the ten ticks of a microsecond.
-pub(super) fn end_of_microsecond(micros: u64) -> Place {
-    Place::Time(UNIX_EPOCH + Duration::from_micros(micros) + Duration::from_nanos(900))
 }
 
 /// Returns the position that a scan would have, without reading events.

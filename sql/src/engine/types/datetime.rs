@@ -80,8 +80,15 @@ pub(crate) fn parse(text: &str, ty: Type) -> Result<(i64, Option<Zone>)> {
     })
 }
 
-/// Parses a timestamp that has a time zone, and returns the instant.
+/// Parses a timestamp that has a time of day and a time zone, and returns the instant.
 pub(crate) fn parse_with_zone(text: &str) -> Option<i64> {
+    let (_, after_date) = text.trim_ascii().split_once(['T', 't', ' '])?;
+    if !after_date
+        .trim_ascii_start()
+        .starts_with(|first: char| first.is_ascii_digit())
+    {
+        return None;
+    }
     let (local, zone) = parse_fields(text.trim_ascii())?;
     Some(zone?.to_utc(local))
 }

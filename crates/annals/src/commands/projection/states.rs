@@ -48,7 +48,7 @@ pub(crate) struct QueryFlags {
     partition: Option<String>,
     /// Fold the log as of this point in time: a position, a day in UTC, a timestamp with a time
     /// zone, or an age such as 2h.
-    #[arg(long, value_name = "WHEN", value_parser = when::at)]
+    #[arg(long, value_name = "WHEN", value_parser = when::until)]
     at: Option<Place>,
 }
 

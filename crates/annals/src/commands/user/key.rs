@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use annals_client::when::parse_duration;
 use annals_client::{ApiKey, Keys};
 use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
@@ -9,9 +10,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output::{self, Format, Time};
-use crate::{Connection, complete, duration};
-
-const DAY_SECONDS: u64 = 24 * 60 * 60;
+use crate::{Connection, complete};
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -224,15 +223,9 @@ fn row(key: ListedKey) -> Vec<String> {
 
 /// Parses a lifetime. The unit is required, so that `90` is not mistaken for 90 days.
 fn lifetime(text: &str) -> Result<Duration, String> {
-    let invalid = || "expected a duration with a unit, such as 90d, 12h or 30m".to_owned();
-    if let Some(days) = text.strip_suffix('d') {
-        let days: u32 = days.parse().map_err(|_| invalid())?;
-        return Ok(Duration::from_secs(u64::from(days) * DAY_SECONDS));
-    }
-    if !text.ends_with(['h', 'm', 's']) {
-        return Err(invalid());
-    }
-    duration::time(text).map_err(|_| invalid())
+    parse_duration(text)
+        .filter(|lifetime| !lifetime.is_zero())
+        .ok_or_else(|| "expected a duration with a unit, such as 90d, 12h or 30m".to_owned())
 }
 
 #[cfg(test)]
@@ -241,7 +234,7 @@ mod tests {
 
     #[test]
     fn a_lifetime_needs_a_unit() {
-        assert_eq!(lifetime("90d"), Ok(Duration::from_secs(90 * DAY_SECONDS)));
+        assert_eq!(lifetime("90d"), Ok(Duration::from_secs(90 * 86_400)));
         assert_eq!(lifetime("2h"), Ok(Duration::from_secs(7_200)));
         for text in ["", "90", "d", "-1d", "1y", "1.5d"] {
             assert!(lifetime(text).is_err(), "{text}");

@@ -81,7 +81,7 @@ async fn respond(client: &Client, request: Request) -> Response<Value> {
         Request::ValidatePlace { place } => {
             let kind = match place.parse().map_err(usage)? {
                 Beginning::Start | Beginning::End => PlaceKind::Boundary,
-                Beginning::Position(_) | Beginning::Time(_) => PlaceKind::InLog,
+                Beginning::At(_) => PlaceKind::InLog,
             };
             Ok(json!(kind))
         }

@@ -3,6 +3,8 @@
 //! Requests are parsed here once: past this file, no name, id, type or revision is unvalidated.
 //! Responses have every oneof set that some client unwraps.
 
+use std::time::SystemTime;
+
 use annals_core::limits::EVENT_BYTES_MAX;
 use annals_core::{
     Content, Event, EventId, EventType, Expected, Period, PointInTime, Properties, Revision,
@@ -94,7 +96,7 @@ pub(crate) fn stream_at(
     let invalid =
         |why: &dyn std::fmt::Display| Failure::invalid("stream_identifier", why.to_string());
     let name = std::str::from_utf8(&wire.stream_name).map_err(|error| invalid(&error))?;
-    let (moment, rest) = moment::split_name(name)
+    let (moment, rest) = moment::split_name(name, SystemTime::now().into())
         .expect("the name has the point-in-time prefix")
         .map_err(|error| invalid(&error))?;
     if rest.starts_with(moment::AT) {

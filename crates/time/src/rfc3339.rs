@@ -49,7 +49,7 @@ pub fn parse(text: &str) -> Option<Timestamp> {
 /// As [`parse`], for any year from 1 on. Returns ticks of 100 ns since 1970, which are negative before.
 ///
 /// Index keys depend on this function, so a change of what it accepts needs a new cluster version.
-pub(crate) fn parse_ticks(text: &str) -> Option<i64> {
+pub fn parse_ticks(text: &str) -> Option<i64> {
     let text = text.trim();
     let (date, rest) = text.split_once(['T', 't', ' '])?;
     let zone_at = rest.find(['Z', 'z', '+', '-'])?;
@@ -105,15 +105,6 @@ pub(crate) fn parse_ticks(text: &str) -> Option<i64> {
     let seconds = day_number * DAY + hour * 3_600 + minute * 60 + second - offset;
     let ticks = seconds * Timestamp::TICKS_PER_SECOND.cast_signed();
     Some(ticks + digits.parse::<i64>().ok()?)
-}
-
-/// As [`parse`], but rounds a whole microsecond up to its last tick. Responses show timestamps
-/// without the last digit, and a read as of a displayed time must include that event.
-pub fn parse_point_in_time(text: &str) -> Option<Timestamp> {
-    parse(text).map(|time| match time.ticks() % 10 {
-        0 => Timestamp::from_ticks(time.ticks() + 9),
-        _ => time,
-    })
 }
 
 fn number(text: &str, digits: usize) -> Option<i64> {
@@ -197,13 +188,6 @@ mod tests {
             assert_eq!(parse(text), None, "{text}");
         }
         assert!(parse("2024-02-29T00:00:00Z").is_some());
-    }
-
-    #[test]
-    fn a_point_in_time_includes_events_displayed_with_that_time() {
-        let created = Timestamp::from_ticks(17_092_100_960_000_079);
-        assert!(parse_point_in_time(&micros(created)).is_some_and(|moment| moment >= created));
-        assert_eq!(parse_point_in_time(&exact(created)), Some(created));
     }
 
     #[test]
