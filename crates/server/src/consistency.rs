@@ -6,6 +6,7 @@
 //! | `requires-leader: true` | the leader; others redirect, or serve if configured | read barrier |
 //! | `annals-consistency: linearizable` | any | read barrier |
 //! | `annals-min-position: P` | any | waits until P is applied here |
+//! | a position P as a bound or a point in time | any | waits until P is applied here, or a read barrier shows that the log ends before P |
 //!
 //! A *read barrier* requests the commit index from the leader, which confirms it with a quorum, and
 //! waits until that index is applied locally. It does not depend on clocks. A node that cannot
@@ -45,6 +46,8 @@ pub(crate) struct Freshness {
     linearizable: bool,
     /// This position must have been applied.
     at_least: Option<Position>,
+    /// This position must have been applied, if the log has it.
+    covers: Option<Position>,
     /// The client's own timeout.
     client_timeout: Option<Duration>,
 }
@@ -83,6 +86,7 @@ impl Freshness {
             requires_leader,
             linearizable,
             at_least,
+            covers: None,
             client_timeout: deadline::client_timeout(headers),
         })
     }
@@ -119,6 +123,15 @@ impl Freshness {
     pub(crate) fn with_at_least(self, position: Option<Position>) -> Self {
         Freshness {
             at_least: self.at_least.max(position),
+            ..self
+        }
+    }
+
+    /// Also requires that a position has been applied, unless the log ends before it. A follower that
+    /// lags then gives the same response as the leader, and neither waits for future events.
+    pub(crate) fn covering(self, position: Option<Position>) -> Self {
+        Freshness {
+            covers: self.covers.max(position),
             ..self
         }
     }
@@ -166,26 +179,44 @@ impl Freshness {
                 .unless_cut_off(context.log.read_barrier(deadline))
                 .await??;
         }
+
+        // Give up a little early, so that the client receives the reason before its deadline.
+        let give_up_at = deadline - timeout / 10;
+        let log = &context.log;
         if let Some(wanted) = self.at_least
-            && context.log.store().tail() < wanted
+            && log.store().tail() < wanted
         {
-            // Give up a little early, so that the client receives the reason before its deadline.
-            let give_up_at = deadline - timeout / 10;
-            let reached = context
-                .log
-                .unless_cut_off(context.log.wait_for(wanted, give_up_at))
-                .await?;
-            reached.map_err(|error| match error {
-                BarrierError::TimedOut => Failure::Behind {
-                    wanted,
-                    tail: context.log.store().tail(),
-                },
-                BarrierError::NoLeader
-                | BarrierError::ShuttingDown
-                | BarrierError::NotLeader { .. } => error.into(),
-            })?;
+            let reached = log.unless_cut_off(log.wait_for(wanted, give_up_at)).await?;
+            reached.map_err(|error| not_reached(context, wanted, error))?;
+        }
+        if let Some(wanted) = self.covers
+            && log.store().tail() < wanted
+            && !self.requires_leader
+            && !self.linearizable
+        {
+            let applied_or_absent = async {
+                tokio::select! {
+                    applied = log.wait_for(wanted, give_up_at) => applied,
+                    caught_up = log.read_barrier(give_up_at) => caught_up,
+                }
+            };
+            let reached = log.unless_cut_off(applied_or_absent).await?;
+            reached.map_err(|error| not_reached(context, wanted, error))?;
         }
         Ok(Stamp::now(context))
+    }
+}
+
+/// Returns the failure of a wait for a position.
+fn not_reached(context: &Context, wanted: Position, error: BarrierError) -> Failure {
+    match error {
+        BarrierError::TimedOut => Failure::Behind {
+            wanted,
+            tail: context.log.store().tail(),
+        },
+        BarrierError::NoLeader | BarrierError::ShuttingDown | BarrierError::NotLeader { .. } => {
+            error.into()
+        }
     }
 }
 
@@ -333,6 +364,7 @@ mod tests {
             requires_leader: false,
             linearizable: false,
             at_least: None,
+            covers: None,
             client_timeout: None,
         };
         assert_eq!(wanted(&[]), Ok(local));

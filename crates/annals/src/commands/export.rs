@@ -16,7 +16,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Connection;
-use crate::commands::{cut_of, last_position, warn_scavenged};
+use crate::commands::{NUMBER_MAX, cut_of, last_position, warn_scavenged};
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::progress::Progress;
@@ -276,6 +276,11 @@ pub(super) fn warn_about_holds(holds: &[String]) {
 /// # Errors
 /// The bound is inside an append (exit code 2). The message names the nearest valid positions.
 async fn boundary(client: &Client, at: Place) -> Result<u64, Failure> {
+    if let Place::Position(position) = at
+        && position > client.linearizable().events().end().await?
+    {
+        return Ok(position.min(NUMBER_MAX));
+    }
     let located = client.events().locate(at, None).await?;
     match cut_of(&located) {
         Some(cut) => Err(Failure::usage(cut)),

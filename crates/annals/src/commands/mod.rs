@@ -116,14 +116,18 @@ fn cut_of(located: &annals_client::Located) -> Option<annals_backup::Cut> {
     })
 }
 
+/// A revision or position that no log reaches. The KurrentDB protocol accepts it and the next one, but
+/// none above.
+const NUMBER_MAX: u64 = (1 << 63) - 2;
+
 /// Parses `start`, `end` or a number.
 pub(crate) fn cursor(text: &str) -> Result<Cursor, String> {
     match text {
         "start" => Ok(Cursor::Start),
         "end" => Ok(Cursor::End),
         number => number
-            .parse()
-            .map(Cursor::At)
+            .parse::<u64>()
+            .map(|number| Cursor::At(number.min(NUMBER_MAX)))
             .map_err(|_| "expected start, end or a number".to_owned()),
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use annals_core::limits::MESSAGE_BYTES_MAX;
 use annals_core::query::{self as matching, QueryItem};
 use annals_core::tag::Tag;
-use annals_core::{EventType, Permission, PointInTime, Position, Revision, StreamName, Timestamp};
+use annals_core::{EventType, Permission, PointInTime, Position, StreamName, Timestamp};
 use annals_log::{Failure, blocking};
 use annals_proto::annals::v1::events_server::{Events, EventsServer};
 use annals_proto::annals::v1::place::At;
@@ -364,10 +364,6 @@ fn place_in(stream: &str, place: Place, field: &'static str) -> Result<Requested
             field,
             format!("{field} is a revision, which requires a stream"),
         )),
-        Some(At::Revision(revision)) if Revision::new(revision).is_none() => Err(Failure::invalid(
-            field,
-            format!("a revision must be below 2^63, not {revision}"),
-        )),
         Some(At::Revision(revision)) => Ok(RequestedPlace::Revision(revision)),
         Some(At::Position(_) | At::Time(_)) | None => {
             moment(place, field).map(RequestedPlace::Moment)
@@ -413,7 +409,7 @@ async fn locate(
         ..RequestedSpan::default()
     }
     .needs();
-    let stamp = wanted.with_at_least(needs).reach(context).await?;
+    let stamp = wanted.covering(needs).reach(context).await?;
     if let Some(name) = &name {
         context.log.permit(&caller, Permission::Read, name)?;
     }
@@ -508,10 +504,6 @@ mod tests {
             EventsRequest {
                 after: place(At::Revision(3)),
                 ..EventsRequest::default()
-            },
-            EventsRequest {
-                after: place(At::Revision(1 << 63)),
-                ..of_stream.clone()
             },
             EventsRequest {
                 hidden: true,

@@ -4,7 +4,7 @@
 //! Malformed requests are an invalid argument.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use annals_core::group::{GroupName, Settings, Strategy};
 use annals_core::{EventId, PointInTime, Position, Revision};
@@ -65,6 +65,9 @@ impl RequestedGroup {
                 return Err(failed(&name, "the start is beyond the end of the log"));
             }
             Start::After(moment) => {
+                moment
+                    .check_start(SystemTime::now().into())
+                    .map_err(|error| failed(&name, error.to_string()))?;
                 let group = name.clone();
                 let after = blocking(move || {
                     let position = span::locate(&store, moment)?.position;

@@ -83,9 +83,10 @@ pub(super) async fn query(
     };
     // Resolve the position that the query reflects, and wait until this node has it.
     let as_of = match as_of.map(|place| moment(place, "as_of")).transpose()? {
-        Some(PointInTime::Position(position)) => {
-            wanted.with_at_least(Some(position)).reach(context).await?;
+        Some(point @ PointInTime::Position(position)) => {
+            wanted.covering(Some(position)).reach(context).await?;
             let store = context.log.store().clone();
+            span::check_reached(point, store.tail(), "as_of")?;
             // A reply has no place for a caveat, so a position that only may be inside an append is
             // rejected too.
             if let Some(possible) = blocking(move || span::check_as_of(&store, position)).await? {

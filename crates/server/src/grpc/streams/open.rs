@@ -133,7 +133,7 @@ async fn open<T>(
     .await?;
     let mut query = parse(request.into_inner(), context.log.read_scope(&caller)?)?;
     // Wait for the required consistency, then check permissions against that state.
-    let wanted = wanted.with_at_least(query.span.needs());
+    let wanted = wanted.covering(query.span.needs());
     let guarded = query.source.guarded();
     let stamp = wanted.reach(context).await?;
     context.log.permit(&caller, Permission::Read, &guarded)?;
@@ -155,6 +155,9 @@ async fn open<T>(
         let store = context.log.store().clone();
         let wanted = query.span;
         let is_counted = matches!(query.amount, Amount::Count { .. });
+        if !is_counted {
+            wanted.check_start(&query.source, store.tail())?;
+        }
         let settle = move || {
             let span = wanted.settle(&store)?;
             let partial = if is_counted {

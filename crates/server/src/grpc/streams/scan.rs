@@ -74,12 +74,7 @@ async fn open(
     )
     .await?;
 
-    // Wait for the required consistency. Unlike a read, a scan does not wait for `after` or `until`.
-    let as_of = RequestedSpan {
-        as_of: query.span.as_of,
-        ..RequestedSpan::default()
-    };
-    let stamp = wanted.with_at_least(as_of.needs()).reach(context).await?;
+    let stamp = wanted.covering(query.span.needs()).reach(context).await?;
 
     // Fix the range and choose the lists.
     let mut measured = Measured::new("scan", context.metrics.clone());

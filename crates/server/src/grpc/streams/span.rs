@@ -1,10 +1,26 @@
 //! The requested range of the log, with points in time that are not yet resolved to positions.
+//!
+//! Reads, scans, subscriptions, projection queries and `Locate` all resolve them here, whichever entry
+//! point a request came from.
+//!
+//! | beyond the end of the log | a position | a time |
+//! |---|---|---|
+//! | as a bound | selects nothing, or everything | selects nothing, or everything |
+//! | as the point in time of a read | is rejected | is the end of the log |
+//! | as the start of a subscription | [`RequestedSpan::check_start`] | is rejected |
+//!
+//! The caller first waits for [`RequestedSpan::needs`], so "the end" does not depend on the node.
+
+use std::time::SystemTime;
 
 use annals_core::decide::own_id;
 use annals_core::{Cut, PointInTime, Position};
 use annals_log::Failure;
-use annals_reading::{Bound, Span};
+use annals_reading::{Bound, Source, Span};
 use annals_store::{Located, Store};
+
+/// Higher bounds are reduced to this one, which no log reaches, so that adding to them cannot overflow.
+const BOUND_MAX: u64 = i64::MAX.unsigned_abs();
 
 /// A bound in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,34 +50,36 @@ impl RequestedSpan {
         *self == RequestedSpan::default()
     }
 
-    /// Returns the position up to which a node must have applied the log, so that the response is
-    /// the same on every node.
+    /// Returns the position up to which a node must have applied the log, if the log has it, so that
+    /// the response is the same on every node.
     pub(crate) fn needs(&self) -> Option<Position> {
-        let moment = |place| match place {
-            Some(RequestedPlace::Moment(moment)) => Some(moment),
-            Some(RequestedPlace::Revision(_)) | None => None,
-        };
-        let position = |moment| match moment {
-            PointInTime::Position(position) => Some(position),
+        // No bound can select an event after the point in time.
+        if let Some(PointInTime::Position(as_of)) = self.as_of {
+            return Some(as_of);
+        }
+        let position = |place| match place {
+            RequestedPlace::Moment(PointInTime::Position(position)) => Some(position),
             // Everything that is older than the latest event is settled.
-            PointInTime::Time(_) => None,
+            RequestedPlace::Moment(PointInTime::Time(_)) | RequestedPlace::Revision(_) => None,
         };
-        [self.as_of, moment(self.after), moment(self.until)]
-            .into_iter()
-            .flatten()
-            .filter_map(position)
-            .max()
+        let bounds = [self.after, self.until].into_iter().flatten();
+        bounds.filter_map(position).max()
     }
 
     /// Resolves the points in time to positions. Blocking.
     ///
     /// # Errors
-    /// The store cannot be read.
+    /// As [`locate`].
     pub(super) fn settle(&self, store: &Store) -> Result<Span, Failure> {
         let position = |moment| locate(store, moment).map(|located| located.position);
         let place = |place| match place {
-            RequestedPlace::Moment(moment) => position(moment).map(Bound::Position),
-            RequestedPlace::Revision(revision) => Ok(Bound::Number(revision)),
+            RequestedPlace::Moment(PointInTime::Position(at)) => {
+                Ok(Bound::Position(at.min(Position::new(BOUND_MAX))))
+            }
+            RequestedPlace::Moment(time @ PointInTime::Time(_)) => {
+                position(time).map(Bound::Position)
+            }
+            RequestedPlace::Revision(revision) => Ok(Bound::Number(revision.min(BOUND_MAX))),
         };
         Ok(Span {
             as_of: self.as_of.map(position).transpose()?,
@@ -69,6 +87,32 @@ impl RequestedSpan {
             until: self.until.map(place).transpose()?,
             hidden: self.hidden,
         })
+    }
+
+    /// Checks that a subscription to a source can start after the lower bound.
+    ///
+    /// A source that is numbered by position skips events until it passes its start, as the protocol
+    /// requires for `$all`. In all other cases the start is converted at once, so a start beyond the end
+    /// of the log would deliver events from before it.
+    ///
+    /// # Errors
+    /// [`Failure::Invalid`]: the log has not reached the start.
+    pub(super) fn check_start(&self, source: &Source, tail: Position) -> Result<(), Failure> {
+        let Some(RequestedPlace::Moment(start)) = self.after else {
+            return Ok(());
+        };
+        start
+            .check_start(SystemTime::now().into())
+            .map_err(|error| Failure::invalid("after", error.to_string()))?;
+        match source {
+            Source::Stream { .. } | Source::Loaded { .. } | Source::Index { .. } => {
+                check_reached(start, tail, "after")
+            }
+            Source::Tag { .. }
+            | Source::Query { .. }
+            | Source::All { .. }
+            | Source::Merged { .. } => Ok(()),
+        }
     }
 }
 
@@ -134,13 +178,80 @@ fn only_undeletes(store: &Store, cut: &Cut) -> Result<bool, Failure> {
 /// Returns the position of a point in time. Blocking.
 ///
 /// # Errors
-/// The store cannot be read.
+/// [`Failure::Invalid`] for a position beyond the end of the log, or the store cannot be read.
 pub(crate) fn locate(store: &Store, moment: PointInTime) -> Result<Located, Failure> {
+    check_reached(moment, store.tail(), "as_of")?;
     match moment {
         PointInTime::Position(position) => Ok(Located {
             position,
             is_final: true,
         }),
         PointInTime::Time(time) => Ok(store.locate(time)?),
+    }
+}
+
+/// Rejects a position beyond the end of the log. Later appends would change the response to it.
+///
+/// # Errors
+/// [`Failure::Invalid`] for `field`.
+pub(crate) fn check_reached(
+    moment: PointInTime,
+    tail: Position,
+    field: &str,
+) -> Result<(), Failure> {
+    match moment {
+        PointInTime::Position(position) if position > tail => Err(Failure::invalid(
+            field,
+            format!("position {position} does not exist yet; the log ends at position {tail}"),
+        )),
+        PointInTime::Position(_) | PointInTime::Time(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_core::{StreamName, Timestamp};
+    use annals_reading::Start;
+
+    use super::*;
+
+    fn position(number: u64) -> PointInTime {
+        PointInTime::Position(Position::new(number))
+    }
+
+    fn after(moment: PointInTime) -> RequestedSpan {
+        RequestedSpan {
+            after: Some(RequestedPlace::Moment(moment)),
+            ..RequestedSpan::default()
+        }
+    }
+
+    #[test]
+    fn a_read_needs_no_position_after_its_point_in_time() {
+        let range = after(position(9));
+        assert_eq!(range.needs(), Some(Position::new(9)));
+        let past = RequestedSpan {
+            as_of: Some(position(4)),
+            ..range
+        };
+        assert_eq!(past.needs(), Some(Position::new(4)));
+    }
+
+    #[test]
+    fn only_a_subscription_by_position_can_start_beyond_the_end() {
+        let stream = Source::named(StreamName::new("a").expect("valid"), Start::Beginning);
+        let log = Source::All {
+            start: Start::Beginning,
+            selection: None,
+        };
+        let can_start =
+            |start, source: &Source| after(start).check_start(source, Position::new(5)).is_ok();
+        assert!(can_start(position(5), &stream));
+        assert!(!can_start(position(6), &stream));
+        assert!(can_start(position(6), &log));
+
+        let now = Timestamp::from(SystemTime::now());
+        assert!(can_start(PointInTime::Time(now), &log));
+        assert!(!can_start(PointInTime::Time(now.plus_seconds(3_600)), &log));
     }
 }

@@ -152,12 +152,22 @@ async fn invalid_point_in_time_names_and_writes_to_them_are_rejected() {
 }
 
 #[tokio::test]
-async fn a_read_waits_for_a_future_position() {
+async fn a_position_beyond_the_end_is_a_bound_but_no_point_in_time() {
     let (_node, channel) = serving().await;
-    let status = read(&channel, forwards(&past(1_u64 << 40, &fresh("past"))))
-        .await
-        .expect_err("not there");
-    assert_eq!(status.code(), Code::DeadlineExceeded, "{status}");
+    let stream = fresh("past");
+    appended(&channel, &stream, 1).await;
+    for beyond in [1_u64 << 40, u64::MAX] {
+        let status = read(&channel, forwards(&past(beyond, &stream)))
+            .await
+            .expect_err("not there");
+        assert_eq!(status.code(), Code::InvalidArgument, "{status}");
+        for range in [format!("{beyond}.."), format!("..{beyond}")] {
+            for source in [stream.as_str(), "$all"] {
+                let name = past(&range, source);
+                read(&channel, forwards(&name)).await.expect(&name);
+            }
+        }
+    }
 }
 
 #[tokio::test]

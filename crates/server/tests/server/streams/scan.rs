@@ -208,7 +208,7 @@ async fn invalid_scans_are_rejected() {
         ..ScanRequest::default()
     };
     let status = scan(&channel, future).await.expect_err("not reached");
-    assert_eq!(status.code(), Code::DeadlineExceeded);
+    assert_eq!(status.code(), Code::InvalidArgument);
     assert_serving(&channel).await;
 }
 
