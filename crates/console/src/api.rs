@@ -35,6 +35,18 @@ use crate::selection::{self, EventPage, EventSearch, EventSelection, SelectedEve
 
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
+/// The parameters that restrict which events are selected.
+const SELECTIONS: [&str; 9] = [
+    "stream",
+    "category",
+    "type",
+    "correlation",
+    "tag",
+    "createdBy",
+    "since",
+    "until",
+    "at",
+];
 /// The request headers that are passed on to the node.
 const FORWARDED_HEADERS: [&str; 4] = [
     "authorization",
@@ -75,6 +87,7 @@ pub(crate) async fn handle(
         &request.method
     };
     openapi::validate(method, path, &params)?;
+    reject_empty_selections(&params)?;
 
     let headers = forwarded_headers(&request.headers)?;
     let mut client = Client::on_channel(channel, MetadataMap::from_headers(headers));
@@ -110,19 +123,6 @@ pub(crate) async fn handle(
             read_events(console, &client, selection.into(), &params).await
         }
         ["events"] => {
-            // A form sends its empty fields. From a script, an empty name is more likely a mistake.
-            for name in [
-                "stream",
-                "category",
-                "type",
-                "correlation",
-                "tag",
-                "createdBy",
-            ] {
-                if params.iter().any(|parameter| parameter == (name, "")) {
-                    return Err(HttpProblem::invalid(format!("`{name}` must not be empty")));
-                }
-            }
             let source = EventSource::Scan(ScanSelection::parse(&params)?);
             read_events(console, &client, source, &params).await
         }
@@ -151,6 +151,17 @@ pub(crate) async fn handle(
     }
 }
 
+/// Rejects a selection without a value. A form sends its empty fields, so pages ignore them. In a
+/// script, the cause is usually an unset variable, and ignoring it would select too many events.
+fn reject_empty_selections(params: &Parameters) -> Result<()> {
+    for (name, value) in params.iter() {
+        if value.is_empty() && SELECTIONS.contains(&name) {
+            return Err(HttpProblem::invalid(format!("`{name}` must not be empty")));
+        }
+    }
+    Ok(())
+}
+
 fn forwarded_headers(headers: &HeaderMap) -> Result<HeaderMap> {
     let mut forwarded = HeaderMap::new();
     for (name, value) in headers {
@@ -173,7 +184,8 @@ async fn read_events(
     params: &Parameters,
 ) -> Result<Response> {
     if BodyFormat::parse(params)? == BodyFormat::Csv {
-        return match export_limit(params)? {
+        // The limit of an export has no default and no maximum.
+        return match params.number("limit")? {
             Some(limit) => export::first_events(console, client, source, limit).await,
             None => export::events(console, client, source).await,
         };
@@ -314,20 +326,12 @@ fn limit(params: &Parameters) -> Result<usize> {
 
 fn checked_limit(requested: Option<usize>) -> Result<usize> {
     let limit = requested.unwrap_or(LIMIT_DEFAULT);
-    if !(1..=LIMIT_MAX).contains(&limit) {
+    if limit > LIMIT_MAX {
         return Err(HttpProblem::invalid(format!(
-            "`limit` must be between 1 and {LIMIT_MAX}"
+            "`limit` must be at most {LIMIT_MAX}"
         )));
     }
     Ok(limit)
-}
-
-/// Returns the limit of an export, which has no default and no maximum.
-fn export_limit(params: &Parameters) -> Result<Option<usize>> {
-    match params.number("limit")? {
-        Some(0) => Err(HttpProblem::invalid("`limit` must be at least 1")),
-        limit => Ok(limit),
-    }
 }
 
 /// Returns a JSON response that reflects the log up to `position`, charged to the budget.
@@ -360,7 +364,7 @@ mod tests {
         let parse = |query: &str| limit(&params(query)).ok();
         assert_eq!(parse(""), Some(100));
         assert_eq!(parse("limit=1000"), Some(1_000));
-        assert_eq!(parse("limit=0"), None);
+        assert_eq!(parse("limit=0"), Some(0));
         assert_eq!(parse("limit=1001"), None);
     }
 

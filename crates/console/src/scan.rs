@@ -26,6 +26,9 @@ pub(crate) struct ScanSelection {
 impl ScanSelection {
     pub(crate) fn parse(params: &Parameters) -> Result<Self> {
         let names = |name| params.all(name).map(str::to_owned).collect();
+        // A name that starts with `$` could match nothing otherwise.
+        let mut streams_and_prefix = params.all("stream").chain(params.get("prefix"));
+        let names_system_stream = streams_and_prefix.any(|name| name.starts_with('$'));
         let query = ScanQuery {
             streams: names("stream"),
             categories: names("category"),
@@ -38,7 +41,7 @@ impl ScanSelection {
             until: params.until("until")?,
             as_of: params.point_in_time("at")?,
             direction: params.direction(Direction::Forwards)?,
-            system: params.flag("system"),
+            system: params.flag("system") || names_system_stream,
             ..ScanQuery::default()
         };
         Ok(ScanSelection {

@@ -416,11 +416,16 @@ enum PageState {
 
 impl<'a> PageBuilder<'a> {
     fn new(selection: &'a EventSelection, limit: usize) -> Self {
+        let state = if limit == 0 {
+            PageState::LookingAhead
+        } else {
+            PageState::Filling
+        };
         PageBuilder {
             selection,
             limit,
             page: EventPage::default(),
-            state: PageState::Filling,
+            state,
             bytes: 0,
             examined: 0,
         }
@@ -440,7 +445,8 @@ impl<'a> PageBuilder<'a> {
 
     /// Returns true if only a further event can show that there is a next page.
     fn looks_ahead(&self) -> bool {
-        !self.selection.backwards || self.selection.stream.as_deref().is_some_and(is_tag_index)
+        let is_of_tag = self.selection.stream.as_deref().is_some_and(is_tag_index);
+        !self.selection.backwards || is_of_tag || self.limit == 0
     }
 
     /// Returns how many events to request from the node.

@@ -5,7 +5,7 @@ use annals_client::{
     Client, Cursor, Direction, EventQuery, Filter, Place, Query, ReadOptions, Resolved, Source,
 };
 
-use crate::commands::{At, cursor, follow, print};
+use crate::commands::{At, cursor, follow, print, subscription_cursor};
 use crate::event_query;
 use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::Failure;
@@ -39,7 +39,7 @@ Examples:
         #[arg(long, value_name = "JSON", value_parser = event_query::parse,
               conflicts_with_all = ["IndexedNames", "filter_type", "resolve_links", "from"])]
         query: Option<EventQuery>,
-        /// Where to start: start, end, or a position.
+        /// First event to print: start, end, or a position.
         #[arg(long, value_parser = cursor, conflicts_with_all = ["at", "since", "until"])]
         from: Option<Cursor>,
         #[command(flatten)]
@@ -65,7 +65,7 @@ Examples:
         selection: EventFilter,
         #[command(flatten)]
         matching: Matching,
-        /// Where to start: start, end, or after a position.
+        /// First event to print: start, end, or a position.
         #[arg(long, value_parser = cursor, default_value = "end")]
         from: Cursor,
         /// Start after this point in time: a position, a day in UTC, a timestamp with a time zone,
@@ -233,8 +233,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 super::warn_if_scavenged(&query, &reading);
                 return print(reading, events).await.map(|_| ());
             }
+            let from = match from.unwrap_or(default) {
+                // Backwards, the protocol excludes the position, but `--from` is always inclusive.
+                Cursor::At(position) if backwards => Cursor::At(position + 1),
+                from => from,
+            };
             let options = ReadOptions {
-                source: selection.source(from.unwrap_or(default)),
+                source: selection.source(from),
                 direction,
                 count: events.read_limit().unwrap_or(u64::MAX),
             };
@@ -247,6 +252,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             since,
             limit,
         } => {
+            let from = subscription_cursor(from);
             let flags = event_query::of_flags(matching.types, matching.tags);
             let subscription = match (matching.query.or(flags), since) {
                 (matching @ Some(_), since) => {
@@ -283,14 +289,7 @@ async fn start_of_tail(
     let position = match from {
         Cursor::Start => return Ok(None),
         Cursor::At(position) => position,
-        Cursor::End => {
-            // Unlike a read of the log, a scan without rows needs no permission.
-            let without_rows = ScanQuery {
-                limit: Some(0),
-                ..ScanQuery::default()
-            };
-            client.events().scan(&without_rows).await?.as_of()
-        }
+        Cursor::End => client.events().end().await?,
     };
     Ok(Some(Place::Position(position)))
 }

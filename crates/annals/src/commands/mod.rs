@@ -132,6 +132,16 @@ pub(crate) fn cursor(text: &str) -> Result<Cursor, String> {
     }
 }
 
+/// Returns the cursor of a subscription that starts with `from`. The protocol starts after a cursor,
+/// but `--from` is always inclusive.
+fn subscription_cursor(from: Cursor) -> Cursor {
+    match from {
+        Cursor::At(0) => Cursor::Start,
+        Cursor::At(number) => Cursor::At(number - 1),
+        Cursor::Start | Cursor::End => from,
+    }
+}
+
 /// Warns that a result is missing removed events. `first` is the position of the first of them.
 fn warn_incomplete(first: u64) {
     eprintln!(

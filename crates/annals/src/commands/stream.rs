@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 
 use self::append::{Append, append};
 use crate::commands::erasure::start::{EraseStream, erase_stream};
-use crate::commands::{At, cursor, follow, hold, print};
+use crate::commands::{At, cursor, follow, hold, print, subscription_cursor};
 use crate::consent::Consent;
 use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::{Code, Failure};
@@ -64,7 +64,7 @@ Examples:
         /// Name of the stream.
         #[arg(add = ArgValueCompleter::new(complete::streams))]
         stream: String,
-        /// Where to start: start, end, or after a revision.
+        /// First event to print: start, end, or a revision.
         #[arg(long, value_parser = cursor, default_value = "end")]
         from: Cursor,
         /// Start after this point in time: a position, a day in UTC, a timestamp with a time zone,
@@ -168,7 +168,7 @@ pub(crate) struct Read {
     /// Name of the stream.
     #[arg(add = ArgValueCompleter::new(complete::streams))]
     stream: String,
-    /// Where to start: start, end, or a revision.
+    /// First event to print: start, end, or a revision.
     #[arg(long, value_parser = cursor, conflicts_with_all = ["at", "since", "until", "hidden"])]
     from: Option<Cursor>,
     #[command(flatten)]
@@ -329,7 +329,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                     client
                         .subscribe(Source::Stream {
                             name: stream,
-                            from,
+                            from: subscription_cursor(from),
                             resolve_links,
                         })
                         .await?

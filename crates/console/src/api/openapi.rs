@@ -131,7 +131,7 @@ const PAGING: &[ApiParameter] = &[
     query(
         "limit",
         Type::Integer,
-        "The maximum number of events, from 1 to 1,000. Default: 100. CSV has no default and no maximum.",
+        "The maximum number of events, up to 1,000. Default: 100. CSV has no default and no maximum.",
     ),
     query(
         "direction",
@@ -273,7 +273,7 @@ const PARTITIONS: &[ApiParameter] = &[
     query(
         "limit",
         Type::Integer,
-        "The maximum number of states, from 1 to 1,000. Default: 100. CSV has no default and no maximum.",
+        "The maximum number of states, up to 1,000. Default: 100. CSV has no default and no maximum.",
     ),
     repeatable(
         "where",

@@ -40,7 +40,7 @@ pub(super) struct ApiQueryRequest {
     from: Option<u64>,
     /// Default: forwards.
     direction: Option<ApiDirection>,
-    /// The maximum number of events, from 1 to 1,000. Default: 100.
+    /// The maximum number of events, up to 1,000. Default: 100.
     limit: Option<usize>,
     /// By default, the response is 403 if a matching event is in a stream that the caller may not read. With false, such events are omitted.
     fail_if_unreadable: Option<bool>,

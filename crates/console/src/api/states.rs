@@ -15,7 +15,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::json::{ApiState, ApiStates};
-use super::{BodyFormat, export_limit, limit, mark_incomplete, mark_selected, respond};
+use super::{BodyFormat, limit, mark_incomplete, mark_selected, respond};
 use crate::context::Console;
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
@@ -77,7 +77,7 @@ pub(super) async fn read(
     }
     if BodyFormat::parse(params)? == BodyFormat::Csv {
         let query = StateQuery {
-            limit: export_limit(params)?.map(|limit| limit as u64),
+            limit: params.number("limit")?,
             ..paged_query(params)?
         };
         return export::states(console, client, name, query).await;
@@ -110,10 +110,15 @@ async fn list(
     // The empty string is a valid partition name.
     let after = params.raw("after").map(str::to_owned);
     let limit = limit(params)? as u32;
-    let page = client
+    // To the node, 0 is its default limit.
+    let mut page = client
         .projections()
-        .partitions(name, prefix, after, limit)
+        .partitions(name, prefix, after, limit.max(1))
         .await?;
+    if limit == 0 {
+        page.partitions.clear();
+        page.next = None;
+    }
     let body = ApiStatesResponse::Listed(ApiStates {
         states: page.partitions.iter().map(ApiState::of).collect(),
         next: page.next.as_deref(),

@@ -62,11 +62,7 @@ pub(super) async fn csv(context: &RequestContext) -> Result<Response> {
 
 fn selection(context: &RequestContext) -> Result<ScanSelection> {
     let mut selection = ScanSelection::parse(&context.params)?;
-    let query = &mut selection.query;
-    query.direction = context.params.direction(Direction::Backwards)?;
-    // A name that starts with `$` could match nothing otherwise.
-    let names_system_stream = query.streams.iter().any(|name| name.starts_with('$'));
-    query.system |= names_system_stream || query.stream_prefix.starts_with('$');
+    selection.query.direction = context.params.direction(Direction::Backwards)?;
     Ok(selection)
 }
 

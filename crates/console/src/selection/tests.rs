@@ -62,6 +62,15 @@ fn backward_paging_of_a_tag_ends_at_its_first_event() {
 }
 
 #[test]
+fn a_page_without_events_reports_where_the_next_one_starts() {
+    let forwards = selection(Some("a"), "");
+    assert_eq!(page(&forwards, 0, &[3, 4]), (vec![], Some(3)));
+    let backwards = selection(Some("a"), "direction=backwards");
+    assert_eq!(page(&backwards, 0, &[4, 3]), (vec![], Some(4)));
+    assert_eq!(page(&backwards, 0, &[]), (vec![], None));
+}
+
+#[test]
 fn only_matching_events_count_towards_the_limit() {
     let even = selection(Some("a"), "type=Even");
     assert_eq!(page(&even, 2, &[0, 1, 2, 3, 4]), (vec![0, 2], Some(3)));
