@@ -171,7 +171,16 @@ def test_invalid_points_in_time_are_rejected(client, db):
     inside_append = position - 1
     without_zone = ["2024-03-12 10:00", datetime.fromisoformat("2024-03-12T10:00")]
     for table in ["events", "flights"]:
-        for point in [*without_zone, date(2024, 3, 12), "2024-03-12 UTC", position + 1000, inside_append, -1, 1.5, None]:
+        for point in [
+            *without_zone,
+            date(2024, 3, 12),
+            "2024-03-12 UTC",
+            position + 1000,
+            inside_append,
+            -1,
+            1.5,
+            None,
+        ]:
             assert sqlstate(db, f"SELECT count(*) FROM {table} AS OF %s", [point]) == "22023", point
         assert rows(db, f"SELECT count(*) FROM {table} AS OF '1960-01-01T00:00:00Z'") == [(0,)]
     assert sqlstate(db, "SET annals.as_of = '2024-03-12 10:00'") == "22023"
