@@ -246,7 +246,7 @@ module.exports = (shop) => {
       ["streams/bad-1", { json: { type: "T", data: "x".repeat(16_770_000) } }, 413],
       ["streams/bad-1", { method: "DELETE" }, 405],
       ["streams/bad-1?limt=1", {}, 400],
-      ["streams/bad-1?from=18446744073709551615", {}, 400],
+      ["streams/bad-1?from=18446744073709551616", {}, 400],
       ["streams/%ff", {}, 400],
       ["streams/bad-1", {}, 404],
     ])
