@@ -15,12 +15,14 @@ use annals_core::filter::{Filter, Subject};
 use annals_core::projection::Registry;
 use annals_core::scavenge::Facts;
 use annals_core::{
-    Batch, Command, EventId, Head, Position, Registers, Revision, StreamName, Timestamp, metadata,
+    Batch, EventId, Head, Position, Proposal, Registers, Revision, StreamName, Timestamp, metadata,
 };
 use bytes::Bytes;
 use gungraun::{library_benchmark, library_benchmark_group, main};
 
-use crate::fixtures::{append, batch, encoded, events, id, repeat, single_appends, stream};
+use crate::fixtures::{
+    append, batch, encoded, events, id, proposal, repeat, single_appends, stream,
+};
 
 /// A log of one stream, which holds the first events. Looking something up in it costs next to
 /// nothing.
@@ -85,19 +87,19 @@ impl Heads for OneStream {
 /// Number of events in the stream of [`OneStream`] before the append.
 const BEFORE: u64 = 1_000;
 
-fn next(count: u64) -> (OneStream, Command) {
+fn next(count: u64) -> (OneStream, Proposal) {
     (
         OneStream { events: BEFORE },
-        append(stream(0), BEFORE, events(BEFORE, count)),
+        proposal(append(stream(0), BEFORE, events(BEFORE, count))),
     )
 }
 
-fn again(count: u64) -> (OneStream, Command) {
+fn again(count: u64) -> (OneStream, Proposal) {
     (
         OneStream {
             events: BEFORE + count,
         },
-        append(stream(0), BEFORE, events(BEFORE, count)),
+        proposal(append(stream(0), BEFORE, events(BEFORE, count))),
     )
 }
 
@@ -105,36 +107,36 @@ fn again(count: u64) -> (OneStream, Command) {
 #[bench::append_1(next(1))]
 #[bench::append_10(next(10))]
 #[bench::repeated_10(again(10))]
-fn decides((heads, command): (OneStream, Command)) -> (OneStream, Command) {
-    repeat(|| decide(black_box(&heads), black_box(&command)));
-    (heads, command)
+fn decides((heads, proposal): (OneStream, Proposal)) -> (OneStream, Proposal) {
+    repeat(|| decide(black_box(&heads), black_box(&proposal)));
+    (heads, proposal)
 }
 
-fn command(count: u64) -> Command {
-    append(stream(0), BEFORE, events(0, count))
+fn command(count: u64) -> Proposal {
+    proposal(append(stream(0), BEFORE, events(0, count)))
 }
 
 #[library_benchmark]
 #[bench::events_1(command(1))]
 #[bench::events_10(command(10))]
-fn encodes_command(command: Command) -> Command {
-    repeat(|| black_box(&command).encode());
-    command
+fn encodes_command(proposal: Proposal) -> Proposal {
+    repeat(|| black_box(&proposal).encode());
+    proposal
 }
 
 #[library_benchmark]
 #[bench::events_1(command(1).encode())]
 #[bench::events_10(command(10).encode())]
 fn decodes_command(bytes: Bytes) -> Bytes {
-    repeat(|| Command::decode(black_box(&bytes).clone()).expect("valid"));
+    repeat(|| Proposal::decode(black_box(&bytes).clone()).expect("valid"));
     bytes
 }
 
 #[library_benchmark]
-#[bench::appends_64(single_appends(64).iter().map(Command::encode).collect())]
-fn encodes_batch(commands: Vec<Bytes>) -> Vec<Bytes> {
-    repeat(|| Batch::encode(Timestamp::from_ticks(1), black_box(&commands)));
-    commands
+#[bench::appends_64(batch(0, single_appends(64)).proposals.iter().map(Proposal::encode).collect())]
+fn encodes_batch(proposals: Vec<Bytes>) -> Vec<Bytes> {
+    repeat(|| Batch::encode(Timestamp::from_ticks(1), black_box(&proposals)));
+    proposals
 }
 
 #[library_benchmark]

@@ -11,11 +11,10 @@ mod fixtures;
 
 use std::hint::black_box;
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::Placed;
 use annals_core::query::{Condition, Query, QueryItem};
 use annals_core::tag::Tag;
-use annals_core::{Batch, Command, Housekeeping, Outcome, Position, Revision, Timestamp};
+use annals_core::{Batch, Command, Outcome, Position, Revision, Timestamp};
 use annals_store::{Direction, Mark, Options, PageLimit, Record, Store};
 use bytes::{Bytes, BytesMut};
 use gungraun::{library_benchmark, library_benchmark_group, main};
@@ -127,18 +126,12 @@ fn first_appends(count: u64) -> Vec<Command> {
         .collect()
 }
 
-/// As [`to_apply`], for stores that are at cluster version 3 and have a tag already.
-fn to_apply_at_version_3(commands: &[Command]) -> Vec<(Filled, Batch)> {
+/// As [`to_apply`], for stores that have a tag already.
+fn to_apply_with_tags(commands: &[Command]) -> Vec<(Filled, Batch)> {
     let one = || {
         let mut filled = Filled::new(1);
-        let raise = |to| Command::from(Housekeeping::RaiseClusterVersion { to });
         let first_tags = append(stream(STREAMS), 0, vec![tagged_event(2 * NEW)]);
-        let preparation = [
-            raise(ClusterVersion::SECOND),
-            raise(ClusterVersion::THIRD),
-            first_tags,
-        ];
-        filled.apply(filled.batch(preparation.into_iter()));
+        filled.apply(filled.batch([first_tags].into_iter()));
         filled.store.flush().expect("flushed");
         let batch = filled.batch(commands.iter().cloned());
         (filled, batch)
@@ -184,9 +177,9 @@ fn tagged_events(count: u64) -> Command {
 #[bench::appends_64(to_apply(&appends(64)))]
 #[bench::first_appends_64(to_apply(&first_appends(64)))]
 #[bench::events_100(to_apply(&[append(stream(97), 1, events(NEW, 100))]))]
-#[bench::unconditional_appends_64(to_apply_at_version_3(&appends(64)))]
-#[bench::conditional_appends_64(to_apply_at_version_3(&conditional_appends(64)))]
-#[bench::tagged_events_100(to_apply_at_version_3(&[tagged_events(100)]))]
+#[bench::unconditional_appends_64(to_apply_with_tags(&appends(64)))]
+#[bench::conditional_appends_64(to_apply_with_tags(&conditional_appends(64)))]
+#[bench::tagged_events_100(to_apply_with_tags(&[tagged_events(100)]))]
 fn applies_to_8(stores: Vec<(Filled, Batch)>) -> Vec<(Filled, Vec<Outcome>)> {
     let apply = |(mut filled, batch): (Filled, Batch)| {
         let outcomes = filled.apply(black_box(batch));
