@@ -185,7 +185,10 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "sqlparser",
             ]),
         ),
-        ("annals-es", BTreeSet::from(["annals-client"])),
+        (
+            "annals-es",
+            BTreeSet::from(["annals-client", "annals-system-streams"]),
+        ),
         (
             "annals-bench",
             BTreeSet::from(["annals-client", "annals-proto", "tonic"]),

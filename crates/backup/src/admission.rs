@@ -7,14 +7,12 @@
 use std::collections::HashMap;
 
 use annals_core::import::Candidate;
+use annals_core::system_streams::metadata_keys::PROPERTIES_ERROR;
 use annals_core::{Content, EventType, StreamName, snapshot};
 
 use crate::error::Error;
 use crate::history::snapshot_parts;
 use crate::line::PortableEvent;
-
-/// The metadata key with which a server reports that it cannot return an event's metadata.
-const PROPERTIES_ERROR: &str = "$propertiesError";
 
 /// The maximum number of characters of a name in an error message.
 const SHOWN_CHARS_MAX: usize = 80;
@@ -118,8 +116,7 @@ fn properties_error(metadata: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(metadata)
         .ok()
         .filter(|text| text.contains(PROPERTIES_ERROR))?;
-    let reason = annals_json::last_value(text.as_bytes(), PROPERTIES_ERROR)?;
-    annals_json::from_str(reason).ok()
+    annals_json::field(text.as_bytes(), PROPERTIES_ERROR)
 }
 
 /// The revision and the stream that an event leads to, if it is a link.

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use annals_client::{Client, Recorded};
 use annals_core::import::NO_TIME;
+use annals_core::system_streams::metadata_keys::{THROUGH, THROUGH_IN_SOURCE};
 use annals_core::tag::{TagError, TagList};
 use annals_core::{Revision, metadata, snapshot};
 use annals_proto::annals::v1::{ImportAnswer, ImportBatch, import_batch};
@@ -551,11 +552,11 @@ impl<'a> Import<'a> {
         else {
             return;
         };
-        fields.remove("$through");
+        fields.remove(THROUGH);
         let key = if in_target.is_some() {
-            "$through"
+            THROUGH
         } else {
-            "$throughInSource"
+            THROUGH_IN_SOURCE
         };
         let revision = serde_json::value::to_raw_value(&in_target.unwrap_or(in_source))
             .expect("a number is JSON");

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_proto::event_store::client::streams::read_resp;
 use annals_proto::event_store::client::uuid::Value;
-use annals_system_streams::names;
+use annals_system_streams::{metadata_keys, names};
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -137,7 +137,7 @@ impl Recorded {
     pub fn reports_deletion(&self) -> bool {
         let is_index_entry = self.stream.starts_with(names::CATEGORY)
             || self.stream.strip_prefix(names::EVENT_TYPE) == Some("$deleted");
-        is_index_entry && annals_json::last_value(&self.metadata, "$deleted").is_some()
+        is_index_entry && annals_json::last_value(&self.metadata, metadata_keys::DELETED).is_some()
     }
 
     pub(crate) fn read(event: read_resp::read_event::RecordedEvent) -> Result<Self, Error> {

@@ -1,5 +1,6 @@
 //! Snapshots: saved application states that avoid replaying long streams from the start.
 
+use annals_system_streams::metadata_keys::THROUGH;
 use annals_system_streams::names;
 use bytes::Bytes;
 
@@ -93,7 +94,7 @@ impl Snapshots {
         state: impl Into<Bytes>,
     ) -> Result<Appended, Error> {
         let event = NewEvent {
-            metadata: format!(r#"{{"$through":{through}}}"#).into(),
+            metadata: format!(r#"{{"{THROUGH}":{through}}}"#).into(),
             ..NewEvent::new(self.name.clone(), true, state)
         };
         self.client

@@ -6,14 +6,12 @@
 use std::fmt;
 
 use annals_json::{Parser, for_each_field};
+use annals_system_streams::metadata_keys::TAGS;
 use serde::de::{Deserializer as _, SeqAccess, Visitor};
 use serde_json::Value;
 use tonic::Status;
 
 use crate::{Error, NewEvent, Recorded};
-
-/// The key of the tags in the metadata of an event.
-const KEY: &str = "$tags";
 
 // The server's limits. It rejects other tags, but events from before cluster version 3 can have them.
 pub(crate) const PER_EVENT_MAX: usize = 32;
@@ -37,13 +35,13 @@ impl NewEvent {
             object => object,
         };
         let Some(Fields { count, tags: None }) = Fields::of(object) else {
-            let why = format!("to get tags, the metadata must be a JSON object without {KEY}");
+            let why = format!("to get tags, the metadata must be a JSON object without {TAGS}");
             return Err(Status::invalid_argument(why).into());
         };
 
         // Keep the bytes of the other fields, because parsing rounds large numbers.
         let separator = if count == 0 { "" } else { "," };
-        let field = format!(r#"{separator}"{KEY}":{}}}"#, Value::from(tags));
+        let field = format!(r#"{separator}"{TAGS}":{}}}"#, Value::from(tags));
         let before_brace = &object[..object.len() - 1];
         self.metadata = [before_brace, field.as_bytes()].concat().into();
         Ok(self)
@@ -89,7 +87,7 @@ impl<'a> Fields<'a> {
         let mut fields = Fields::default();
         let parsed = for_each_field(json, |key, value| {
             fields.count += 1;
-            if key == KEY {
+            if key == TAGS {
                 fields.tags = Some(value);
             }
         });

@@ -11,10 +11,10 @@
 //!   read them once, when they start.
 //! - Every event of [`STREAM`] is a valid document, and is never reclaimed.
 
-use annals_system_streams::conventions::{CAUSATION_KEY, CORRELATION_KEY};
 pub use annals_system_streams::conventions::{
     CategoryEnd, CategoryRule, Conventions, EVENT_TYPE, InvalidConventions,
 };
+use annals_system_streams::metadata_keys::{CAUSATION_ID, CORRELATION_ID};
 use annals_system_streams::names;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -98,7 +98,7 @@ struct Document {
 
 impl Default for Document {
     fn default() -> Document {
-        Document::of(CategoryRule::DEFAULT, CORRELATION_KEY, CAUSATION_KEY)
+        Document::of(CategoryRule::DEFAULT, CORRELATION_ID, CAUSATION_ID)
     }
 }
 
@@ -268,7 +268,7 @@ mod tests {
         let conventions = conventions.expect("valid");
         assert_eq!(conventions.category().category_of("a-b\"c"), Some("a-b"));
         assert_eq!(conventions.correlation_key(), "flow");
-        assert_eq!(conventions.causation_key(), CAUSATION_KEY);
+        assert_eq!(conventions.causation_key(), CAUSATION_ID);
         assert_eq!(parse(&encode(&conventions)).expect("valid"), conventions);
     }
 

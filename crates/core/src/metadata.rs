@@ -123,7 +123,7 @@ pub fn with_truncate_before(json: &[u8], before: Revision) -> Bytes {
 }
 
 /// The key in an event's metadata by which it belongs to an index `$bc-…`.
-pub const CORRELATION_ID: &str = annals_system_streams::conventions::CORRELATION_KEY;
+pub const CORRELATION_ID: &str = annals_system_streams::metadata_keys::CORRELATION_ID;
 
 static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(CORRELATION_ID));
 

@@ -16,7 +16,7 @@
 //!   be imported after it.
 //! - Nothing is lost without it, and it never hides an event.
 
-use serde::Deserialize;
+use annals_system_streams::metadata_keys::THROUGH;
 
 use crate::{Revision, StreamName};
 
@@ -53,17 +53,7 @@ pub fn parent(stream: &StreamName) -> Option<StreamName> {
 
 /// Returns the last revision that a snapshot covers, from its metadata.
 pub fn through(metadata: &[u8]) -> Option<Revision> {
-    #[derive(Deserialize)]
-    struct Metadata {
-        #[serde(rename = "$through")]
-        through: u64,
-    }
-    // Serde would also accept an array with one number.
-    if !metadata.trim_ascii_start().starts_with(b"{") {
-        return None;
-    }
-    let Metadata { through } = annals_json::from_slice(metadata).ok()?;
-    Revision::new(through)
+    Revision::new(annals_json::field(metadata, THROUGH)?)
 }
 
 #[cfg(test)]

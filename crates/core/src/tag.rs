@@ -13,14 +13,14 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use annals_json::{for_each_element, for_each_field};
-use annals_system_streams::names;
+use annals_system_streams::{metadata_keys, names};
 use memchr::memmem::Finder;
 use serde::Deserialize;
 
 use crate::StreamName;
 
 /// The key in the metadata of an event.
-pub const KEY: &str = "$tags";
+pub const KEY: &str = metadata_keys::TAGS;
 
 /// The maximum number of tags of one event.
 pub const PER_EVENT_MAX: usize = 32;
@@ -124,7 +124,10 @@ impl TagList {
     /// A shortcut for the most common form, `{"$tags":["a","b"]}`: no other field, no space between the
     /// tokens and no escape. Returns `None` for any other metadata, and if a tag is invalid.
     fn in_plain_json(metadata: &[u8]) -> Option<TagList> {
-        let strings = metadata.strip_prefix(br#"{"$tags":[""#)?;
+        let after_key = metadata
+            .strip_prefix(b"{\"")?
+            .strip_prefix(KEY.as_bytes())?;
+        let strings = after_key.strip_prefix(br#"":[""#)?;
         let strings = strings.strip_suffix(br#""]}"#)?;
         if memchr::memchr(b'\\', strings).is_some() {
             return None;
@@ -143,7 +146,8 @@ impl TagList {
     }
 
     fn in_any_json(metadata: &[u8]) -> TagList {
-        static QUOTED_KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"$tags\""));
+        static QUOTED_KEY: LazyLock<Finder<'static>> =
+            LazyLock::new(|| Finder::new(&format!("\"{KEY}\"")).into_owned());
         static ESCAPE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\\u00"));
 
         // Most metadata has no tags, and searching is cheaper than parsing. An escape may spell the key.
@@ -240,12 +244,14 @@ pub fn add_to_json(metadata: &[u8], tags: &[String]) -> Result<Vec<u8>, TagError
 
     // The capacity is enough unless a tag needs escapes.
     let list_bytes: usize = tags.iter().map(|tag| tag.len() + r#""","#.len()).sum();
-    let mut json = Vec::with_capacity(metadata.len() + r#"{"$tags":[]}"#.len() + list_bytes);
+    let mut json = Vec::with_capacity(metadata.len() + KEY.len() + r#"{"":[]}"#.len() + list_bytes);
     match metadata.trim_ascii() {
         [] => json.push(b'{'),
         object => reopen(object, &mut json)?,
     }
-    json.extend_from_slice(br#""$tags":"#);
+    json.push(b'"');
+    json.extend_from_slice(KEY.as_bytes());
+    json.extend_from_slice(b"\":");
     serde_json::to_writer(&mut json, tags).expect("strings can be written to memory");
     json.push(b'}');
     Ok(json)

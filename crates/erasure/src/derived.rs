@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 
 use annals_core::conventions::Conventions;
 use annals_core::erasure::{CopyKind, RedactedEvent};
+use annals_core::system_streams::metadata_keys::DERIVED_FROM;
 use annals_core::system_streams::names;
 use annals_core::{EventId, EventType, Position, Revision, projection, snapshot};
 use annals_reading::link_target;
@@ -16,9 +17,6 @@ use annals_store::{Author, Record};
 use memchr::memmem::Finder;
 use serde::Deserialize;
 use uuid::Uuid;
-
-/// The metadata key with which an application declares that an event holds a copy of a stream's state.
-const DERIVED_FROM: &str = "$derivedFrom";
 
 /// The types of the toolkit's views and snapshots. The names of their streams end with `-<stream>`.
 const TOOLKIT_COPY_TYPES: [&[u8]; 2] = [b"es.View", b"es.Snapshot"];

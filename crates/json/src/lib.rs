@@ -8,7 +8,7 @@
 //! | to get | use | depth | memory |
 //! |---|---|---|---|
 //! | some fields or elements, as text | [`for_each_field`], [`last_value`], [`salvage_value`], [`for_each_element`] | any | none |
-//! | a type of your own | [`from_slice`], [`from_str`], [`from_value`], [`Guarded`] | [`DEPTH_MAX`] | the type's |
+//! | a type of your own | [`from_slice`], [`from_str`], [`from_value`], [`field`], [`Guarded`] | [`DEPTH_MAX`] | the type's |
 //! | the whole document | [`tree`], [`object`] | [`DEPTH_MAX`] | at most [`VALUES_MAX`] values |
 //! | a call for each value | [`Parser`] | [`DEPTH_MAX`] | the visitor's |
 //!
@@ -71,6 +71,12 @@ pub fn from_slice<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Error> {
 /// Those of [`from_slice`].
 pub fn from_str<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, Error> {
     serde_json::from_str(json).map(|Guarded(value)| value)
+}
+
+/// Decodes a `T` from the last field with this key. The other fields may have any content. `None` if `json` is
+/// not an object, lacks the key, or has a value that is not a `T`.
+pub fn field<'a, T: Deserialize<'a>>(json: &'a [u8], key: &str) -> Option<T> {
+    from_str(last_value(json, key)?).ok()
 }
 
 /// Decodes a `T` from a tree. Its depth is not checked again.

@@ -11,14 +11,11 @@
 use annals_core::StreamName;
 use annals_core::access::Acl;
 use annals_core::system_streams::is_hidden_from_projections;
+use annals_core::system_streams::metadata_keys::COMPUTED_LINK_MEMBER;
 use annals_log::Failure;
 use annals_reading::{link_target, writers_may_read};
 use annals_store::{Author, Record, Store, WriteMark};
 use bytes::Bytes;
-
-/// The member in the metadata of a link that a script has made to an event other than the one that it was handling.
-/// The script may have taken that target from an event's data.
-pub(crate) const COMPUTED_LINK: &str = r#""$computedLink":true"#;
 
 /// True if no projection reads this stream.
 pub(crate) fn is_off_limits(stream: &StreamName) -> bool {
@@ -61,10 +58,11 @@ fn was_checked(link: &Record, target: &Record) -> bool {
     match marks.author {
         // Releases that write no such mark did not check links.
         Author::Caller => marks.write != WriteMark::Unknown,
+        // A script may have taken the target of a computed link from an event's data.
         Author::Projection => !link
             .metadata_slice()
-            .windows(COMPUTED_LINK.len())
-            .any(|part| part == COMPUTED_LINK.as_bytes()),
+            .windows(COMPUTED_LINK_MEMBER.len())
+            .any(|part| part == COMPUTED_LINK_MEMBER.as_bytes()),
         Author::Import => false,
     }
 }

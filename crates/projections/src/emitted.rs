@@ -8,10 +8,10 @@ use std::ops::Range;
 use std::time::SystemTime;
 
 use annals_core::projection::{Id, OwnStream, Projection, STREAMS, Step, cause_of};
+use annals_core::system_streams::metadata_keys::VERSION;
 use annals_core::{Revision, State, StreamName};
 use annals_log::Failure;
 use annals_store::{Direction, PageLimit, Record, Store};
-use serde::Deserialize;
 
 use crate::lineage::Lineage;
 use crate::step;
@@ -202,19 +202,14 @@ fn is_own(store: &Store, projection: &Projection, epochs: Range<u32>, record: &R
 
 /// Returns the projection and the epoch of a result, of a link to one, or of an event that names a partition.
 pub(crate) fn result_writer(record: &Record) -> Option<(Id, u32)> {
-    #[derive(Deserialize)]
-    struct Written {
-        #[serde(rename = "$v")]
-        version: String,
-    }
     // A client's event may have copied `$v` from the event that it reacts to.
     let is_result = [step::RESULT, step::RESULT_REMOVED].contains(&record.event_type());
     let has_derived_id = record.id().uuid().get_version_num() == 8;
     if !is_result && !has_derived_id {
         return None;
     }
-    let written: Written = annals_json::from_slice(record.metadata_slice()).ok()?;
-    let mut parts = written.version.split(':');
+    let version: String = annals_json::field(record.metadata_slice(), VERSION)?;
+    let mut parts = version.split(':');
     let id = parts.next()?.parse().ok()?;
     let epoch = parts.next()?.parse().ok()?;
     Some((Id::new(id), epoch))

@@ -1,6 +1,7 @@
 //! The policy for events that fail, and how their failures are recorded.
 
 use annals_core::projection::{Mode, OwnStream, Projection, Reason, RunStatus};
+use annals_core::system_streams::metadata_keys::DEAD_LETTER;
 use annals_core::{Event, EventType, Position};
 use annals_projector::messages::{self, OnError, Partitions, Source};
 
@@ -84,7 +85,7 @@ pub(crate) fn dead_letter(
 ) -> Option<(OwnStream, Event)> {
     let lineage = Lineage::of(event);
     let metadata = format!(
-        r#"{{"partition":{},"position":{},"reason":{},"$deadLetter":true,{}}}"#,
+        r#"{{"partition":{},"position":{},"reason":{},"{DEAD_LETTER}":true,{}}}"#,
         serde_json::Value::from(partition),
         event.position,
         serde_json::Value::from(reason.as_str()),

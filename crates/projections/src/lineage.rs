@@ -22,6 +22,7 @@ use std::collections::HashMap;
 use std::fmt::{self, Write as _};
 
 use annals_core::projection::Id;
+use annals_core::system_streams::metadata_keys::{DEAD_LETTER, ORIGIN, VIA};
 use annals_projector::messages::Event;
 use bytes::Bytes;
 use serde::Deserializer as _;
@@ -144,14 +145,14 @@ impl Lineage {
         let Some(Lineage { origin, via, .. }) = Lineage::parse(metadata) else {
             return Bytes::new();
         };
-        serde_json::json!({ "$origin": origin, "$via": via })
+        serde_json::json!({ ORIGIN: origin, VIA: via })
             .to_string()
             .into()
     }
 
     /// Returns the JSON members, without braces, for an event that `writer` writes in reaction to this one.
     pub(crate) fn next_fields(&self, writer: Id) -> String {
-        let mut fields = format!(r#""$origin":{},"$via":["#, self.origin);
+        let mut fields = format!(r#""{ORIGIN}":{},"{VIA}":["#, self.origin);
         for id in &self.via {
             write!(fields, "{id},").expect("writing to a string cannot fail");
         }
@@ -177,11 +178,11 @@ impl<'de> Visitor<'de> for LineageVisitor<'_> {
         while origin.is_none() || via.is_none() {
             let key: String = members
                 .next_key()?
-                .ok_or_else(|| A::Error::missing_field("$via"))?;
+                .ok_or_else(|| A::Error::missing_field(VIA))?;
             match key.as_str() {
-                "$origin" => origin = Some(members.next_value()?),
-                "$via" => via = Some(members.next_value()?),
-                "$deadLetter" => is_dead_letter = members.next_value()?,
+                ORIGIN => origin = Some(members.next_value()?),
+                VIA => via = Some(members.next_value()?),
+                DEAD_LETTER => is_dead_letter = members.next_value()?,
                 _ => {
                     members.next_value::<IgnoredAny>()?;
                 }

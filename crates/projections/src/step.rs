@@ -11,6 +11,9 @@ use annals_core::limits::{MESSAGE_BYTES_MAX, STREAM_NAME_BYTES_MAX};
 use annals_core::projection::{
     Generation, KeyChange, Partition, Projection, ResultEvent, Schema, Step, emitted_id,
 };
+use annals_core::system_streams::metadata_keys::{
+    COMMIT_POSITION, COMPUTED_LINK_MEMBER, PREPARE_POSITION, VERSION,
+};
 use annals_core::tag::TagList;
 use annals_core::{Content, Event, EventId, EventType, Position, Properties, StreamName};
 use annals_projector::causation_metadata;
@@ -20,7 +23,6 @@ use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use crate::blame::{EventFailure, FailureKind};
-use crate::disclosure::COMPUTED_LINK;
 use crate::lineage::{Charges, Ledger, Lineage, Runaway, WriteKind};
 use crate::states::view_of;
 
@@ -252,7 +254,7 @@ fn emitted_event(
     let is_computed_link = emitted.r#type == EventType::LINK
         && emitted.data != format!("{}@{}", cause.revision, cause.stream);
     let fields = if is_computed_link {
-        with_member(COMPUTED_LINK, &emitted.metadata)
+        with_member(COMPUTED_LINK_MEMBER, &emitted.metadata)
     } else {
         emitted.metadata
     };
@@ -448,8 +450,9 @@ pub(crate) fn event_metadata(
     let Projection {
         id, epoch, version, ..
     } = projection;
+    out.put_slice(format!(r#"{{"{VERSION}":"{id}:{epoch}:{version}:1","#).as_bytes());
     out.put_slice(
-        format!(r#"{{"$v":"{id}:{epoch}:{version}:1","$c":{cause},"$p":{cause},"#).as_bytes(),
+        format!(r#""{COMMIT_POSITION}":{cause},"{PREPARE_POSITION}":{cause},"#).as_bytes(),
     );
     out.put_slice(lineage.next_fields(*id).as_bytes());
     match metadata {

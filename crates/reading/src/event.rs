@@ -2,6 +2,7 @@
 
 use std::borrow::Borrow;
 
+use annals_core::system_streams::metadata_keys::{DELETED, ORIGINAL_STREAM};
 use annals_core::system_streams::names;
 use annals_core::{EventId, EventType, Position, Revision, StreamName, Timestamp};
 use annals_store::Record;
@@ -176,13 +177,15 @@ impl Entry {
         // `$o` names the stream of the category wherever the data of the link names another one.
         let metadata = match &deleted {
             Some(deleted) => format!(
-                r#"{{"$o":{},"$deleted":-1}}"#,
+                r#"{{"{ORIGINAL_STREAM}":{},"{DELETED}":-1}}"#,
                 Value::from(deleted.as_str())
             )
             .into(),
-            None if is_link && is_category(index) => {
-                format!(r#"{{"$o":{}}}"#, Value::from(record.stream())).into()
-            }
+            None if is_link && is_category(index) => format!(
+                r#"{{"{ORIGINAL_STREAM}":{}}}"#,
+                Value::from(record.stream())
+            )
+            .into(),
             None => Bytes::new(),
         };
         let position = record.position();

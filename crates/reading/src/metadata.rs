@@ -6,17 +6,11 @@
 use std::borrow::Cow;
 
 use annals_core::Content;
+use annals_core::system_streams::metadata_keys::{PROPERTIES_ERROR, SCHEMA_FORMAT, SCHEMA_NAME};
 use annals_store::Record;
 use bytes::Bytes;
 use prost::Message as _;
 use prost_types::{Struct, Value, value::Kind};
-
-/// The property with the type of a v2 event.
-const SCHEMA_NAME: &str = "$schema.name";
-/// The property with the format of a v2 event's data.
-pub const SCHEMA_FORMAT: &str = "$schema.format";
-/// The property that replaces all others if they cannot be shown. Its value is the reason.
-pub const PROPERTIES_ERROR: &str = "$propertiesError";
 
 /// Returns the event's metadata as a v1 client reads them, whether they were written by v1 or v2.
 #[inline]

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use annals_access::session_token;
 pub use annals_access::single_sign_on::{Callback, Redirect, SignInError};
+use annals_core::system_streams::metadata_keys::CONTENT_OMITTED_METADATA;
 use annals_log::audit::Decision;
 use annals_log::{Caller, Failure};
 use axum::extract::Request;
@@ -27,7 +28,7 @@ use crate::limits::RemotePeer;
 pub(crate) const SUBSCRIBED_EVENT_BYTES_MAX: usize = 256 * 1024;
 
 /// The metadata with which a subscription of the [`Site`] gets a larger event. Its data is empty.
-pub const CONTENT_OMITTED: &[u8] = br#"{"$contentOmitted":true}"#;
+pub const CONTENT_OMITTED: &[u8] = CONTENT_OMITTED_METADATA.as_bytes();
 
 /// Serves the HTTP requests for which the node itself has no route. It receives the peer's address
 /// and a connection to this node.

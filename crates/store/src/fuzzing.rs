@@ -5,6 +5,7 @@
 use annals_core::decide::Placed;
 use annals_core::origin::{Origin, SaltSeed};
 use annals_core::projection::{Id, Schema, View};
+use annals_core::system_streams::metadata_keys::TAGS;
 use annals_core::tag::TagList;
 use annals_core::{
     Content, Event, EventId, EventType, Position, Properties, Revision, StreamName, Timestamp,
@@ -186,7 +187,7 @@ pub fn samples() -> Vec<(&'static str, Vec<u8>)> {
         record.created(),
         Marks::default(),
         &origin,
-        &TagList::in_json(br#"{"$tags":["course:1","student:2"]}"#),
+        &TagList::in_json(format!(r#"{{"{TAGS}":["course:1","student:2"]}}"#).as_bytes()),
         &mut BytesMut::new(),
     );
     samples.push(("record", tagged.encoded().to_vec()));

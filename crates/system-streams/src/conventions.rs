@@ -17,34 +17,13 @@
 
 use std::fmt;
 
-/// The metadata key that holds a correlation id in every log.
-pub const CORRELATION_KEY: &str = "$correlationId";
-
-/// The metadata key that holds a causation id in every log.
-pub const CAUSATION_KEY: &str = "$causationId";
-
-/// The metadata key in which a projection names the cause of an event that it emits.
-pub const CAUSED_BY_KEY: &str = "$causedBy";
+use crate::metadata_keys::{CAUSATION_ID, CAUSED_BY, CORRELATION_ID, ReservedKey};
 
 /// The type of the events that the server and its tools write to [`crate::names::CONVENTIONS`].
 pub const EVENT_TYPE: &str = "$conventions-updated";
 
 /// The maximum length of a metadata key, in bytes. The records of events repeat the correlation key.
 pub const KEY_BYTES_MAX: usize = 64;
-
-/// The metadata keys to which the server gives another meaning.
-const RESERVED_KEYS: [&str; 10] = [
-    CAUSED_BY_KEY,
-    "$tags",
-    "$v",
-    "$c",
-    "$p",
-    "$s",
-    "$o",
-    "$origin",
-    "$via",
-    "$deadLetter",
-];
 
 /// The naming conventions of a log. The default applies to a log in which none were set.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,8 +76,8 @@ impl Conventions {
         check_key(correlation_key)?;
         check_key(causation_key)?;
         let is_ambiguous = correlation_key == causation_key
-            || correlation_key == CAUSATION_KEY
-            || causation_key == CORRELATION_KEY;
+            || correlation_key == CAUSATION_ID
+            || causation_key == CORRELATION_ID;
         if is_ambiguous {
             return Err(InvalidConventions::KeyInUse);
         }
@@ -124,27 +103,27 @@ impl Conventions {
         &self.causation_key
     }
 
-    /// Returns the correlation key, unless it is [`CORRELATION_KEY`]. An id under this key takes
-    /// precedence, but [`CORRELATION_KEY`] still counts for an event that has none.
+    /// Returns the correlation key, unless it is [`CORRELATION_ID`]. An id under this key takes
+    /// precedence, but [`CORRELATION_ID`] still counts for an event that has none.
     pub fn custom_correlation_key(&self) -> Option<&str> {
-        Some(self.correlation_key()).filter(|key| *key != CORRELATION_KEY)
+        Some(self.correlation_key()).filter(|key| *key != CORRELATION_ID)
     }
 
-    /// Returns the causation key, unless it is [`CAUSATION_KEY`].
+    /// Returns the causation key, unless it is [`CAUSATION_ID`].
     pub fn custom_causation_key(&self) -> Option<&str> {
-        Some(self.causation_key()).filter(|key| *key != CAUSATION_KEY)
+        Some(self.causation_key()).filter(|key| *key != CAUSATION_ID)
     }
 
     /// Returns the keys that can hold the correlation id of an event. The first that does counts.
     pub fn correlation_keys(&self) -> impl Iterator<Item = &str> {
         let custom = self.custom_correlation_key();
-        custom.into_iter().chain([CORRELATION_KEY])
+        custom.into_iter().chain([CORRELATION_ID])
     }
 
     /// Returns the keys that can name the cause of an event. The first that does counts.
     pub fn causation_keys(&self) -> impl Iterator<Item = &str> {
         let custom = self.custom_causation_key();
-        custom.into_iter().chain([CAUSATION_KEY, CAUSED_BY_KEY])
+        custom.into_iter().chain([CAUSATION_ID, CAUSED_BY])
     }
 }
 
@@ -152,8 +131,8 @@ impl Default for Conventions {
     fn default() -> Conventions {
         Conventions {
             category: CategoryRule::DEFAULT,
-            correlation_key: CORRELATION_KEY.to_owned(),
-            causation_key: CAUSATION_KEY.to_owned(),
+            correlation_key: CORRELATION_ID.to_owned(),
+            causation_key: CAUSATION_ID.to_owned(),
         }
     }
 }
@@ -251,7 +230,8 @@ fn check_key(key: &str) -> Result<(), InvalidConventions> {
     if key.is_empty() || key.len() > KEY_BYTES_MAX || !key.bytes().all(is_allowed) {
         return Err(InvalidConventions::Key);
     }
-    if RESERVED_KEYS.contains(&key) {
+    let is_default = key == CORRELATION_ID || key == CAUSATION_ID;
+    if !is_default && ReservedKey::of(key).is_some() {
         return Err(InvalidConventions::KeyInUse);
     }
     Ok(())
@@ -345,7 +325,7 @@ mod tests {
             ("a/b", "b", InvalidConventions::Key),
             ("a", "a", InvalidConventions::KeyInUse),
             ("$tags", "b", InvalidConventions::KeyInUse),
-            ("a", CORRELATION_KEY, InvalidConventions::KeyInUse),
+            ("a", CORRELATION_ID, InvalidConventions::KeyInUse),
         ] {
             let conventions = Conventions::new(CategoryRule::DEFAULT, correlation, causation);
             assert_eq!(conventions, Err(error), "{correlation} {causation}");

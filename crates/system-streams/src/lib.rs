@@ -21,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 pub mod conventions;
+pub mod metadata_keys;
 pub mod names;
 
 /// The group of accounts that run connector workers.

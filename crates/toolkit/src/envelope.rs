@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use annals_system_streams::metadata_keys::{CAUSATION_ID, CORRELATION_ID};
 use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::Recorded;
-
-pub(crate) const CORRELATION: &str = "$correlationId";
-pub(crate) const CAUSATION: &str = "$causationId";
 
 /// Everything about a command that its decider does not need to know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,10 +40,10 @@ impl Envelope {
     /// Records an event as the cause, and inherits its `$correlationId`.
     #[must_use]
     pub fn caused_by(mut self, cause: &Recorded) -> Self {
-        if let Some(id) = cause.meta(CORRELATION) {
-            self.metadata.insert(CORRELATION.to_owned(), id);
+        if let Some(id) = cause.meta(CORRELATION_ID) {
+            self.metadata.insert(CORRELATION_ID.to_owned(), id);
         }
-        self.with(CAUSATION, cause.id)
+        self.with(CAUSATION_ID, cause.id)
     }
 
     pub(crate) fn metadata_json(&self) -> Bytes {

@@ -4,11 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use annals_system_streams::metadata_keys::TAGS;
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::{CodecError, NewEvent, Recorded};
-
-const TAGS_KEY: &str = "$tags";
 
 /// The fields of metadata. Their values are not parsed, because that would round large numbers.
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
@@ -117,7 +116,7 @@ impl NewEvent {
         } else {
             annals_json::from_slice(&self.metadata).map_err(CodecError::Encode)?
         };
-        fields.insert(TAGS_KEY.to_owned(), &list);
+        fields.insert(TAGS.to_owned(), &list);
         let metadata = serde_json::to_vec(&fields).map_err(CodecError::Encode)?;
         self.metadata = metadata.into();
         Ok(self)
@@ -134,7 +133,7 @@ impl Recorded {
 /// Returns the tags in the metadata of an event, or `None` if `$tags` is not a list of strings.
 pub(crate) fn tags_in(metadata: &[u8]) -> Option<Vec<String>> {
     let fields: Fields<'_> = annals_json::from_slice(metadata).unwrap_or_default();
-    let list = fields.get(TAGS_KEY).map_or("null", |list| list.get());
+    let list = fields.get(TAGS).map_or("null", |list| list.get());
     let tags: Option<Vec<String>> = annals_json::from_str(list).ok()?;
     Some(tags.unwrap_or_default())
 }

@@ -1,5 +1,6 @@
 //! The interface between the toolkit and an event store.
 
+use annals_system_streams::metadata_keys::DERIVED_FROM;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use uuid::Uuid;
@@ -260,7 +261,7 @@ impl SubscriptionItem {
 /// Returns the metadata of a snapshot or an inline view that covers a stream through a revision. When
 /// one of those events is erased, Annals finds the copy by `$derivedFrom`.
 pub(crate) fn derived_metadata(stream: &str, through: u64) -> Bytes {
-    let metadata = serde_json::json!({ "$derivedFrom": stream, "through": through.to_string() });
+    let metadata = serde_json::json!({ DERIVED_FROM: stream, "through": through.to_string() });
     metadata.to_string().into()
 }
 

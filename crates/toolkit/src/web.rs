@@ -16,6 +16,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use annals_json::Guarded;
+use annals_system_streams::metadata_keys::{CAUSATION_ID, CORRELATION_ID};
 use axum::extract::{FromRequest, FromRequestParts, Path, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
@@ -26,7 +27,6 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::envelope::{CAUSATION, CORRELATION};
 use crate::read_model::Projector;
 use crate::{Behind, BoxError, Decider, Done, Envelope, Error, Position, StoreError};
 
@@ -151,8 +151,8 @@ impl<S: Sync> FromRequestParts<S> for Envelope {
         // The request is the cause of the events. Without a correlation id, it starts a new flow.
         let request_id = id.unwrap_or_else(Uuid::new_v4).to_string();
         let correlation_id = text(parts, "correlation-id")?.unwrap_or(&request_id);
-        let envelope = envelope.with(CORRELATION, correlation_id);
-        Ok(envelope.with(CAUSATION, request_id))
+        let envelope = envelope.with(CORRELATION_ID, correlation_id);
+        Ok(envelope.with(CAUSATION_ID, request_id))
     }
 }
 

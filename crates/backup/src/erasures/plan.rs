@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use annals_core::Position;
 use annals_core::erasure::has_server_state;
 use annals_core::projection::{Id, Projection, Registry};
+use annals_core::system_streams::metadata_keys::DERIVED_FROM;
 use annals_core::system_streams::{StreamKind, kind_of};
 use annals_store::{Author, Record};
 
@@ -16,9 +17,6 @@ use crate::manifest::Manifest;
 use crate::place::Place;
 use crate::restore::Until;
 use crate::{segment, states};
-
-/// The metadata key with which an application marks an event as a copy of others.
-const DERIVED_FROM: &[u8] = b"$derivedFrom";
 
 /// The types of the toolkit's views and snapshots. Earlier releases wrote them without that key.
 const TOOLKIT_COPY_TYPES: [&str; 2] = ["es.View", "es.Snapshot"];
@@ -284,7 +282,7 @@ fn may_be_copy(record: &Record) -> bool {
     record.marks().author == Author::Projection
         || (is_of_consumer && !has_server_state(stream))
         || TOOLKIT_COPY_TYPES.contains(&record.event_type())
-        || metadata.any(|window| window == DERIVED_FROM)
+        || metadata.any(|window| window == DERIVED_FROM.as_bytes())
 }
 
 /// True if two entries of a projection have the same generations with the same scripts.

@@ -6,6 +6,7 @@
 use annals_core::access::policies::STREAM as POLICIES;
 use annals_core::access::{Defaults, SETTINGS};
 use annals_core::conventions::STREAM as CONVENTIONS;
+use annals_core::system_streams::metadata_keys::THROUGH;
 use annals_core::{
     Acl, Append, Command, Event, Housekeeping, Permission, Revision, StreamName, snapshot,
 };
@@ -120,8 +121,10 @@ async fn check_snapshots(
         let mut highest = None;
         for (_, event) in append.events.iter().filter(|(target, _)| *target == index) {
             let through = snapshot::through(event.metadata()).ok_or_else(|| {
-                let why = "the metadata of a snapshot must be JSON with the last stream revision \
-                           that it covers, such as {\"$through\": 1999}";
+                let why = format!(
+                    "the metadata of a snapshot must be JSON with the last stream revision that it \
+                     covers, such as {{\"{THROUGH}\": 1999}}"
+                );
                 Failure::invalid("metadata", why)
             })?;
             highest = highest.max(Some(through));

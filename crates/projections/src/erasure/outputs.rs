@@ -7,11 +7,13 @@ use std::sync::Arc;
 
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus};
 use annals_core::projection::{Partition, Projection, Step};
+use annals_core::system_streams::metadata_keys::{
+    CORRECTED_GENERATION, CORRECTED_PARTITION, CORRECTED_THROUGH,
+};
 use annals_core::{Position, Revision, StreamName};
 use annals_log::Failure;
 use annals_projector::messages::Source;
 use annals_store::{Author, Record, Store};
-use serde::{Deserialize, Serialize};
 
 use super::exposure::{Exposure, Reach};
 use super::history::{History, Script};
@@ -24,21 +26,34 @@ use crate::results::result_of;
 use crate::step;
 
 /// The metadata by which a result shows that a correction has written it.
-#[derive(Serialize, Deserialize)]
 struct CorrectionMark {
     /// The number of the generation.
-    #[serde(rename = "$correctedGeneration")]
     generation: u32,
     /// The state lacks the events of all redactions up to this position.
-    #[serde(rename = "$correctedThrough")]
     redactions: u64,
     /// The partition, if the name of the result's stream does not show it.
-    #[serde(
-        rename = "$correctedPartition",
-        default,
-        skip_serializing_if = "Option::is_none"
-    )]
     partition: Option<String>,
+}
+
+impl CorrectionMark {
+    fn parse(metadata: &[u8]) -> Option<CorrectionMark> {
+        Some(CorrectionMark {
+            generation: annals_json::field(metadata, CORRECTED_GENERATION)?,
+            redactions: annals_json::field(metadata, CORRECTED_THROUGH)?,
+            partition: annals_json::field(metadata, CORRECTED_PARTITION),
+        })
+    }
+
+    fn to_json(&self) -> Vec<u8> {
+        let mut json = serde_json::json!({
+            CORRECTED_GENERATION: self.generation,
+            CORRECTED_THROUGH: self.redactions,
+        });
+        if let Some(partition) = &self.partition {
+            json[CORRECTED_PARTITION] = partition.as_str().into();
+        }
+        json.to_string().into_bytes()
+    }
 }
 
 /// Returns the name of the stream to which a script writes the results of all partitions, if it does.
@@ -49,8 +64,7 @@ pub(super) fn shared_stream(source: &Source) -> Option<&str> {
 
 /// Returns the partition of a result that a correction has written to a shared stream.
 pub(super) fn corrected_partition(result: &Record) -> Option<String> {
-    let mark: CorrectionMark = annals_json::from_slice(result.metadata_slice()).ok()?;
-    mark.partition
+    CorrectionMark::parse(result.metadata_slice())?.partition
 }
 
 /// Adds a result for each view of a correction. Blocking.
@@ -73,8 +87,7 @@ pub(super) fn add_results(
             redactions: redactions.get(),
             partition: shared_stream(source).map(|_| partition.as_str().to_owned()),
         };
-        let mark = serde_json::to_vec(&mark).expect("numbers and strings are serializable");
-        let metadata = step::event_metadata(entry, correction.after, &lineage, &mark);
+        let metadata = step::event_metadata(entry, correction.after, &lineage, &mark.to_json());
         let json = view.as_ref().and_then(result_of);
         let has_result = json.is_some();
         let id = step::random_id();
@@ -115,7 +128,7 @@ pub(super) fn correction_of(
     visit_backwards(store, &stream, after, |record| {
         if result_writer(record).is_some_and(|(writer, _)| writer == entry.id)
             && record.marks().author == Author::Projection
-            && let Ok(mark) = annals_json::from_slice::<CorrectionMark>(record.metadata_slice())
+            && let Some(mark) = CorrectionMark::parse(record.metadata_slice())
             && mark.generation == entry.live.number
             && mark.redactions >= redacted_at.get()
             && mark.partition.is_none_or(|name| name == partition.as_str())

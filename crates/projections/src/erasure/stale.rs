@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus};
 use annals_core::projection::{Partition, Projection, STREAMS, cause_of};
+use annals_core::system_streams::metadata_keys::COMMIT_POSITION;
 use annals_core::{Position, StreamName};
 use annals_log::Failure;
 use annals_projector::messages::{Partitions, Source};
@@ -200,11 +201,6 @@ impl StaleSearch {
     /// If a record is an intact result of this projection from before the correction, returns the position
     /// of the last event that its state can include.
     fn folded_through(&self, record: &Record) -> Option<Position> {
-        #[derive(Deserialize)]
-        struct Written {
-            #[serde(rename = "$c")]
-            cause: u64,
-        }
         let is_own = record.event_type_slice() == step::RESULT.as_bytes()
             && record.position() <= self.clean_after
             && record.marks().author == Author::Projection
@@ -212,8 +208,8 @@ impl StaleSearch {
         if !is_own {
             return None;
         }
-        let written = annals_json::from_slice::<Written>(record.metadata_slice());
-        Some(written.map_or(record.position(), |written| Position::new(written.cause)))
+        let cause = annals_json::field(record.metadata_slice(), COMMIT_POSITION);
+        Some(cause.map_or(record.position(), Position::new))
     }
 
     /// Returns the cause of a result of this projection, even from its stub. The results that follow a

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use annals_core::limits::{APPEND_STREAMS_MAX, MESSAGE_BYTES_MAX};
 use annals_core::query::{self, Condition};
+use annals_core::system_streams::metadata_keys::{SCHEMA_FORMAT, SCHEMA_ID};
 use annals_core::{
     Append, Appended, Command, Content, Event, EventType, Expected, Properties, Rejection,
     Revision, Role, StreamName, Target,
@@ -24,7 +25,6 @@ use annals_proto::kurrentdb::protocol::v2::streams::{
     AppendSessionResponse, ConsistencyCheck, SchemaFormat, StreamRevision,
 };
 use annals_raft::Route;
-use annals_reading::metadata::SCHEMA_FORMAT;
 use bytes::Bytes;
 use prost::Message as _;
 use prost_types::{ListValue, Struct, Value, value::Kind};
@@ -32,7 +32,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use uuid::Uuid;
 
 use super::streams::budget::Budget;
-use super::streams::convert::{self, SCHEMA_ID};
+use super::streams::convert;
 use super::streams::{ANSWER_BYTES_MAX, EventBuffer, Writing};
 use crate::context::Context;
 use crate::grpc::projections::awaited::{self, Awaited};

@@ -2,8 +2,8 @@
 
 mod queries;
 
-use annals_client::system_streams::names;
 use annals_client::{Client, InvalidConnectionString};
+use annals_system_streams::{metadata_keys, names};
 
 use crate::{
     Appended, Kurrent, Part, Position, Recorded, SavedState, Store, StoreError, StreamEnd,
@@ -112,8 +112,7 @@ impl Store for Annals {
             return Ok((None, events));
         }
         let snapshot = events.remove(0);
-        let through = annals_json::last_value(&snapshot.metadata, "$through")
-            .and_then(|revision| annals_json::from_str::<u64>(revision).ok());
+        let through = annals_json::field::<u64>(&snapshot.metadata, metadata_keys::THROUGH);
         let through = through.ok_or(annals_client::Error::Protocol(
             "a snapshot has no valid $through in its metadata",
         ))?;

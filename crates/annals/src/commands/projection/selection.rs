@@ -9,6 +9,7 @@ use annals_backup::history::{TOMBSTONE, TOMBSTONE_TYPE, conventions_in};
 use annals_backup::line;
 use annals_client::conventions::{CategoryRule, Conventions};
 use annals_client::system_streams::is_hidden_from_projections;
+use annals_client::system_streams::metadata_keys::ORIGINAL_STREAM;
 use annals_client::system_streams::names;
 use annals_client::{
     Client, Cursor, Direction, Error, Item, ReadOptions, Recorded, Resolved, Source as ReadSource,
@@ -144,15 +145,7 @@ fn event(Resolved { event, link }: Resolved) -> Option<Event> {
 /// Returns the stream that an entry of a category stands for. The entry names it in `$o` if the stream
 /// holds a link to the event and not the event itself.
 fn indexed_stream(entry: &Recorded, target: &Recorded) -> String {
-    #[derive(Deserialize)]
-    struct EntryMetadata {
-        #[serde(rename = "$o")]
-        stream: String,
-    }
-    match annals_json::from_slice::<EntryMetadata>(&entry.metadata) {
-        Ok(metadata) => metadata.stream,
-        Err(_) => target.stream.clone(),
-    }
+    annals_json::field(&entry.metadata, ORIGINAL_STREAM).unwrap_or_else(|| target.stream.clone())
 }
 
 /// Returns the event as the script receives it, or `None` if the script does not receive it.

@@ -6,6 +6,7 @@
 use std::time::SystemTime;
 
 use annals_core::limits::EVENT_BYTES_MAX;
+use annals_core::system_streams::metadata_keys::PROPERTIES_ERROR;
 use annals_core::{
     Content, Event, EventId, EventType, Expected, Period, PointInTime, Properties, Revision,
     StreamName, moment,
@@ -13,7 +14,7 @@ use annals_core::{
 use annals_log::Failure;
 use annals_proto::event_store::client::streams::append_req::proposed_message::MetadataEntry;
 use annals_proto::event_store::client::{StreamIdentifier, Uuid as WireUuid, uuid as wire_uuid};
-use annals_reading::metadata::{PROPERTIES_ERROR, properties_as_json};
+use annals_reading::metadata::properties_as_json;
 use bytes::Bytes;
 use bytestring::ByteString;
 use uuid::Uuid;
@@ -29,9 +30,6 @@ pub(crate) const CREATED_BY: &str = "created-by";
 
 const JSON: &str = "application/json";
 const BINARY: &str = "application/octet-stream";
-
-/// A property of v2 events that the server adds to the client's own.
-pub(crate) const SCHEMA_ID: &str = "$schema.id";
 
 /// The form of ids in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
