@@ -167,6 +167,13 @@ pub fn may_have_key(metadata: &[u8], key: &str) -> bool {
     memchr::memmem::find(metadata, key.as_bytes()).is_some()
 }
 
+/// True if JSON metadata is an object with this ASCII key, however the key is escaped.
+pub fn has_key(json: &[u8], key: &str) -> bool {
+    // Searching is cheaper than parsing.
+    let is_possible = may_have_key(json, key) || memchr::memmem::find(json, b"\\u00").is_some();
+    is_possible && last_value(json, key).is_some()
+}
+
 /// Returns the value of a key in an event's JSON metadata, if it is a non-empty string or a whole number
 /// of 64 bits.
 pub fn id_under(json: &[u8], key: &str) -> Option<String> {

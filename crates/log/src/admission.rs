@@ -30,6 +30,7 @@ mod links;
 mod origin;
 mod permissions;
 mod policies;
+mod reserved_keys;
 mod wait;
 
 use std::sync::Arc;
@@ -190,6 +191,7 @@ impl Log {
         credentials::check(self, author, command, wait).await?;
         declared::check(self, author, command)?;
         accounts::check(author, command)?;
+        reserved_keys::check(command)?;
         content::check(self, author, command, wait).await?;
         links::check(self, author, &principal, command, wait).await?;
         conditions::check_lengths_are_known(self, author, command).await?;

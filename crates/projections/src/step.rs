@@ -14,11 +14,10 @@ use annals_core::projection::{
 use annals_core::system_streams::metadata_keys::{
     COMMIT_POSITION, COMPUTED_LINK_MEMBER, PREPARE_POSITION, VERSION,
 };
-use annals_core::tag::TagList;
 use annals_core::{Content, Event, EventId, EventType, Position, Properties, StreamName};
 use annals_projector::causation_metadata;
 use annals_projector::messages::{self, Change, Emitted, Folded, Handling, Source};
-use annals_store::{Store, ViewError};
+use annals_store::{Store, ViewError, check_reserved_keys};
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
@@ -272,7 +271,6 @@ fn emitted_event(
     let metadata = event_metadata(projection, position, lineage, &fields);
     // The lineage is in the metadata. If that could not be parsed, the event would start a new chain.
     check_json("metadata", &metadata)?;
-    check_tags(&metadata)?;
     let event = Event::new(
         id,
         event_type,
@@ -281,6 +279,11 @@ fn emitted_event(
         metadata,
         emitted.data,
     );
+    // The admission gate checks this too, but cannot determine which event of a batch is to blame.
+    check_reserved_keys(&stream, &event).map_err(|problem| {
+        let reason = format!("it emits an event with invalid metadata: {problem}");
+        EventFailure::new(FailureKind::Input, reason)
+    })?;
     Ok((stream, check_size(event)?))
 }
 
@@ -291,17 +294,6 @@ fn check_json(part: &str, json: &[u8]) -> Result<(), EventFailure> {
         Err(error) => Err(EventFailure::new(
             FailureKind::Setup,
             format!("it produces {part} that is not JSON: {error}"),
-        )),
-    }
-}
-
-/// Rejects tags that would not be indexed completely, because queries and conditions would miss the event.
-fn check_tags(metadata: &[u8]) -> Result<(), EventFailure> {
-    match TagList::in_json(metadata).problem() {
-        None => Ok(()),
-        Some(problem) => Err(EventFailure::new(
-            FailureKind::Input,
-            format!("it emits an event with invalid tags: {problem}"),
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! Tags, checks on indexes, and the conditions of appends.
+//! Checks on indexes, and the conditions of appends.
 //!
 //! `apply` decides every condition, but may spend only a few seeks on it. So this node first searches the
 //! part of the log that it has, and moves the condition's start to the end of that part. A long search is
@@ -12,7 +12,7 @@ use annals_core::system_streams::{StreamKind, kind_of};
 use annals_core::tag::Tag;
 use annals_core::{Append, Command, Permission, Position, Role, StreamName};
 use annals_reading::visible_len;
-use annals_store::{IndexName, tags_of};
+use annals_store::IndexName;
 
 use super::author::Author;
 use super::wait::Wait;
@@ -26,7 +26,7 @@ const INLINE_SEEKS: usize = 64;
 /// The seeks of one step of a longer search. The first step does not wait for the background budget.
 const STEP_SEEKS: usize = 2_000;
 
-/// Rejects tags that would not be indexed, and checks and conditions that could not be decided.
+/// Rejects checks and conditions that could not be decided.
 ///
 /// # Errors
 /// [`Failure::Invalid`].
@@ -35,17 +35,6 @@ pub(super) fn check(append: &Append) -> Result<(), Failure> {
         let is_index = kind_of(target.stream.as_str()) == Some(StreamKind::Index);
         if target.role == Role::Check && is_index {
             check_index(&target.stream)?;
-        }
-    }
-
-    for (number, (target, event)) in append.events.iter().enumerate() {
-        // Snapshots and parked events may copy the metadata of an event. No query ever matches them.
-        if append.targets[*target as usize].stream.is_system() {
-            continue;
-        }
-        if let Some(problem) = tags_of(event).problem() {
-            let why = format!("event {number} of the append: {problem}");
-            return Err(Failure::invalid("metadata", why));
         }
     }
     Ok(())
