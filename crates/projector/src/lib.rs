@@ -35,6 +35,7 @@ mod created;
 mod engine;
 pub mod frames;
 pub mod messages;
+mod metadata;
 pub mod process;
 mod projection;
 pub mod sandbox;
@@ -43,5 +44,6 @@ pub mod selection;
 mod states;
 
 pub use engine::{Engine, FoldError};
-pub use script::{EMPTY_SCRIPT, causation_metadata};
+pub use metadata::causation_metadata;
+pub use script::EMPTY_SCRIPT;
 pub use states::plain_json;

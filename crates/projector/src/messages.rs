@@ -411,10 +411,9 @@ pub struct Emitted {
     /// Data.
     #[prost(bytes = "bytes", tag = "4")]
     pub data: Bytes,
-    /// A JSON object with the script's fields, `$causedBy` and the correlation id. It never contains
-    /// the fields that only the server knows (`$v`, the location of the cause, the lineage), even
-    /// if the script set them. The server can insert those at the front, because a key always
-    /// follows the `{`.
+    /// A JSON object with the script's fields, its tags, `$causedBy` and the correlation id. It never
+    /// contains a reserved key that an emit drops, even if the script set it. The server can insert
+    /// its own keys at the front, because a key always follows the `{`.
     #[prost(bytes = "bytes", tag = "5")]
     pub metadata: Bytes,
 }

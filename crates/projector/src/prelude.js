@@ -510,18 +510,25 @@
   // True while handlers run, including `$init`.
   let mayEmit = false;
 
-  // Written by the host or by the server.
-  const reservedMetadata = new Set(["$v", "$c", "$p", "$s", "$origin", "$via", "$deadLetter", "$causedBy"]);
-
-  // Serializes the script's metadata as members of a JSON object, each followed by a comma.
-  function writeFields(given) {
+  // Serializes the script's metadata as a JSON object. The host drops the reserved keys.
+  function writeMetadata(given) {
+    if (given === undefined) return "{}";
     let fields = "";
-    const metadata = withWellFormedKeys(given);
+    const metadata = withWellFormedKeys(expectObject(given, "metadata"));
     for (const name of keys(metadata)) {
-      const value = reservedMetadata.has(name) ? undefined : toJson(metadata[name]);
-      if (value !== undefined) fields += `${toJson(name)}:${value},`;
+      const value = toJson(metadata[name]);
+      if (value !== undefined) fields += `${fields === "" ? "" : ","}${toJson(name)}:${value}`;
     }
-    return fields;
+    return `{${fields}}`;
+  }
+
+  // Returns the JSON of the option `tags`, or undefined if there is none.
+  function writeTags(options) {
+    if (options === undefined) return undefined;
+    for (const name of keys(expectObject(options, "options"))) {
+      if (name !== "tags") throw new TypeError(`options: unknown option ${name}, { tags: [...] } expected`);
+    }
+    return toJson(options.tags);
   }
 
   function expectName(value, what) {
@@ -540,35 +547,30 @@
     return value;
   }
 
-  function send(stream, type, isJson, data, metadata) {
+  function send(stream, type, isJson, data, metadata, options) {
     if (!mayEmit) throw new Error("events can be emitted only while an event is handled");
-    if (metadata === undefined) {
-      host.emit(stream, type, isJson, data, "", false);
-    } else {
-      const isCorrelated = expectObject(metadata, "metadata").$correlationId !== undefined;
-      host.emit(stream, type, isJson, data, writeFields(metadata), isCorrelated);
-    }
+    host.emit(stream, type, isJson, data, writeMetadata(metadata), writeTags(options));
   }
 
   const handlerFunctions = {
-    emit(streamId, eventName, eventBody, metadata) {
+    emit(streamId, eventName, eventBody, metadata, options) {
       if (arguments.length < 3) throw new TypeError("emit: invalid number of parameters");
       const stream = expectStream(streamId);
       const type = expectName(eventName, "eventName");
-      send(stream, type, true, toJson(expectObject(eventBody, "eventBody")), metadata);
+      send(stream, type, true, toJson(expectObject(eventBody, "eventBody")), metadata, options);
     },
-    linkTo(streamId, event, metadata) {
-      if (arguments.length !== 2 && arguments.length !== 3) throw new TypeError("linkTo: wrong number of parameters");
+    linkTo(streamId, event, metadata, options) {
+      if (arguments.length < 2 || arguments.length > 4) throw new TypeError("linkTo: wrong number of parameters");
       const stream = expectStream(streamId);
       const { sequenceNumber, streamId: linked } = expectObject(event, "event");
       if (typeof sequenceNumber !== "number" || typeof linked !== "string") {
         throw new TypeError(`Invalid link to event ${sequenceNumber}@${linked}`);
       }
-      send(stream, "$>", false, `${sequenceNumber}@${linked.toWellFormed()}`, metadata);
+      send(stream, "$>", false, `${sequenceNumber}@${linked.toWellFormed()}`, metadata, options);
     },
-    linkStreamTo(streamId, linkedStreamId, metadata) {
+    linkStreamTo(streamId, linkedStreamId, metadata, options) {
       const stream = expectStream(streamId);
-      send(stream, "$@", false, expectName(linkedStreamId, "linkedStreamId"), metadata);
+      send(stream, "$@", false, expectName(linkedStreamId, "linkedStreamId"), metadata, options);
     },
     copyTo() {},
   };

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use annals_system_streams::metadata_keys::{ORIGINAL_STREAM, TAGS};
 use bytes::Bytes;
 use rquickjs::context::EvalOptions;
 use rquickjs::function::Args;
@@ -17,12 +18,12 @@ use rquickjs::{
     Coerced, Context, Ctx, Exception, FromJs, Function, Object, Persistent, Runtime, Type, Value,
 };
 
-use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::cpu_limit::CpuLimit;
 use crate::created;
 use crate::messages::{Define, Emitted, Event, Problem, ProblemKind, Source};
+use crate::metadata::{Cause, ScriptFields};
 
 /// The memory limit for a script and its states.
 const MEMORY_BYTES_MAX: usize = 256 << 20;
@@ -80,15 +81,6 @@ pub(crate) struct Outbox {
     /// Set when an emitted event is rejected. The input event then fails, even if the script
     /// catches the error.
     rejection: Option<String>,
-}
-
-/// The event that emitted events name as their cause.
-#[derive(Default)]
-struct Cause {
-    id: String,
-    metadata: Bytes,
-    /// See [`Event::correlation_key`].
-    correlation_key: Option<String>,
 }
 
 /// The state that Rust shares with the host functions that the prelude calls.
@@ -355,11 +347,14 @@ fn link_metadata(event: &Event) -> Option<String> {
         return written.map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     };
 
-    let mut json = format!(r#"{{"$o":{}"#, serde_json::Value::from(stream.as_str()));
+    let mut json = format!(
+        r#"{{"{ORIGINAL_STREAM}":{}"#,
+        serde_json::Value::from(stream.as_str())
+    );
     let fields: Option<BTreeMap<String, &RawValue>> =
         written.and_then(|bytes| annals_json::from_slice(bytes).ok());
     for (key, value) in fields.unwrap_or_default() {
-        if key != "$o" {
+        if key != ORIGINAL_STREAM {
             json.push_str(&format!(
                 ",{}:{}",
                 serde_json::Value::from(key),
@@ -433,9 +428,15 @@ fn host_functions<'js>(ctx: &Ctx<'js>, host: &Rc<ScriptHost>) -> rquickjs::Resul
                      kind: String,
                      is_json: bool,
                      data: String,
-                     fields: String,
-                     is_correlated: bool| {
-        let metadata = emitting.cause.borrow().complete(&fields, is_correlated);
+                     metadata: String,
+                     tags: Option<String>| {
+        let Ok(fields) = ScriptFields::new(&metadata, tags.as_deref()) else {
+            return Err(Exception::throw_message(&ctx, "the metadata is not JSON"));
+        };
+        if fields.has_lost_tags {
+            emitting.explain_lost_tags();
+        }
+        let metadata = emitting.cause.borrow().complete(&fields);
         let event = Emitted {
             stream,
             r#type: kind,
@@ -467,51 +468,18 @@ fn host_functions<'js>(ctx: &Ctx<'js>, host: &Rc<ScriptHost>) -> rquickjs::Resul
     Ok(functions)
 }
 
-impl Cause {
-    /// Builds the metadata of an emitted event. `fields` are the script's JSON members, each
-    /// followed by a comma. The cause's correlation id is inherited unless the script has set one.
-    /// `is_correlated` is true if it has set `$correlationId`.
-    fn complete(&self, fields: &str, is_correlated: bool) -> String {
-        #[derive(Deserialize)]
-        struct Metadata<'a> {
-            #[serde(rename = "$correlationId", borrow)]
-            correlation_id: &'a RawValue,
-        }
-        let mut metadata = format!(
-            r#"{{{fields}"$causedBy":{}"#,
-            serde_json::Value::from(self.id.as_str())
-        );
-        if !is_correlated && let Ok(cause) = annals_json::from_slice::<Metadata<'_>>(&self.metadata)
-        {
-            metadata.push_str(r#","$correlationId":"#);
-            metadata.push_str(cause.correlation_id.get());
-        }
-        metadata.push('}');
-
-        // A custom key takes precedence over `$correlationId`, so it must not override the script's choice.
-        if !is_correlated
-            && let Some(key) = &self.correlation_key
-            && let Some(id) = annals_json::last_value(&self.metadata, key)
-            && annals_json::last_value(metadata.as_bytes(), key).is_none()
-        {
-            let member = format!(",{}:{id}", serde_json::Value::from(key.as_str()));
-            metadata.insert_str(metadata.len() - 1, &member);
-        }
-        metadata
-    }
-}
-
-/// Returns a JSON object with `$causedBy` and the correlation id, for an event that this one has caused.
-pub fn causation_metadata(cause: &Event) -> String {
-    Cause {
-        id: cause.id.clone(),
-        metadata: cause.metadata.clone(),
-        correlation_key: cause.correlation_key.clone(),
-    }
-    .complete("", false)
-}
-
 impl ScriptHost {
+    /// Adds a line to the script's log, for an author who expects tags in the metadata to count.
+    fn explain_lost_tags(&self) {
+        let line = format!(
+            "{TAGS} in the metadata is not copied. To tag the event, pass {{ tags: [...] }} after the metadata"
+        );
+        let mut outbox = self.outbox.borrow_mut();
+        if outbox.log.last() != Some(&line) {
+            outbox.log.push(line);
+        }
+    }
+
     fn emit(&self, event: Emitted) -> Result<(), String> {
         let mut outbox = self.outbox.borrow_mut();
         let bytes = outbox.emitted_bytes

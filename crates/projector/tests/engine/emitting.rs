@@ -1,4 +1,5 @@
 use annals_projector::messages::{Define, Emitted, Event, ProblemKind};
+use annals_system_streams::metadata_keys::{OnEmit, TABLE};
 use bytes::Bytes;
 
 use crate::caller::{Caller, event, events};
@@ -59,6 +60,59 @@ fn a_correlation_of_the_script_wins_and_a_cause_does_not() {
         text(&emitted[0].metadata),
         format!(r#"{{"$correlationId":"mine","$causedBy":"{CAUSE}"}}"#)
     );
+}
+
+#[test]
+fn passed_on_metadata_has_only_the_keys_that_the_table_keeps() {
+    let mut given = serde_json::json!({ "$unknown": 1, "own": 1 });
+    let mut expected = given.clone();
+    for key in TABLE {
+        given[key.name] = serde_json::json!(["x"]);
+        if key.on_emit == OnEmit::Kept {
+            expected[key.name] = serde_json::json!(["x"]);
+        }
+    }
+    expected["$causedBy"] = CAUSE.into();
+    let cause = Event {
+        metadata: given.to_string().into(),
+        ..event("s", "A", "{}")
+    };
+
+    for call in [
+        "emit('out', 'B', {}, e.metadata)",
+        "emit('out', 'B', {}, { ...e.metadata })",
+        "emit('out', 'B', {}, JSON.parse(e.metadataRaw))",
+        "linkTo('out', e, e.metadata)",
+        "linkStreamTo('out', 'x', e.metadata)",
+    ] {
+        let emitted = emitted(call, cause.clone());
+        let metadata = annals_json::tree(&emitted[0].metadata).expect("JSON");
+        assert_eq!(metadata, expected, "{call}");
+    }
+}
+
+#[test]
+fn a_script_tags_an_event_with_an_option() {
+    let cause = Event {
+        metadata: Bytes::from_static(br#"{"$tags":["a"]}"#),
+        ..event("s", "A", "{}")
+    };
+    for (call, tag) in [
+        ("emit('out', 'B', {}, e.metadata, { tags: ['b'] })", "b"),
+        ("emit('out', 'B', {}, undefined, { tags: ['b'] })", "b"),
+        ("linkTo('out', e, {}, { tags: e.metadata.$tags })", "a"),
+    ] {
+        let emitted = emitted(call, cause.clone());
+        let expected = format!(r#"{{"$tags":["{tag}"],"$causedBy":"{CAUSE}"}}"#);
+        assert_eq!(text(&emitted[0].metadata), expected, "{call}");
+    }
+}
+
+#[test]
+fn tags_in_the_metadata_are_explained_in_the_log() {
+    let script = "fromAll().when({ A: () => { emit('out', 'B', {}, { $tags: ['a'] }) } })";
+    let folded = Caller::new(script).fold(&[event("s", "A", "{}")]);
+    assert_eq!(folded.log.len(), 1);
 }
 
 #[test]
@@ -130,6 +184,7 @@ fn a_wrong_argument_is_named() {
         ("emit('s', 'T', null)", "eventBody"),
         ("emit('s', 'T', 'x')", "eventBody"),
         ("emit('s', 'T', {}, 1)", "metadata"),
+        ("emit('s', 'T', {}, {}, ['a'])", "unknown option"),
         ("linkTo('s')", "wrong number of parameters"),
         (
             "linkTo('s', {})",
