@@ -183,6 +183,54 @@ async fn projections_see_the_author() {
 }
 
 #[tokio::test]
+async fn a_link_does_not_pass_for_an_event_of_its_targets_author() {
+    const SCRIPT: &str = "fromCategory('account').when({ $init: () => ({ by: [] }), \
+                          T: (s, e) => { s.by.push([e.createdBy, e.link?.createdBy]) } })";
+    let nodes = Fixture::start(1, &[]);
+    nodes.append(ANN, "account-ann");
+    let link = [
+        "stream",
+        "append",
+        "account-bob",
+        "--type",
+        "$>",
+        "--binary",
+    ];
+    nodes.run(BOB, &[&link[..], &["--data", "0@account-ann"]].concat());
+
+    // An index entry for a link resolves to the target of that link.
+    let admin = ADMIN.client(nodes.cluster.first());
+    let query = Query {
+        stream: Some("$ce-account".to_owned()),
+        resolve_links: true,
+        ..Query::default()
+    };
+    let resolved = read_resolved(&admin, query).await;
+    assert_eq!(resolved[0].written_link(), None);
+    assert_eq!(resolved[0].sole_author(), Some("ann"));
+    let link = resolved[1].written_link().expect("a link");
+    assert_eq!(link.created_by.as_deref(), Some("bob"));
+    assert_eq!(resolved[1].sole_author(), None);
+
+    let server = ADMIN.url(nodes.cluster.first());
+    let expected = json!({ "by": [["ann", null], [null, "bob"]] });
+    let create = ["projection", "create", "script", "--file", "-"];
+    run_with_input(&[&create[..], &["--server", &server]].concat(), SCRIPT).exits(0);
+    eventually("the projection has seen the link", || {
+        let state = nodes.run(ADMIN, &["projection", "state", "script"]).json();
+        (state == expected).then_some(())
+    });
+
+    let export = nodes.cluster.path("export.ndjson");
+    fs::write(&export, nodes.run(ADMIN, &["export"]).out).expect("written");
+    for source in [["--server", &server], ["--events", text(&export)]] {
+        let test = [&["projection", "test", "-"][..], &source].concat();
+        let steps = run_with_input(&test, SCRIPT).exits(0).out;
+        assert!(steps.contains(&expected.to_string()), "{steps}");
+    }
+}
+
+#[tokio::test]
 async fn the_author_is_visible_only_together_with_the_content() {
     let nodes = Fixture::start(1, &[]);
     nodes.append(ANN, "secret-1");

@@ -124,6 +124,28 @@ impl Resolved {
     pub fn original(&self) -> Option<&Recorded> {
         self.link.as_ref().or(self.event.as_ref())
     }
+
+    /// Returns the author who vouches for the event at this place: that of the event, unless another
+    /// author has linked to it. Anybody who may read an event can link to it any number of times, so use
+    /// this, and not [`Recorded::created_by`], to decide whether to trust a resolved event.
+    pub fn sole_author(&self) -> Option<&str> {
+        let author = self.event.as_ref()?.created_by.as_deref();
+        match self.written_link() {
+            Some(link) if link.created_by.as_deref() != author => None,
+            Some(_) | None => author,
+        }
+    }
+
+    /// Returns the link, unless it is only an index entry for the event itself. An entry for a link that
+    /// somebody wrote has the author and the position of that link.
+    pub fn written_link(&self) -> Option<&Recorded> {
+        let link = self.link.as_ref()?;
+        let is_entry_of_event = self
+            .event
+            .as_ref()
+            .is_some_and(|event| event.position == link.position);
+        if is_entry_of_event { None } else { Some(link) }
+    }
 }
 
 impl Recorded {

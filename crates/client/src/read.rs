@@ -298,7 +298,8 @@ impl Reading {
         self.last_revision
     }
 
-    /// Returns all remaining events, except for links whose targets were deleted.
+    /// Returns all remaining events, except for links whose targets were deleted. A resolved link is
+    /// replaced by its target, so use [`Reading::next`] if it matters who has made the link.
     ///
     /// # Errors
     /// As [`Reading::next`].

@@ -19,7 +19,7 @@ use annals_core::system_streams::names;
 use annals_core::tag::Tag;
 use annals_core::{EventType, Permission, Position, Principal, Revision, StreamName, Timestamp};
 use annals_log::Failure;
-use annals_projector::messages::{Event, EventKind, Partitions, Source};
+use annals_projector::messages::{Event, EventKind, Link, Partitions, Source};
 use annals_projector::selection::Selection;
 use annals_reading::metadata::custom_metadata;
 use annals_reading::{
@@ -302,10 +302,15 @@ impl SourceFilter {
         } else {
             None
         };
-        let link_metadata = match &resolved.link {
-            Some(RecordedEvent::Written(link)) => Some(custom_metadata(link).into_owned().into()),
+        let written_link = match &resolved.link {
+            Some(RecordedEvent::Written(link)) => Some(*link),
             Some(RecordedEvent::Withheld(_) | RecordedEvent::Entry(_)) | None => None,
         };
+        let link_metadata = written_link.map(|link| custom_metadata(link).into_owned().into());
+        let link = written_link.map(|link| Link {
+            stream: link.stream().to_owned(),
+            created_by: link.created_by().map(str::to_owned),
+        });
         let is_projected = match original {
             RecordedEvent::Written(original) => original.marks().author == Author::Projection,
             RecordedEvent::Withheld(_) | RecordedEvent::Entry(_) => false,
@@ -313,6 +318,7 @@ impl SourceFilter {
         let mut event = Event {
             category: category.map(str::to_owned),
             category_stream,
+            link,
             link_metadata,
             is_projected,
             position: original.position().get(),
@@ -358,6 +364,7 @@ fn event(record: &Record, kind: EventKind) -> Event {
         created_by: record.created_by().map(str::to_owned),
         correlation_key: record.custom_correlation_key().map(str::to_owned),
         category: None,
+        link: None,
         link_metadata: None,
         category_stream: None,
         is_projected: record.marks().author == Author::Projection,

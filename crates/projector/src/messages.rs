@@ -293,6 +293,20 @@ pub struct Event {
     /// The log's custom key for correlation ids, if the metadata may have it. Emitted events inherit its value.
     #[prost(string, optional, tag = "16")]
     pub correlation_key: Option<String>,
+    /// The link through which it came, if somebody wrote one. An index entry is not such a link.
+    #[prost(message, optional, tag = "17")]
+    pub link: Option<Link>,
+}
+
+/// A link that was resolved to an [`Event`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Link {
+    /// The stream that holds the link.
+    #[prost(string, tag = "1")]
+    pub stream: String,
+    /// The authenticated author of the link.
+    #[prost(string, optional, tag = "2")]
+    pub created_by: Option<String>,
 }
 
 /// The kinds of input to a projection.

@@ -417,6 +417,7 @@
     position: 0,
     linkMetadataRaw: null,
     createdBy: undefined,
+    link: undefined,
   };
   // The parsed parts of the events that `partitionBy` has seen, by index in the batch.
   let parsedEvents = [];
@@ -434,6 +435,9 @@
     position,
     linkMetadataRaw,
     createdBy,
+    linkStreamId,
+    linkCreatedBy,
+    targetCreatedBy,
   ) {
     current.streamId = streamId;
     current.sequenceNumber = sequenceNumber;
@@ -449,6 +453,8 @@
     current.linkMetadataRaw = linkMetadataRaw || null;
     // Undefined and not null, so that the JSON of an event without an author is as in earlier releases.
     current.createdBy = createdBy;
+    current.link =
+      linkStreamId === undefined ? undefined : { streamId: linkStreamId, createdBy: linkCreatedBy, targetCreatedBy };
   }
 
   function unparsed() {
@@ -501,6 +507,7 @@
       category: current.category,
       created: current.created,
       createdBy: current.createdBy,
+      link: current.link === undefined ? undefined : { ...current.link },
       position: current.position,
     };
   }

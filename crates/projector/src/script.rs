@@ -173,7 +173,7 @@ impl Script {
         let metadata = String::from_utf8_lossy(&event.metadata);
         let link_metadata = link_metadata(event);
         let created = created::text(event.created_ticks);
-        self.call::<()>(&self.functions.set_event, 0, 12, |arguments| {
+        self.call::<()>(&self.functions.set_event, 0, 15, |arguments| {
             arguments.push_arg(event.stream.as_str())?;
             arguments.push_arg(event.revision as f64)?;
             arguments.push_arg(event.r#type.as_str())?;
@@ -185,7 +185,13 @@ impl Script {
             arguments.push_arg(created.as_str())?;
             arguments.push_arg(event.position as f64)?;
             arguments.push_arg(link_metadata.as_deref())?;
-            arguments.push_arg(event.created_by.as_deref())
+            arguments.push_arg(sole_author(event))?;
+            if let Some(link) = &event.link {
+                arguments.push_arg(link.stream.as_str())?;
+                arguments.push_arg(link.created_by.as_deref())?;
+                arguments.push_arg(event.created_by.as_deref())?;
+            }
+            Ok(())
         })?;
         if !self.is_deterministic {
             return Ok(());
@@ -336,6 +342,16 @@ impl Problem {
             line: None,
             column: None,
         }
+    }
+}
+
+/// Returns the author that a script sees as `createdBy`. The author of a link decides where and how often
+/// its target appears, and the author of the target decides its content. So if they differ, neither
+/// vouches for what the script receives.
+fn sole_author(event: &Event) -> Option<&str> {
+    match &event.link {
+        Some(link) if link.created_by != event.created_by => None,
+        Some(_) | None => event.created_by.as_deref(),
     }
 }
 

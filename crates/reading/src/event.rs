@@ -49,6 +49,9 @@ pub struct Entry {
     pub position: Position,
     /// The time at which that event was written.
     pub created: Timestamp,
+    /// The author of that event, if it is a link. The entry then resolves to the target of that link, and
+    /// must not make it look as if the target's author had put it into the index.
+    pub created_by: Option<String>,
     /// The data of the link.
     pub data: Bytes,
     /// The metadata of the link: empty, or JSON with KurrentDB's keys `$o` and `$deleted`.
@@ -188,12 +191,18 @@ impl Entry {
             .into(),
             None => Bytes::new(),
         };
+        let created_by = if is_link {
+            record.created_by().map(str::to_owned)
+        } else {
+            None
+        };
         let position = record.position();
         Entry {
             index: index.clone(),
             number,
             position,
             created: record.created(),
+            created_by,
             data,
             metadata,
             deleted,

@@ -1,4 +1,4 @@
-use annals_projector::messages::{Event, Handling};
+use annals_projector::messages::{Event, Handling, Link};
 use bytes::Bytes;
 
 use crate::caller::{Caller, event, events};
@@ -42,6 +42,33 @@ fn an_event_has_all_its_fields() {
         see("e.data === e.body && e.metadata === e.metadata", event),
         "true"
     );
+}
+
+#[test]
+fn a_link_of_another_author_does_not_have_the_author_of_its_target() {
+    let deposit = Event {
+        created_by: Some("bank".to_owned()),
+        ..event("account-1", "A", "{}")
+    };
+    let linked_by = |author: Option<&str>| Event {
+        link: Some(Link {
+            stream: "account-2".to_owned(),
+            created_by: author.map(str::to_owned),
+        }),
+        ..deposit.clone()
+    };
+    let authors = "[e.createdBy, e.link?.streamId, e.link?.createdBy, e.link?.targetCreatedBy]";
+    for (event, expected) in [
+        (deposit.clone(), r#"["bank",null,null,null]"#),
+        (
+            linked_by(Some("bank")),
+            r#"["bank","account-2","bank","bank"]"#,
+        ),
+        (linked_by(Some("eve")), r#"[null,"account-2","eve","bank"]"#),
+        (linked_by(None), r#"[null,"account-2",null,"bank"]"#),
+    ] {
+        assert_eq!(see(authors, event), expected);
+    }
 }
 
 #[test]

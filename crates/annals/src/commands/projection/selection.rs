@@ -14,7 +14,7 @@ use annals_client::system_streams::names;
 use annals_client::{
     Client, Cursor, Direction, Error, Item, ReadOptions, Recorded, Resolved, Source as ReadSource,
 };
-use annals_projector::messages::{Event, EventKind, Source};
+use annals_projector::messages::{Event, EventKind, Link, Source};
 use annals_projector::selection::Selection;
 use serde::Deserialize;
 use uuid::Uuid;
@@ -98,7 +98,9 @@ async fn read(
 }
 
 /// Converts an event as it was read. Returns `None` for a link whose target no longer exists.
-fn event(Resolved { event, link }: Resolved) -> Option<Event> {
+fn event(resolved: Resolved) -> Option<Event> {
+    let link_author = resolved.written_link().map(|link| link.created_by.clone());
+    let Resolved { event, link } = resolved;
     let event = event?;
     // A category links to the soft deletions of its streams. Scripts get those from `$et-$metadata`.
     if event.stream.starts_with("$$")
@@ -119,6 +121,10 @@ fn event(Resolved { event, link }: Resolved) -> Option<Event> {
         }
         Some(_) | None => None,
     };
+    let written_link = link_author.map(|created_by| Link {
+        stream: category_stream.as_ref().unwrap_or(&original.stream).clone(),
+        created_by,
+    });
     Some(Event {
         kind: EventKind::Recorded.into(),
         is_json: event.is_json(),
@@ -136,6 +142,7 @@ fn event(Resolved { event, link }: Resolved) -> Option<Event> {
         metadata: event.metadata,
         correlation_key: None,
         category: None,
+        link: written_link,
         link_metadata: link.map(|link| link.metadata),
         category_stream,
         is_projected: false,
@@ -271,6 +278,10 @@ fn resolve(
     Some(Event {
         position: original.position,
         created_ticks: original.created_ticks,
+        link: Some(Link {
+            stream: original.stream,
+            created_by: original.created_by,
+        }),
         link_metadata: Some(original.metadata),
         category_stream,
         ..target.clone()
@@ -305,6 +316,7 @@ fn parse_line(
         metadata: event.metadata,
         correlation_key: None,
         category: None,
+        link: None,
         link_metadata: None,
         category_stream: None,
         is_projected: false,

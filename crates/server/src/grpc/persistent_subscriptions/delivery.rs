@@ -313,6 +313,7 @@ mod tests {
             number: 4,
             position,
             created,
+            created_by: None,
             data: data.into(),
             metadata: Bytes::new(),
             deleted: None,

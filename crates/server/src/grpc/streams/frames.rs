@@ -94,7 +94,7 @@ impl<'a, R: Borrow<Record>> From<&'a RecordedEvent<R>> for Recorded<'a> {
                 position: entry.position.get(),
                 event_type: EventType::LINK.as_bytes(),
                 created: entry.created,
-                created_by: None,
+                created_by: entry.created_by.as_deref().map(str::as_bytes),
                 content: Content::Binary,
                 custom_metadata: Cow::Borrowed(&entry.metadata),
                 data: &entry.data,
