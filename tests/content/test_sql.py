@@ -51,8 +51,7 @@ def test_the_content_is_unchanged(nodes, written):
 
 
 def test_json_columns_are_printed(nodes, written):
-    # The protocol cannot carry a text with U+0000, which a correlation id may have.
-    statement = f"SELECT data, metadata, to_json(correlation_id), tags {CORPUS} ORDER BY position"
+    statement = f"SELECT data, metadata, correlation_id, to_json(correlation_id), tags {CORPUS} ORDER BY position"
     last = nodes.annals("sql", statement, "-o", "json").splitlines()[-1]
     assert json.loads(last)["data"] == {"a": "healthy-sentinel"}, last[:200]
 

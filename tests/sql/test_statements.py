@@ -294,10 +294,9 @@ def test_groups_and_sorts_spill_to_files(single):
         assert sqlstate(db, statement) == "53100"
 
 
-def test_a_text_with_a_nul_is_not_sent(client, db):
+def test_a_nul_in_a_text_is_replaced(client, db):
     position = append(client, "nul-1", {}, event_type="a\0b")
     statement = f"SELECT %s FROM events WHERE position = {position}"
     for binary in [False, True]:
-        with pytest.raises(psycopg.errors.UntranslatableCharacter):
-            db.execute(statement % "type", binary=binary)
+        assert db.execute(statement % "type", binary=binary).fetchall() == [("a\ufffdb",)]
     assert rows(db, statement % "to_json(type)") == [("a\0b",)]

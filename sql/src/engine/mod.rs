@@ -44,7 +44,7 @@ use self::run::Mode;
 pub(crate) use self::settings::Settings;
 use self::tables::{Connections, Definition, Snapshot, Warnings};
 pub(crate) use self::types::Zone;
-pub(crate) use self::types::arrays::{check_sendable, write_text};
+pub(crate) use self::types::arrays::{sendable, write_text};
 use self::types::{Type, Value, cast};
 
 /// The resources that the statements of a session share.

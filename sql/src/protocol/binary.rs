@@ -129,7 +129,8 @@ fn put_from_text(text: &str, ty: &Type, out: &mut BytesMut) -> Result<(), Error>
         text.parse().map_err(|_| no_binary_format(ty))
     }
 
-    engine::check_sendable(text)?;
+    let text = engine::sendable(text);
+    let text: &str = &text;
     match *ty {
         Type::TEXT
         | Type::VARCHAR

@@ -3,6 +3,7 @@
 //! Within a statement all integers are `Int64`; results have the width of their type. `numeric`,
 //! `uuid`, `json` and `jsonb` are strings in their text format.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use arrow::array::{
@@ -18,7 +19,7 @@ use arrow::datatypes::{
 };
 
 use super::{Interval, Numeric, Type, Value, Zone};
-use crate::engine::error::{Error, Result, code};
+use crate::engine::error::{Error, Result};
 
 /// The limit for the values of one column of one batch.
 const COLUMN_BYTES_MAX: usize = 256 << 20;
@@ -120,18 +121,21 @@ pub(crate) fn write_text(
     let value = read(array, row, Type::Unknown);
     let start = out.len();
     value.write_text(zone, out)?;
-    check_sendable(&out[start..])?;
+    if let Cow::Owned(replaced) = sendable(&out[start..]) {
+        out.truncate(start);
+        out.push_str(&replaced);
+    }
     Ok(!value.is_null())
 }
 
-/// Rejects a text with U+0000. PostgreSQL cannot have one, so its clients cut the value there.
-pub(crate) fn check_sendable(text: &str) -> Result<()> {
-    if !text.contains('\0') {
-        return Ok(());
+/// Replaces U+0000 by U+FFFD. PostgreSQL cannot have that character, so its clients would cut the value there.
+/// Any writer can put it into a name or an id, and an error would fail the statements of every reader.
+pub(crate) fn sendable(text: &str) -> Cow<'_, str> {
+    if text.contains('\0') {
+        Cow::Owned(text.replace('\0', "\u{fffd}"))
+    } else {
+        Cow::Borrowed(text)
     }
-    let message = "a value contains the character U+0000, which the protocol cannot carry";
-    Err(Error::new(code::UNTRANSLATABLE_CHARACTER, message)
-        .with_hint("Select to_json(column) instead, which escapes it."))
 }
 
 /// Builds an array. It stops at the first error, and if the values get too large.
