@@ -289,7 +289,7 @@ pub(crate) struct Described {
     last_created: Option<Time>,
     /// Position of the last visible event in the log.
     last_position: Option<u64>,
-    /// Its metadata; null if it has none.
+    /// Its metadata; null if it has none, or if that cannot be decoded as a JSON object.
     metadata: Option<Metadata>,
     /// Names of the legal holds that cover it; null if they are unknown, because only
     /// administrators can list them.
@@ -673,7 +673,7 @@ async fn info(client: &Client, stream: &str, format: Format) -> Result<(), Failu
             first_created: first.map(|event| event.created.into()),
             last_created: last.map(|event| event.created.into()),
             last_position: last.map(|event| event.position),
-            metadata: metadata.as_deref().map(parse_metadata).transpose()?,
+            metadata: metadata.and_then(|json| annals_json::object(json.as_bytes()).ok()),
             holds,
         })?;
         return Ok(());
