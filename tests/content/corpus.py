@@ -1,6 +1,7 @@
 """The corpus: hostile documents, and the places in an event where they go.
 
-To cover a new kind of document, add it to `documents`. To cover a new reserved key, add it to `METADATA_KEYS`.
+To cover a new kind of document, add it to `documents`. A house rule keeps `METADATA_KEYS` equal to the
+table of reserved keys.
 """
 
 import uuid
@@ -18,6 +19,11 @@ METADATA_KEYS = """
     $c $causationId $causedBy $computedLink $contentOmitted $correctedGeneration $correctedPartition $correctedThrough
     $correlationId $deadLetter $deleted $derivedFrom $o $origin $p $propertiesError $s $schema.format $schema.id
     $schema.name $tags $through $throughInSource $v $via
+""".split()
+
+# The keys that occur only in responses. An append with one of them is rejected.
+RESPONSE_KEYS = """
+    $contentOmitted $propertiesError
 """.split()
 
 STREAM_METADATA_KEYS = ["$acl", "$maxAge", "$maxCount", "$tb", "owner"]
@@ -106,7 +112,8 @@ def in_events(document, keys):
     yield Event(f"{document.name} as metadata", stream, metadata=text, is_json=document.is_json)
     for key in keys:
         name = f"{document.name} under {key}"
-        yield Event(name, stream, metadata=under(key, text), may_be_rejected=key == "$tags", is_json=document.is_json)
+        is_checked = key in ["$tags", *RESPONSE_KEYS]
+        yield Event(name, stream, metadata=under(key, text), may_be_rejected=is_checked, is_json=document.is_json)
 
 
 def in_special_events(document, number):

@@ -1,12 +1,14 @@
 """Exports, imports, backups and restores."""
 
+import base64
+import json
 import uuid
 
 import corpus
 import launcher
 import pytest
 from annals_client import Annals
-from support import SERVER, Deployment, assert_has_lines, assert_none, assert_same_bytes, read_corpus
+from support import SERVER, Deployment, assert_has_lines, assert_same_bytes, read_corpus
 
 
 @pytest.fixture(scope="module")
@@ -38,15 +40,27 @@ def test_an_export(export, written):
 def test_an_import_of_the_export(export, target, written):
     skipped = target.directory / "skipped.ndjson"
     options = ["--skip-rejected", skipped, "--allow-new-times", "--allow-incomplete"]
-    target.annals("import", "--file", export, *options, exit_codes=(4,))
+    target.annals("import", "--file", export, *options)
 
     with Annals(target.url()) as client:
-        imported = read_corpus(client)
-    ids = {event.id for event in imported}
-    assert_none(
-        [event.name for event in written.events if is_importable(event) != (event.id in ids)], "wrong decisions"
-    )
-    assert_same_bytes(imported, [event for event in written.events if is_importable(event)])
+        assert_same_bytes(read_corpus(client), written.events)
+
+
+def test_an_import_keeps_the_reserved_keys_that_an_append_rejects(target, written):
+    events = [event for event, _ in written.rejected if event.stream.startswith(f"{corpus.CATEGORY}-")]
+
+    def line(event):
+        fields = {"stream": event.stream, "id": str(event.id), "type": event.type, "data": {}}
+        return json.dumps(fields | {"metadataBase64": base64.b64encode(event.metadata).decode()}).encode() + b"\n"
+
+    options = ["--skip-rejected", target.directory / "skipped.ndjson", "--allow-new-times"]
+    target.annals("import", "--file", "-", *options, stdin=b"".join(map(line, events)), exit_codes=(4,))
+
+    with Annals(target.url()) as client:
+        assert_same_bytes(read_corpus(client), [event for event in events if is_importable(event)])
+    # Every reader must tolerate these values.
+    target.annals("export", "--to", target.directory / "again.ndjson")
+    target.request("/api/all", limit=1000).ok()
 
 
 def test_an_import_skips_hostile_lines(target, nested_strings):

@@ -2,9 +2,13 @@
 
 import base64
 import json
+import re
 
 import corpus
 import grpc
+import pytest
+from kurrentdbclient import NewEvent, NewEvents, StreamState
+from kurrentdbclient.exceptions import KurrentDBClientError
 from support import WRITER, assert_none
 
 
@@ -19,8 +23,33 @@ def test_content_is_opaque_and_a_rejection_is_clear(written):
     assert_none(unclear, "rejections are unclear")
 
     # Documents that are not JSON have no keys, and the array of strings has too many.
-    invalid_tags = [event.name for event in written.accepted if event.name.endswith("under $tags") and event.is_json]
-    assert_none(invalid_tags, "events with invalid tags were accepted")
+    checked = tuple(f"under {key}" for key in ["$tags", *corpus.RESPONSE_KEYS])
+    invalid = [event.name for event in written.accepted if event.name.endswith(checked) and event.is_json]
+    assert_none(invalid, "events with invalid tags or forged keys were accepted")
+
+
+@pytest.mark.parametrize("key", ["$tags", *corpus.RESPONSE_KEYS])
+def test_every_way_to_append_checks_the_reserved_keys(nodes, writer, key):
+    stream = "other-reserved"
+    metadata = corpus.under(key, b'"x"')
+    event = NewEvent("T", b"{}", metadata)
+    official = writer.official
+    anything = StreamState.ANY
+    appends = [
+        lambda: official.append_event(stream, event=event, current_version=anything),
+        lambda: official.append_events(stream, events=[event], current_version=anything),
+        lambda: official.multi_append_to_stream([NewEvents(stream, [event], anything)]),
+    ]
+    for append in appends:
+        with pytest.raises(KurrentDBClientError, match=re.escape(key)):
+            append()
+
+    line = b'{"type":"T","data":{},"metadata":%s}' % metadata
+    response = nodes.request(f"/api/streams/{stream}", line, user=WRITER)
+    assert response.status == 400 and key.encode() in response.body, response.body
+    result = nodes.run("stream", "append", stream, stdin=line + b"\n", user=WRITER)
+    assert result.returncode != 0 and key.encode() in result.stderr, result.stderr
+    assert not writer.read(stream).events, "an event was written"
 
 
 def test_an_append_over_http_stores_the_bytes(nodes, admin, nested_strings):

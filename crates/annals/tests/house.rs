@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use annals_client::system_streams::metadata_keys::{self, ReservedKey, Value, Writer};
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../..")
@@ -654,22 +656,8 @@ fn no_decision_is_made_from_the_text_of_an_error() {
     );
 }
 
-/// A system stream whose name is spelled out elsewhere could be missing from the table, or differ from it.
-#[test]
-fn names_of_system_streams_come_from_their_table() {
-    use annals_client::system_streams::{NamePattern, TABLE, names};
-
-    // `$all` is also the name of a group, and of the log in the protocol.
-    let rows = TABLE
-        .iter()
-        .filter(|row| row.pattern.as_str() != names::ALL);
-    let literals: Vec<String> = rows
-        .map(|row| match row.pattern {
-            NamePattern::Exact(name) => format!("\"{name}\""),
-            NamePattern::Prefix(prefix) => format!("\"{prefix}"),
-        })
-        .collect();
-
+/// Returns the lines of code that contain one of these literals, without tests, comments and the crate with the tables.
+fn lines_outside_the_tables_with(literals: &[String]) -> Vec<String> {
     let mut directories: Vec<PathBuf> = Vec::new();
     for directory in crate_directories() {
         if !directory.ends_with("system-streams") {
@@ -705,8 +693,108 @@ fn names_of_system_streams_come_from_their_table() {
         }
     }
     assert!(files > 100, "only {files} files were searched");
+    found
+}
+
+/// A system stream whose name is spelled out elsewhere could be missing from the table, or differ from it.
+#[test]
+fn names_of_system_streams_come_from_their_table() {
+    use annals_client::system_streams::{NamePattern, TABLE, names};
+
+    // `$all` is also the name of a group, and of the log in the protocol.
+    let rows = TABLE
+        .iter()
+        .filter(|row| row.pattern.as_str() != names::ALL);
+    let literals: Vec<String> = rows
+        .map(|row| match row.pattern {
+            NamePattern::Exact(name) => format!("\"{name}\""),
+            NamePattern::Prefix(prefix) => format!("\"{prefix}"),
+        })
+        .collect();
+
+    let found = lines_outside_the_tables_with(&literals);
     assert!(
         found.is_empty(),
         "use annals_system_streams::names in: {found:#?}"
     );
+}
+
+/// A key that is spelled out elsewhere could be missing from the table, so that an emit would copy it.
+#[test]
+fn reserved_metadata_keys_come_from_their_table() {
+    // `$deleted` is also the event type under which deletions are indexed.
+    const EXCEPTIONS: [&str; 2] = ["const DELETIONS", "names::EVENT_TYPE"];
+
+    let mut literals = Vec::new();
+    for key in metadata_keys::TABLE {
+        literals.push(format!("\"{}\"", key.name));
+        literals.push(format!("\"{}\\\"", key.name));
+    }
+    let mut found = lines_outside_the_tables_with(&literals);
+    found.retain(|line| !EXCEPTIONS.iter().any(|mark| line.contains(mark)));
+    assert!(
+        found.is_empty(),
+        "use annals_system_streams::metadata_keys in: {found:#?}"
+    );
+}
+
+/// Returns the cells that the manual must have for a key, without its meaning.
+fn documented_row(key: &ReservedKey) -> String {
+    let value = match key.value {
+        Value::Tags => "tags",
+        Value::Revision => "revision",
+        Value::Id => "id",
+        Value::Streams => "stream names",
+        Value::Text => "string",
+        Value::Number => "number",
+        Value::Numbers => "numbers",
+        Value::Flag => "`true`",
+        Value::Object => "object",
+    };
+    let writer = match key.writer {
+        Writer::Application => "application",
+        Writer::Annals => "Annals",
+        Writer::Nobody => "nobody",
+    };
+    let emit = format!("{:?}", key.on_emit).to_lowercase();
+    let import = format!("{:?}", key.on_import).to_lowercase();
+    let erasure = if key.is_in_stub { "kept" } else { "removed" };
+    let name = key.name;
+    format!("| `{name}` | {value} | {writer} | {emit} | {import} | {erasure}")
+}
+
+#[test]
+fn the_manual_has_the_table_of_reserved_metadata_keys() {
+    let path = root().join("docs/reference/metadata-keys.md");
+    let page = std::fs::read_to_string(path).expect("a readable page");
+    let mut documented = Vec::new();
+    for row in page.lines().filter(|line| line.starts_with("| `$")) {
+        let (cells, _meaning) = row.rsplit_once(" | ").expect("several cells");
+        documented.push(cells);
+    }
+    let expected: Vec<String> = metadata_keys::TABLE.iter().map(documented_row).collect();
+    assert_eq!(documented, expected);
+}
+
+#[test]
+fn the_hostile_corpus_has_every_reserved_metadata_key() {
+    let path = root().join("tests/content/corpus.py");
+    let source = std::fs::read_to_string(path).expect("a readable file");
+    let list = |name: &str| {
+        let start = format!("\n{name} = \"\"\"");
+        let (_, rest) = source.split_once(&start).expect("the list is there");
+        let (keys, _) = rest.split_once('"').expect("the list ends");
+        BTreeSet::from_iter(keys.split_whitespace())
+    };
+
+    let mut all = BTreeSet::new();
+    let mut only_in_responses = BTreeSet::new();
+    for key in metadata_keys::TABLE {
+        all.insert(key.name);
+        if key.writer == Writer::Nobody {
+            only_in_responses.insert(key.name);
+        }
+    }
+    assert_eq!(list("METADATA_KEYS"), all);
+    assert_eq!(list("RESPONSE_KEYS"), only_in_responses);
 }
