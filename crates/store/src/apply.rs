@@ -304,7 +304,7 @@ fn author_of(command: &Command) -> Author {
     }
 }
 
-/// True if a small command may read many events, or make the column of the views.
+/// True if a small command may read many events, or change the registry of projections.
 fn may_take_long(command: &Command) -> bool {
     match command {
         Command::Housekeeping(command) => {

@@ -335,9 +335,6 @@ impl CatchUp {
         }
 
         // Copy the values that cannot be derived from records, then make the new state durable.
-        if expected.projections.has_indexes() {
-            self.state.database.make(Column::ViewIndexes)?;
-        }
         let mut effects = Effects::new(&self.state);
         effects.take_node(expected.last_node);
         effects.set_registers(expected.registers);
@@ -441,10 +438,6 @@ impl CatchUp {
         totals.projections = self.restored_registry();
         if !totals.projections.is_untouched() {
             self.views = Views::All(0);
-        }
-        // An inline projection writes to the column of the views, even if no view was saved.
-        if !totals.projections.inline().is_empty() {
-            self.state.database.make(Column::Views)?;
         }
         totals.registers.scavenge = self.last_stub.map(Scavenge::inherited);
         self.finish(mark, &totals.residue())

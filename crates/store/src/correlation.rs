@@ -129,10 +129,6 @@ mod tests {
         super::in_struct(bytes, CORRELATION_ID)
     }
 
-    fn number_in_struct(bytes: &[u8]) -> Option<String> {
-        super::number_in_struct(bytes, CORRELATION_ID)
-    }
-
     fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
         let mut out = vec![number << 3 | 2, u8::try_from(bytes.len()).expect("short")];
         out.extend_from_slice(bytes);
@@ -149,7 +145,6 @@ mod tests {
         let text = field(3, b"order-7");
         let properties = [entry("other", &number), entry("$correlationId", &text)].concat();
         assert_eq!(in_struct(&properties), Some("order-7".into()));
-        assert_eq!(number_in_struct(&properties), None);
     }
 
     #[test]
@@ -160,21 +155,21 @@ mod tests {
                 &[&[0x11], &number.to_le_bytes()[..]].concat(),
             )
         };
-        assert_eq!(number_in_struct(&number(123.0)), Some("123".into()));
-        assert_eq!(number_in_struct(&number(-5.0)), Some("-5".into()));
+        assert_eq!(in_struct(&number(123.0)), Some("123".into()));
+        assert_eq!(in_struct(&number(-5.0)), Some("-5".into()));
         for none in [1.5, f64::NAN, f64::INFINITY, 1e300] {
-            assert_eq!(number_in_struct(&number(none)), None, "{none}");
+            assert_eq!(in_struct(&number(none)), None, "{none}");
         }
         assert_eq!(
-            number_in_struct(&entry("other", &[0x11, 0, 0, 0, 0, 0, 0, 0xf0, 0x3f])),
+            in_struct(&entry("other", &[0x11, 0, 0, 0, 0, 0, 0, 0xf0, 0x3f])),
             None
         );
     }
 
     #[test]
     fn anything_else_is_none() {
-        let number = [0x11, 0, 0, 0, 0, 0, 0, 0xf0, 0x3f];
-        assert_eq!(in_struct(&entry("$correlationId", &number)), None);
+        let boolean = [0x20, 1];
+        assert_eq!(in_struct(&entry("$correlationId", &boolean)), None);
         assert_eq!(in_struct(&entry("$correlationId", &field(3, b""))), None);
         assert_eq!(in_struct(&entry("correlationId", &field(3, b"x"))), None);
         assert_eq!(in_struct(b""), None);
@@ -188,7 +183,6 @@ mod tests {
         #[test]
         fn arbitrary_bytes_are_walked_without_a_panic(bytes: Vec<u8>) {
             in_struct(&bytes);
-            number_in_struct(&bytes);
         }
     }
 }

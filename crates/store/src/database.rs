@@ -4,10 +4,6 @@
 //! are flushed together (`atomic_flush`), and never by RocksDB's own choice, so that after a crash
 //! the state is that after some entry, and the entries after it are applied again.
 //! `ReadTier::Persisted` shows which entry that would be.
-//!
-//! The `views` column family is created with the first projection, `view_indexes` with the first
-//! index, and `tags` with the first tag, because releases that do not know one cannot open a database that has it. That is why column
-//! families are looked up under a lock.
 
 mod files;
 
@@ -16,10 +12,10 @@ use std::sync::Arc;
 
 use rocksdb::statistics::{StatsLevel, Ticker};
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, BoundColumnFamily, Cache, ColumnFamilyDescriptor,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor,
     CompactOptions, DBCompactionStyle, DBCompressionType, DBPinnableSlice,
-    DBRawIteratorWithThreadMode, DBWithThreadMode, FlushOptions, MultiThreaded, ReadOptions,
-    ReadTier, SnapshotWithThreadMode, WriteBatch, WriteOptions, checkpoint::Checkpoint,
+    DBRawIteratorWithThreadMode, DBWithThreadMode, FlushOptions, ReadOptions, ReadTier,
+    SingleThreaded, SnapshotWithThreadMode, WriteBatch, WriteOptions, checkpoint::Checkpoint,
 };
 
 use crate::error::{Error, OpenError};
@@ -29,15 +25,14 @@ use crate::pace::{Pace, Pacing};
 use crate::record::Corruption;
 use crate::runs::Run;
 
-type Rocks = DBWithThreadMode<MultiThreaded>;
-pub(crate) type Handle<'d> = Arc<BoundColumnFamily<'d>>;
+type Rocks = DBWithThreadMode<SingleThreaded>;
+pub(crate) type Handle<'d> = &'d ColumnFamily;
 pub(crate) type RawIterator<'d> = DBRawIteratorWithThreadMode<'d, Rocks>;
 pub(crate) type Snapshot<'d> = SnapshotWithThreadMode<'d, Rocks>;
 
 /// An open RocksDB.
 pub(crate) struct Database {
     rocks: Rocks,
-    cache: Cache,
     /// Kept for RocksDB's counters, which belong to the options it was opened with.
     options: rocksdb::Options,
     pace: Arc<Pace>,
@@ -66,7 +61,7 @@ impl Reach {
     }
 }
 
-/// The column families of a database, looked up once, without the optional ones.
+/// The column families that most entries write to, looked up once.
 pub(crate) struct Columns<'d> {
     pub(crate) meta: Handle<'d>,
     pub(crate) records: Handle<'d>,
@@ -102,7 +97,7 @@ impl Database {
     pub(crate) fn open(directory: &Path, cache: &Cache) -> Result<Database, OpenError> {
         let pace = Arc::new(Pace::default());
         let open = |direct_io| {
-            let columns = to_open(directory).map(|column| {
+            let columns = Column::ALL.map(|column| {
                 ColumnFamilyDescriptor::new(column.name(), column_options(column, cache, &pace))
             });
             let mut options = database_options();
@@ -129,7 +124,6 @@ impl Database {
         match opened {
             Ok((rocks, options)) => Ok(Database {
                 rocks,
-                cache: cache.clone(),
                 options,
                 pace,
             }),
@@ -155,13 +149,12 @@ impl Database {
         let mut options = database_options();
         options.create_if_missing(false);
         options.create_missing_column_families(false);
-        let columns = to_open(directory).map(|column| {
+        let columns = Column::ALL.map(|column| {
             ColumnFamilyDescriptor::new(column.name(), column_options(column, &cache, &pace))
         });
         let rocks = Rocks::open_cf_descriptors_read_only(&options, directory, columns, false)?;
         Ok(Database {
             rocks,
-            cache,
             options,
             pace,
         })
@@ -178,38 +171,10 @@ impl Database {
         }
     }
 
-    /// A column that is known to exist.
     pub(crate) fn column(&self, column: Column) -> Handle<'_> {
         self.rocks
             .cf_handle(column.name())
             .expect("every column family is opened")
-    }
-
-    /// The column of the views, if there ever was one.
-    pub(crate) fn views(&self) -> Option<Handle<'_>> {
-        self.rocks.cf_handle(Column::Views.name())
-    }
-
-    /// The column of the index entries of projections, if there ever was an index.
-    pub(crate) fn view_indexes(&self) -> Option<Handle<'_>> {
-        self.rocks.cf_handle(Column::ViewIndexes.name())
-    }
-
-    /// Returns an optional column. The first call creates it, which takes a few milliseconds. One
-    /// caller at a time.
-    pub(crate) fn make(&self, column: Column) -> Result<Handle<'_>, Error> {
-        if let Some(existing) = self.rocks.cf_handle(column.name()) {
-            return Ok(existing);
-        }
-        let options = column_options(column, &self.cache, &self.pace);
-        let made = self.rocks.create_cf(column.name(), &options);
-        made.map_err(|source| Error::database("create a column family", source))?;
-        Ok(self.column(column))
-    }
-
-    /// True if the database has this column. Only the optional ones may be missing.
-    pub(crate) fn has(&self, column: Column) -> bool {
-        self.rocks.cf_handle(column.name()).is_some()
     }
 
     /// Returns a consistent snapshot of all columns.
@@ -234,7 +199,7 @@ impl Database {
         reach: Reach,
     ) -> Result<Option<DBPinnableSlice<'_>>, Error> {
         self.rocks
-            .get_pinned_cf_opt(&self.column(column), key, &reach.options())
+            .get_pinned_cf_opt(self.column(column), key, &reach.options())
             .map_err(reading)
     }
 
@@ -243,7 +208,7 @@ impl Database {
         let mut options = ReadOptions::default();
         options.set_read_tier(ReadTier::Persisted);
         self.rocks
-            .get_pinned_cf_opt(&self.column(key.column()), key.encode(), &options)
+            .get_pinned_cf_opt(self.column(key.column()), key.encode(), &options)
             .map_err(reading)
     }
 
@@ -257,7 +222,7 @@ impl Database {
         let options = reach.options();
         let values =
             self.rocks
-                .batched_multi_get_cf_opt(&self.column(column), keys.iter(), true, &options);
+                .batched_multi_get_cf_opt(self.column(column), keys.iter(), true, &options);
         values
             .into_iter()
             .collect::<Result<_, _>>()
@@ -288,7 +253,7 @@ impl Database {
     /// Writes one value. Durable only after a flush.
     pub(crate) fn put(&self, key: &Key, value: &[u8]) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
-        batch.put_cf(&self.column(key.column()), key.encode(), value);
+        batch.put_cf(self.column(key.column()), key.encode(), value);
         self.write(batch)
     }
 
@@ -300,7 +265,7 @@ impl Database {
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         self.rocks
-            .compact_range_cf_opt(&self.column(column), Some(from), Some(to), &options);
+            .compact_range_cf_opt(self.column(column), Some(from), Some(to), &options);
     }
 
     /// The hook that can pause [`compact`](Database::compact).
@@ -312,7 +277,7 @@ impl Database {
     pub(crate) fn size_of(&self, column: Column, from: &[u8], to: &[u8]) -> u64 {
         let range = rocksdb::Range::new(from, to);
         self.rocks
-            .get_approximate_sizes_cf(&self.column(column), &[range])
+            .get_approximate_sizes_cf(self.column(column), &[range])
             .first()
             .copied()
             .unwrap_or(0)
@@ -324,14 +289,11 @@ impl Database {
     }
 
     fn flush_all(&self, wait: bool) -> Result<(), Error> {
-        let columns: Vec<Handle<'_>> = Column::ALL
-            .into_iter()
-            .filter_map(|column| self.rocks.cf_handle(column.name()))
-            .collect();
+        let columns = Column::ALL.map(|column| self.column(column));
         let mut options = FlushOptions::default();
         options.set_wait(wait);
         self.rocks
-            .flush_cfs_opt(&columns.iter().collect::<Vec<_>>(), &options)
+            .flush_cfs_opt(&columns, &options)
             .map_err(|source| Error::database("flush the state", source))
     }
 
@@ -361,7 +323,7 @@ impl Database {
         RunIterator {
             raw: self
                 .rocks
-                .raw_iterator_cf_opt(&self.column(Column::Runs), options),
+                .raw_iterator_cf_opt(self.column(Column::Runs), options),
             list,
         }
     }
@@ -413,8 +375,7 @@ impl Database {
     ) -> RawIterator<'_> {
         options.set_iterate_lower_bound(from);
         options.set_iterate_upper_bound(to);
-        self.rocks
-            .raw_iterator_cf_opt(&self.column(column), options)
+        self.rocks.raw_iterator_cf_opt(self.column(column), options)
     }
 
     /// Files at level 0 of a column family.
@@ -422,7 +383,7 @@ impl Database {
         let name = rocksdb::properties::num_files_at_level(0);
         let text = self
             .rocks
-            .property_value_cf(&self.column(column), &name)
+            .property_value_cf(self.column(column), &name)
             .ok()
             .flatten();
         text.and_then(|text| text.parse().ok()).unwrap_or(0)
@@ -431,7 +392,7 @@ impl Database {
     /// A number that RocksDB keeps about a column family; 0 if it does not.
     pub(crate) fn property(&self, column: Column, name: &rocksdb::properties::PropName) -> u64 {
         self.rocks
-            .property_int_value_cf(&self.column(column), name)
+            .property_int_value_cf(self.column(column), name)
             .ok()
             .flatten()
             .unwrap_or(0)
@@ -481,15 +442,6 @@ impl RunIterator<'_> {
         run.map(Some)
             .map_err(|source| Error::corrupt(Key::Run(list, last), source))
     }
-}
-
-/// The columns that every database has, and the optional ones that the one in this directory has.
-fn to_open(directory: &Path) -> impl Iterator<Item = Column> + use<> {
-    // There is no list if there is no database yet.
-    let existing = Rocks::list_cf(&rocksdb::Options::default(), directory).unwrap_or_default();
-    Column::ALL.into_iter().filter(move |column| {
-        !column.is_optional() || existing.iter().any(|name| name == column.name())
-    })
 }
 
 /// True if a database cannot be opened only because its file system has no `O_DIRECT`.
@@ -610,7 +562,7 @@ mod tests {
         let write = |position| {
             let mut batch = WriteBatch::default();
             batch.put_cf(
-                &database.column(Column::Records),
+                database.column(Column::Records),
                 keys::number(position),
                 b"record",
             );
@@ -646,7 +598,7 @@ mod tests {
         let database = Database::open(directory.path(), &cache).expect("opens");
         let mut batch = WriteBatch::default();
         for number in 0..KEYS {
-            batch.put_cf(&database.column(Column::Heads), number.to_be_bytes(), b"");
+            batch.put_cf(database.column(Column::Heads), number.to_be_bytes(), b"");
         }
         database.write(batch).expect("written");
         database.flush().expect("flushed");

@@ -149,7 +149,7 @@ impl<'s> Effects<'s> {
 
     /// True while the clock of the log is held ([`annals_core::clock`]). Reads the latest record.
     pub(crate) fn is_clock_held(&self) -> Result<bool, Error> {
-        // The log is empty, or has only events without a time, such as the one that raised its
+        // The log is empty, or has only events without a time, such as the one that records its
         // cluster version.
         if self.totals.newest_time == Timestamp::default() {
             return Ok(true);
@@ -206,22 +206,13 @@ impl<'s> Effects<'s> {
             removed,
             folded,
         } = effects;
-        let database = &self.state.database;
         if let Some(registry) = registry {
-            if registry.has_indexes() {
-                database.make(Column::ViewIndexes)?;
-            }
             self.totals.projections = registry;
         }
-        let column = database.make(Column::Views)?;
         for (projection, generation) in removed {
             let (from, to) = keys::generation(projection, generation);
             self.views.forget(&from, &to);
-            self.batch.delete_range_cf(&column, &from, &to);
-            if let Some(indexes) = database.view_indexes() {
-                self.batch.delete_range_cf(&indexes, &from, &to);
-            }
-            self.folds = true;
+            self.remove_views(&from, &to);
         }
         let Some(folded) = folded else { return Ok(()) };
         let mut attached = None;
@@ -259,14 +250,15 @@ impl<'s> Effects<'s> {
 
     /// Removes all views, and their index entries.
     pub(crate) fn clear_views(&mut self) {
-        let database = &self.state.database;
-        for column in [database.views(), database.view_indexes()]
-            .into_iter()
-            .flatten()
-        {
-            self.folds = true;
-            self.batch
-                .delete_range_cf(&column, &[][..], &keys::VIEWS_END[..]);
+        self.remove_views(&[], &keys::VIEWS_END);
+    }
+
+    /// Removes the stored views and index entries from one key to another, the second exclusive.
+    fn remove_views(&mut self, from: &[u8], to: &[u8]) {
+        self.folds = true;
+        for column in [Column::Views, Column::ViewIndexes] {
+            let column = self.state.database.column(column);
+            self.batch.delete_range_cf(column, from, to);
         }
     }
 
@@ -274,15 +266,13 @@ impl<'s> Effects<'s> {
     pub(crate) fn put_stored_views(&mut self, stored: &[(Bytes, Bytes)]) -> Result<(), Error> {
         self.folds = true;
         let database = &self.state.database;
-        let column = database.make(Column::Views)?;
+        let column = database.column(Column::Views);
+        let indexes = database.column(Column::ViewIndexes);
         let no_keys = IndexKeys::default();
         for (key, value) in stored {
-            self.batch.put_cf(&column, key, value);
+            self.batch.put_cf(column, key, value);
             let keys = views::checked(key, value)?.index_keys();
-            if !keys.is_empty() {
-                let indexes = database.make(Column::ViewIndexes)?;
-                view_index::update(&indexes, &mut self.batch, key, &no_keys, &keys);
-            }
+            view_index::update(indexes, &mut self.batch, key, &no_keys, &keys);
         }
         Ok(())
     }
@@ -290,7 +280,7 @@ impl<'s> Effects<'s> {
     /// Notes the log index from which the views are complete.
     pub(crate) fn set_views_from(&mut self, index: u64) {
         self.batch.put_cf(
-            &self.columns.meta,
+            self.columns.meta,
             keys::Key::ViewsFrom.encode(),
             index.to_le_bytes(),
         );
@@ -304,7 +294,7 @@ impl<'s> Effects<'s> {
         let position = record.position();
         let stub = stub_of(record);
         self.batch.put_cf(
-            &self.columns.records,
+            self.columns.records,
             keys::number(position.get()),
             stub.encoded(),
         );
@@ -386,14 +376,14 @@ impl<'s> Effects<'s> {
             self.apply_system_event(&record, &stream)?;
         }
         self.add_to_indexes(&record, &stream)?;
-        self.add_to_tags(&record)?;
+        self.add_to_tags(&record);
 
         // Index the first event of each second, for point-in-time reads.
         let second = record.created().ticks() / Timestamp::TICKS_PER_SECOND;
         let newest_second = self.totals.newest_time.ticks() / Timestamp::TICKS_PER_SECOND;
         if second > newest_second || self.totals.tail == Position::START {
             self.batch.put_cf(
-                &self.columns.times,
+                self.columns.times,
                 keys::number(second),
                 keys::number(position.get()),
             );
@@ -403,7 +393,7 @@ impl<'s> Effects<'s> {
         self.totals.chain = self.totals.chain.then(&record);
         if ChainHash::is_saved_at(position) {
             self.batch.put_cf(
-                &self.columns.chain,
+                self.columns.chain,
                 keys::number(position.get()),
                 self.totals.chain.to_bytes(),
             );
@@ -414,7 +404,7 @@ impl<'s> Effects<'s> {
             self.overflow += 1;
         } else {
             self.batch.put_cf(
-                &self.columns.records,
+                self.columns.records,
                 keys::number(position.get()),
                 record.encoded(),
             );

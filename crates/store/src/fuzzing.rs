@@ -96,7 +96,7 @@ pub fn value(bytes: &[u8]) -> String {
         _ => AppliedState::decode(bytes).map(|_| {
             again.extend_from_slice(bytes);
             format!(
-                "a standing, residue {}",
+                "an applied state, residue {}",
                 Totals::from_residue(bytes).is_some()
             )
         }),

@@ -3,12 +3,12 @@
 //! | column | key | value |
 //! |---|---|---|
 //! | `meta` | `format` | format version |
-//! | `meta` | `standing` | the totals of the state and its mark, see [`crate::applied_state`] |
+//! | `meta` | `applied` | the totals of the state and its mark, see [`crate::applied_state`] |
 //! | `meta` | name of a register | its value, if it has one, see [`annals_core::registers`] |
 //! | `meta` | `projections` | the ids of all projections, see [`crate::views`] |
 //! | `meta` | `projection` ‖ id | an entry of their registry |
 //! | `meta` | `views from` | the log index from which on the views are whole, after a catch-up |
-//! | `meta` | `given back` | the position up to which this node has compacted, see [`crate::reclaim`] |
+//! | `meta` | `compacted` | the position up to which this node has compacted, see [`crate::reclaim`] |
 //! | `meta` | `resent` | the latest notice of erased content that was sent again, see [`crate::resent`] |
 //! | `meta` | `id seed`, `ids` ‖ slot | the idempotency window, see [`crate::saved_ids`] |
 //! | `records` | position | the record |
@@ -56,11 +56,6 @@ impl Column {
         Column::ViewIndexes,
         Column::Tags,
     ];
-
-    /// True if the column is created only when it is needed, because older releases do not know it.
-    pub(crate) fn is_optional(self) -> bool {
-        matches!(self, Column::Views | Column::ViewIndexes | Column::Tags)
-    }
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -221,9 +216,9 @@ impl Key {
     pub(crate) fn encode(&self) -> Vec<u8> {
         match self {
             Key::Format => b"format".to_vec(),
-            Key::AppliedState => b"standing".to_vec(),
+            Key::AppliedState => b"applied".to_vec(),
             Key::Register(name) => name.as_bytes().to_vec(),
-            Key::Compacted => b"given back".to_vec(),
+            Key::Compacted => b"compacted".to_vec(),
             Key::Resent => b"resent".to_vec(),
             Key::Projections => b"projections".to_vec(),
             Key::Projection(id) => [PROJECTION, &id.get().to_be_bytes()].concat(),
@@ -256,8 +251,8 @@ impl Key {
         let single = || Some(u64::from_be_bytes(bytes.try_into().ok()?));
         Some(match column {
             Column::Meta if bytes == b"format" => Key::Format,
-            Column::Meta if bytes == b"standing" => Key::AppliedState,
-            Column::Meta if bytes == b"given back" => Key::Compacted,
+            Column::Meta if bytes == b"applied" => Key::AppliedState,
+            Column::Meta if bytes == b"compacted" => Key::Compacted,
             Column::Meta if bytes == b"resent" => Key::Resent,
             Column::Meta if bytes == b"projections" => Key::Projections,
             Column::Meta if bytes == b"views from" => Key::ViewsFrom,

@@ -16,7 +16,7 @@ pub struct Options {
     /// written. Default 64 MiB.
     pub ring_bytes: usize,
     /// The latest cluster version that this node supports. Only tests override it, to simulate
-    /// older or future releases.
+    /// a later release.
     pub newest_cluster_version: ClusterVersion,
 }
 

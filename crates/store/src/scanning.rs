@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use annals_core::{EventType, Position, Revision, StreamName};
+use annals_core::{Position, Revision, StreamName};
 
 use crate::database::{Reach, reading};
 use crate::error::Error;
@@ -82,25 +82,17 @@ impl Store {
     ) -> Result<bool, Error> {
         let state = self.state();
 
-        // `$et-$deleted` lacks the tombstones of cluster version 1, and the other index lacks
-        // imported ones that have another type.
+        // This index has every tombstone of an application stream, whatever the type of its event.
+        let index = IndexName::EventType(DELETIONS.to_owned());
         let mut deletions = Vec::new();
-        for event_type in [EventType::TOMBSTONE, DELETIONS] {
-            let index = IndexName::EventType(event_type.to_owned());
-            let Some(head) = state.index_head(&index.key(), Reach::Disk)? else {
-                continue;
-            };
+        if let Some(head) = state.index_head(&index.key(), Reach::Disk)? {
             if head.count > names_max as u64 {
                 return Ok(false);
             }
-            deletions.extend(state.positions(head.list, 0..head.count, Direction::Forward)?);
+            deletions = state.positions(head.list, 0..head.count, Direction::Forward)?;
         }
-        deletions.sort_unstable();
-        deletions.dedup();
 
-        let Some(names_left) = names_max.checked_sub(deletions.len()) else {
-            return Ok(false);
-        };
+        let names_left = names_max - deletions.len();
         if !state.visit_streams_with_metadata(names_left, &mut visit)? {
             return Ok(false);
         }
@@ -184,7 +176,7 @@ impl State {
     }
 
     /// Visits the streams of those events that are tombstones. Returns false if the events are too
-    /// large to be read at once. Only events of applications that use one of the two types are.
+    /// large to be read at once. Only events that a client has written can be that large.
     fn visit_tombstoned(
         &self,
         positions: &[Position],

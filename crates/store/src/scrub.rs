@@ -223,11 +223,12 @@ impl Scrub {
                 if !file_names(state, |name| names.contains(name))?.is_empty() {
                     return Ok(ScrubStep::Waits(ScrubObstacle::ObsoleteFile));
                 }
-                // Without views, all keys are numbers and names, which an erasure does not remove.
-                self.phase = if state.database.has(Column::Views) {
-                    Phase::Manifests(file_names(state, |name| name.starts_with("MANIFEST-"))?)
-                } else {
+                // If there never was a projection, all keys are numbers, names and tags, which an
+                // erasure does not remove.
+                self.phase = if state.totals().projections.is_untouched() {
                     Phase::OtherStates
+                } else {
+                    Phase::Manifests(file_names(state, |name| name.starts_with("MANIFEST-"))?)
                 };
             }
             Phase::Manifests(names) => {

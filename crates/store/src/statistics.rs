@@ -67,10 +67,7 @@ impl State {
     /// See [`crate::Store::statistics`].
     pub(crate) fn statistics(&self, inner: &Inner) -> Statistics {
         let database = &self.database;
-        let there = Column::ALL
-            .into_iter()
-            .filter(|column| database.has(*column));
-        let columns = there.map(|column| ColumnStatistics {
+        let columns = Column::ALL.map(|column| ColumnStatistics {
             name: column.name(),
             file_bytes: database.property(column, properties::TOTAL_SST_FILES_SIZE),
             memtable_bytes: database.property(column, properties::CUR_SIZE_ALL_MEM_TABLES),
@@ -82,7 +79,7 @@ impl State {
         // These properties are database-wide, so any column returns them.
         let of_all = |name| database.property(Column::Meta, name);
         Statistics {
-            columns: columns.collect(),
+            columns: columns.into(),
             block_cache_bytes: inner.cache.get_usage() as u64,
             block_cache_hits: database.ticker(Ticker::BlockCacheHit),
             block_cache_misses: database.ticker(Ticker::BlockCacheMiss),

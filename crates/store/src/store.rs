@@ -273,10 +273,11 @@ impl Store {
 
     /// Returns the cluster version of the log, and the latest one that this node supports.
     pub fn cluster_versions(&self) -> ClusterVersions {
+        let totals = self.state().totals();
         ClusterVersions {
-            log: self.registers().cluster_version(),
+            log: totals.registers.cluster_version(),
             newest: self.inner.options.newest_cluster_version,
-            is_log_empty: self.tail() == Position::START,
+            is_log_empty: totals.tail == Position::START,
         }
     }
 

@@ -70,9 +70,6 @@ impl State {
         if through <= after || self.recent_tags.read().excludes(tag, after) {
             return Ok(None);
         }
-        if !self.database.has(Column::Tags) {
-            return Ok(None);
-        }
 
         let from = keys::tagged(tag.as_bytes(), after.next());
         let to = keys::tagged(tag.as_bytes(), through.next());

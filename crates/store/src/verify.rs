@@ -149,6 +149,18 @@ pub fn verify(
     let Some(database) = open_current(&directory, problems) else {
         return Ok(nothing);
     };
+    // Nothing else can be interpreted in a state of another format.
+    let format = state::read_format(&database);
+    if let Ok(Some(found)) = format
+        && found != state::FORMAT
+    {
+        problems.add(format!(
+            "the state has format {found}, but this release reads format {}",
+            state::FORMAT
+        ));
+        return Ok(nothing);
+    }
+
     let applied = match state::read_applied_state(&database) {
         Ok(applied) => applied,
         Err(error) => {
@@ -160,15 +172,8 @@ pub fn verify(
     if applied.mark.is_some() && !directory.pointer().exists() {
         problems.add(pointer_is_missing(&directory));
     }
-    match state::read_format(&database) {
-        Ok(Some(state::FORMAT)) => {}
-        Ok(Some(other)) => {
-            problems.add(format!(
-                "the state has format {other}, but this release reads format {}",
-                state::FORMAT
-            ));
-            return Ok(nothing);
-        }
+    match format {
+        Ok(Some(_)) => {}
         // A start that was cut short before anything was applied.
         Ok(None) if applied.mark.is_none() => return Ok(nothing),
         Ok(None) => problems.add("the state has no format version"),

@@ -6,8 +6,6 @@
 //! - The entries are exactly those that the stored views name ([`crate::views`]). They are written in
 //!   the same batch as their view, so every snapshot has both or neither.
 //! - Entries are never copied from another node or from a backup. They are derived from the views.
-//! - The column family is created with the first index, and so not before cluster version 3. Until
-//!   then, release 0.2 can still open the database.
 //!
 //! [index key]: annals_core::projection::schema::index_key
 
@@ -32,7 +30,7 @@ pub(crate) fn split(entry: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// Replaces the entries of the view with the key `view`. Those that stay the same are not written.
 pub(crate) fn update(
-    column: &Handle<'_>,
+    column: Handle<'_>,
     batch: &mut WriteBatch,
     view: &[u8],
     before: &IndexKeys,

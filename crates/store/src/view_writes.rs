@@ -26,7 +26,7 @@ use crate::keys::{self, Column};
 use crate::record::Record;
 use crate::{view_index, views};
 
-/// Views that are not written yet. The database must have their column.
+/// Views that are not written yet.
 pub(crate) struct ViewWrites<'d> {
     database: &'d Database,
     reach: Reach,
@@ -237,11 +237,8 @@ impl<'d> ViewWrites<'d> {
         if self.pending.is_empty() {
             return self.missed;
         }
-        let column = self
-            .database
-            .views()
-            .expect("it is made before a view is taken in");
-        let mut indexes = None;
+        let column = self.database.column(Column::Views);
+        let indexes = self.database.column(Column::ViewIndexes);
         for (key, pending) in self.pending {
             let (view, keys) = match pending.view {
                 PendingView::Whole(view, keys) => (view, keys),
@@ -251,18 +248,14 @@ impl<'d> ViewWrites<'d> {
                 PendingView::Inline(document, schema) => view_of(&document, schema.as_deref()),
             };
             if keys != pending.stored_keys {
-                let indexes = indexes.get_or_insert_with(|| {
-                    let column = self.database.view_indexes();
-                    column.expect("it is made together with the first index")
-                });
                 view_index::update(indexes, batch, &key, &pending.stored_keys, &keys);
             }
             match view {
                 Some(view) => {
                     let value = views::encode(&key, pending.position, &view, &keys);
-                    batch.put_cf(&column, key, value);
+                    batch.put_cf(column, key, value);
                 }
-                None => batch.delete_cf(&column, key),
+                None => batch.delete_cf(column, key),
             }
         }
         self.missed

@@ -5,13 +5,13 @@
 //! in `apply`: a step brings them whole.
 //!
 //! ```text
-//! 0  version    u8    1; 2 if it has index keys
+//! 0  version    u8    2
 //! 1  position   u64   of the checkpoint to which the step led that wrote the view; or of the last
 //!                     event that `apply` has folded into it
 //! 9  kind       u8    1: the result is the state, 2: it follows it
 //! 10 length     u32   of the state
-//! 14 length     u16   of the index keys; only in version 2
-//!    index keys       which name its entries ([`crate::view_index`]); only in version 2
+//! 14 length     u16   of the index keys; 0 if it has none
+//!    index keys       which name its entries ([`crate::view_index`])
 //!    state
 //!    result           if it differs
 //!    checksum   u32   CRC32C of the key and of all before
@@ -119,11 +119,10 @@ pub enum ViewError {
     },
 }
 
-/// The format of a view without index keys, which is that of cluster version 2.
-const VERSION: u8 = 1;
-const INDEXED_VERSION: u8 = 2;
+/// The format of a view.
+const VERSION: u8 = 2;
 /// Bytes before the index keys and the state.
-const HEADER: usize = 14;
+const HEADER: usize = 16;
 const SAME: u8 = 1;
 const DIFFERS: u8 = 2;
 
@@ -156,19 +155,13 @@ pub(crate) fn encode(key: &[u8], position: Position, view: &View, keys: &IndexKe
     let View { state, result } = view;
     let keys = keys.as_bytes();
     let result_len = result.as_ref().map_or(0, Bytes::len);
-    let mut out = Vec::with_capacity(HEADER + 6 + keys.len() + state.len() + result_len);
-    out.put_u8(if keys.is_empty() {
-        VERSION
-    } else {
-        INDEXED_VERSION
-    });
+    let mut out = Vec::with_capacity(HEADER + 4 + keys.len() + state.len() + result_len);
+    out.put_u8(VERSION);
     out.put_u64_le(position.get());
     out.put_u8(if result.is_some() { DIFFERS } else { SAME });
     out.put_u32_le(u32::try_from(state.len()).expect("an entry of the log is far below 4 GiB"));
-    if !keys.is_empty() {
-        out.put_u16_le(u16::try_from(keys.len()).expect("index keys have a few KiB at most"));
-        out.put_slice(keys);
-    }
+    out.put_u16_le(u16::try_from(keys.len()).expect("index keys have a few KiB at most"));
+    out.put_slice(keys);
     out.put_slice(state);
     out.put_slice(result.as_deref().unwrap_or_default());
     out.put_u32_le(checksum(key, &out));
@@ -187,17 +180,17 @@ pub(crate) fn decode<'v>(key: &[u8], bytes: &'v [u8]) -> Result<StoredView<'v>, 
     if crc.get_u32_le() != checksum(key, value) {
         return Err(Corruption::Content);
     }
-    let version = value.get_u8();
+    if value.get_u8() != VERSION {
+        return Err(Corruption::Invalid("its format version is not supported"));
+    }
     let position = Position::new(value.get_u64_le());
     let kind = value.get_u8();
     let state_len = value.get_u32_le() as usize;
-    let (keys, value) = match version {
-        VERSION => value.split_at(0),
-        INDEXED_VERSION => {
-            split_keys(value).ok_or(Corruption::Invalid("its index keys are malformed"))?
-        }
-        _ => return Err(Corruption::Invalid("its format version is not supported")),
-    };
+    let keys_len = usize::from(value.get_u16_le());
+    let (keys, value) = value
+        .split_at_checked(keys_len)
+        .filter(|(keys, _)| IndexKeys::are_valid(keys))
+        .ok_or(Corruption::Invalid("its index keys are malformed"))?;
     let (state, result) = value
         .split_at_checked(state_len)
         .ok_or(Corruption::Invalid("its state is truncated"))?;
@@ -212,16 +205,6 @@ pub(crate) fn decode<'v>(key: &[u8], bytes: &'v [u8]) -> Result<StoredView<'v>, 
         result,
         keys,
     })
-}
-
-/// Splits off the index keys that follow their length, if they are valid.
-fn split_keys(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (len, rest) = bytes.split_first_chunk()?;
-    let (keys, rest) = rest.split_at_checked(u16::from_le_bytes(*len).into())?;
-    if keys.is_empty() || !IndexKeys::are_valid(keys) {
-        return None;
-    }
-    Some((keys, rest))
 }
 
 pub(crate) fn checksum(key: &[u8], value: &[u8]) -> u32 {
@@ -300,13 +283,11 @@ impl State {
         partitions: &[&Partition],
     ) -> Result<Vec<IndexKeys>, ViewError> {
         let (_, _, snapshot) = self.snapshot_views(projection, generation)?;
-        let Some(column) = self.database.views() else {
-            return Ok(vec![IndexKeys::default(); partitions.len()]);
-        };
+        let column = self.database.column(Column::Views);
         let mut found = Vec::with_capacity(partitions.len());
         for partition in partitions {
             let key = keys::view(projection, generation, partition.as_bytes());
-            let value = snapshot.get_pinned_cf(&column, &key).map_err(reading)?;
+            let value = snapshot.get_pinned_cf(column, &key).map_err(reading)?;
             found.push(match value {
                 Some(value) => checked(&key, &value)?.index_keys(),
                 None => IndexKeys::default(),
@@ -378,16 +359,14 @@ impl State {
             view: None,
             failure: None,
         };
-        let Some(column) = self.database.views() else {
-            return Ok(at);
-        };
+        let column = self.database.column(Column::Views);
         let key = keys::view(projection, generation, partition.as_bytes());
-        if let Some(value) = snapshot.get_pinned_cf(&column, &key).map_err(reading)? {
+        if let Some(value) = snapshot.get_pinned_cf(column, &key).map_err(reading)? {
             at.view = Some(checked(&key, &value)?.to_view());
         }
         if found.failed > 0 {
             let key = keys::failed(projection, generation, partition.as_bytes());
-            let value = snapshot.get_pinned_cf(&column, &key).map_err(reading)?;
+            let value = snapshot.get_pinned_cf(column, &key).map_err(reading)?;
             at.failure = value.map(|value| read_failure(&key, &value)).transpose()?;
         }
         Ok(at)
@@ -442,11 +421,11 @@ impl State {
         if from >= to {
             return None;
         }
-        let column = self.database.views()?;
+        let column = self.database.column(Column::Views);
         let mut options = ReadOptions::default();
         options.set_iterate_lower_bound(from);
         options.set_iterate_upper_bound(to);
-        let mut items = snapshot.raw_iterator_cf_opt(&column, options);
+        let mut items = snapshot.raw_iterator_cf_opt(column, options);
         items.seek_to_first();
         Some(items)
     }

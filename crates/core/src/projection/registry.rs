@@ -593,14 +593,6 @@ impl Registry {
         self.inline.as_deref().unwrap_or_default()
     }
 
-    /// True if a generation of any projection has an index.
-    pub fn has_indexes(&self) -> bool {
-        self.iter().any(|projection| {
-            let mut generations = projection.generations();
-            generations.any(|generation| projection.indexed_schema(generation.number).is_some())
-        })
-    }
-
     /// True if there never was a projection.
     pub fn is_untouched(&self) -> bool {
         self.last_id == 0

@@ -73,7 +73,7 @@ impl Database {
     pub(crate) fn limit_compactions(&self, column: Column, bytes: u64) -> Result<(), Error> {
         let bytes = bytes.to_string();
         let option = [("max_compaction_bytes", bytes.as_str())];
-        let set = self.rocks.set_options_cf(&self.column(column), &option);
+        let set = self.rocks.set_options_cf(self.column(column), &option);
         set.map_err(|source| Error::database("change an option of the state", source))
     }
 
@@ -83,7 +83,7 @@ impl Database {
         let option = [(REWRITE_DELAY_OPTION, "0")];
         let set = self
             .rocks
-            .set_options_cf(&self.column(Column::Records), &option);
+            .set_options_cf(self.column(Column::Records), &option);
         set.map_err(|source| Error::database("change an option of the state", source))
     }
 
@@ -95,6 +95,6 @@ impl Database {
         options.set_bottommost_level_compaction(last_level);
         let unbounded = None::<&[u8]>;
         self.rocks
-            .compact_range_cf_opt(&self.column(column), unbounded, unbounded, &options);
+            .compact_range_cf_opt(self.column(column), unbounded, unbounded, &options);
     }
 }

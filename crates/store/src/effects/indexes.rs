@@ -11,17 +11,13 @@ use crate::record::Record;
 impl Effects<'_> {
     /// Notes the tags of a record. Their keys are written when the effects are sealed.
     #[inline]
-    pub(super) fn add_to_tags(&mut self, record: &Record) -> Result<(), Error> {
+    pub(super) fn add_to_tags(&mut self, record: &Record) {
         if !record.has_tags() {
-            return Ok(());
-        }
-        if self.tags.is_empty() {
-            self.state.database.make(Column::Tags)?;
+            return;
         }
         for tag in record.tags() {
             self.tags.add(tag, record.position());
         }
-        Ok(())
     }
 
     /// Puts the keys of the added tags into the batch. They are sorted, because the memtable inserts a key
@@ -34,7 +30,7 @@ impl Effects<'_> {
         let mut key = Vec::new();
         self.tags.visit_sorted(|tag, position| {
             keys::tagged_into(tag.as_bytes(), position, &mut key);
-            self.batch.put_cf(&column, &key, []);
+            self.batch.put_cf(column, &key, []);
         });
     }
 

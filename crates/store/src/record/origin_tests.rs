@@ -27,7 +27,7 @@ fn with_origin(placed: &Placed, created_by: Option<&str>, seed: Option<&SaltSeed
     )
 }
 
-/// Returns a record with these fields and a valid checksum of its header. No release writes the
+/// Returns a record with these fields and a valid checksum of its header. Nothing writes the
 /// reserved fields yet.
 fn with_fields(placed: &Placed, values: &[(Field, &[u8])]) -> Vec<u8> {
     let mut fields = Fields::default();
@@ -73,7 +73,7 @@ proptest! {
 }
 
 #[test]
-fn a_record_without_an_origin_has_the_first_version() {
+fn a_record_without_an_origin_has_no_trailer() {
     assert_eq!(with_origin(&order(), None, None), record(&order()));
 }
 

@@ -32,9 +32,6 @@ pub(super) fn compact(
     column: Column,
     sequence: u64,
 ) -> Result<(), ScrubError> {
-    if !state.database.has(column) {
-        return Ok(());
-    }
     let incomplete = ScrubError::Incomplete {
         column: column.name(),
     };

@@ -9,7 +9,7 @@ use rocksdb::ReadOptions;
 
 use crate::database::{Database, Handle, RawIterator, Snapshot, reading};
 use crate::error::Error;
-use crate::keys::{self, Key};
+use crate::keys::{self, Column, Key};
 use crate::record::Corruption;
 use crate::{view_index, views};
 
@@ -25,10 +25,9 @@ pub(super) struct Source<'s> {
     projection: Id,
     generation: u32,
     index: Option<u8>,
-    /// `None` if the database never had a view.
-    views: Option<Handle<'s>>,
+    views: Handle<'s>,
     /// The column whose keys are read: that of the views or of the indexes.
-    column: Option<Handle<'s>>,
+    column: Handle<'s>,
     /// The bytes with which all of these keys start.
     prefix: Vec<u8>,
     /// True after the first step. From then on, a scan of the views does not fill the block cache.
@@ -50,18 +49,18 @@ impl<'s> Source<'s> {
         let generation = projection.live.number;
         let (column, prefix) = match index {
             Some(index) => (
-                database.view_indexes(),
+                Column::ViewIndexes,
                 keys::index_entry(id, generation, index, &[]),
             ),
-            None => (database.views(), keys::view(id, generation, &[])),
+            None => (Column::Views, keys::view(id, generation, &[])),
         };
         Source {
             snapshot,
             projection: id,
             generation,
             index,
-            views: database.views(),
-            column,
+            views: database.column(Column::Views),
+            column: database.column(column),
             prefix,
             is_long: false,
             examined: 0,
@@ -79,7 +78,7 @@ impl<'s> Source<'s> {
         options.set_iterate_upper_bound([&self.prefix[..], &range.end[..]].concat());
         options.fill_cache(self.index.is_some() || !self.is_long);
         let snapshot: &'s Snapshot<'s> = self.snapshot;
-        let mut items = snapshot.raw_iterator_cf_opt(self.column.as_ref()?, options);
+        let mut items = snapshot.raw_iterator_cf_opt(self.column, options);
         if is_backwards {
             items.seek_to_last();
         } else {
@@ -109,10 +108,7 @@ impl<'s> Source<'s> {
     pub(super) fn state_of(&mut self, partition: Partition) -> Result<StoredState, Error> {
         let key = keys::view(self.projection, self.generation, partition.as_bytes());
         let snapshot: &'s Snapshot<'s> = self.snapshot;
-        let value = match &self.views {
-            Some(column) => snapshot.get_pinned_cf(column, &key).map_err(reading)?,
-            None => None,
-        };
+        let value = snapshot.get_pinned_cf(self.views, &key).map_err(reading)?;
         let Some(value) = value else {
             let name = partition.as_bytes().clone();
             let view = Key::View(self.projection, self.generation, name);

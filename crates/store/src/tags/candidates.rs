@@ -107,9 +107,6 @@ impl Store {
     /// event, until all of them agree.
     fn add_tagged(&self, merge: &mut Merge, tags: &[Tag], steps_max: usize) -> Result<(), Error> {
         let state = self.state();
-        if !state.database.has(Column::Tags) {
-            return Ok(());
-        }
         let (low, high) = merge.range();
         let open = |tag: &Tag| {
             let from = keys::tagged(tag.as_str().as_bytes(), low);

@@ -72,7 +72,7 @@ struct Walk<'d> {
     /// None after something that could not be read, up to the next hash that is
     /// saved.
     chain: Option<ChainHash>,
-    /// The cluster version, if it was raised.
+    /// The cluster version, if an event has recorded it.
     raised_version: Option<ClusterVersion>,
     /// The naming conventions, if they were set.
     conventions: Option<InForce>,
@@ -147,8 +147,7 @@ pub(super) fn verify(
         (Column::Tags, walk.tags),
         (Column::Chain, totals.tail.get() / crate::chain::SAVED_EVERY),
     ] {
-        if database.has(column)
-            && let Some(found) = count(database, column, problems)
+        if let Some(found) = count(database, column, problems)
             && found != expected
         {
             problems.add(format!(

@@ -16,7 +16,7 @@ pub(super) fn verify_keys_of(
     for tag in record.tags() {
         count += 1;
         let key = Key::Tagged(tag.to_owned().into(), record.position());
-        if !database.has(Column::Tags) || database.get(Column::Tags, &key.encode())?.is_none() {
+        if database.get(Column::Tags, &key.encode())?.is_none() {
             problems.add(format!("{key} is missing"));
         }
     }

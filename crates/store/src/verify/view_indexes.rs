@@ -42,14 +42,11 @@ pub(super) fn verify_entries_of(
 }
 
 fn has_entry(database: &Database, entry: &[u8]) -> Result<bool, Error> {
-    Ok(database.has(Column::ViewIndexes) && database.get(Column::ViewIndexes, entry)?.is_some())
+    Ok(database.get(Column::ViewIndexes, entry)?.is_some())
 }
 
 /// Checks that each entry is one that its view names.
 pub(super) fn verify(database: &Database, problems: &mut Problems, audience: &mut dyn Audience) {
-    if !database.has(Column::ViewIndexes) {
-        return;
-    }
     let mut items = database.scan(Column::ViewIndexes, &[], &keys::VIEWS_END, READAHEAD);
     items.seek_to_first();
     let mut done = 0;
@@ -76,11 +73,7 @@ fn verify_entry(database: &Database, entry: &[u8], problems: &mut Problems) -> R
     };
     let name = Key::View(id, generation, partition.to_vec().into());
     let view_key = name.encode();
-    let mut value = None;
-    if database.has(Column::Views) {
-        value = database.get(Column::Views, &view_key)?;
-    }
-    let Some(value) = value else {
+    let Some(value) = database.get(Column::Views, &view_key)? else {
         problems.add(format!("{name} does not exist, but is in index {index}"));
         return Ok(());
     };

@@ -30,9 +30,6 @@ pub(super) fn verify(
             }
         }
     }
-    if !database.has(Column::Views) {
-        return;
-    }
     let whole_from = match views::read_views_from(database) {
         Ok(index) => index,
         Err(error) => return problems.add_failure(&error),
