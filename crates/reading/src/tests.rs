@@ -10,7 +10,7 @@ use annals_core::query::Query;
 use annals_core::tag::Tag;
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position,
-    Properties, Revision, StreamName, Timestamp,
+    Principal, Properties, Proposal, Revision, StreamName, Timestamp,
 };
 use annals_store::{Direction, IndexName, Mark, Options, PageLimit, Record, ScanLimit, Store};
 use bytes::Bytes;
@@ -108,10 +108,19 @@ fn append(store: &Store, index: u64, stream: &str, event_type: &str, data: &'sta
     );
 }
 
+/// Returns a command as a node without accounts proposes it.
+fn proposal(command: Command) -> Proposal {
+    Proposal {
+        principal: Principal::open(),
+        seed: None,
+        command,
+    }
+}
+
 fn apply(store: &Store, index: u64, command: Command) {
     let batch = Batch {
         stamped: Timestamp::from_ticks(1),
-        commands: vec![command],
+        proposals: vec![proposal(command)],
     };
     store
         .apply(
@@ -557,7 +566,7 @@ proptest! {
 
     #[test]
     fn a_stream_is_the_same_from_its_snapshot_on(changes in proptest::collection::vec(any_change(), 100..300)) {
-        let (store, _directory) = raised_store();
+        let (store, _directory) = started_store();
         // Of the present life of the stream: its events with their positions.
         let mut events: Vec<(u64, u64)> = Vec::new();
         let (mut next, mut known) = (0, Vec::new());
@@ -613,14 +622,13 @@ proptest! {
     }
 }
 
-/// Makes a store at the cluster version that has snapshots. Position 1 is the event that raises the
-/// level.
-fn raised_store() -> (Store, TempDir) {
+/// Makes the store of a new cluster. Position 1 is the event that records its version.
+fn started_store() -> (Store, TempDir) {
     let (store, directory) = store(&[]);
     next(
         &store,
         Command::Housekeeping(Housekeeping::RaiseClusterVersion {
-            to: ClusterVersion::SECOND,
+            to: ClusterVersion::NEWEST,
         }),
     );
     (store, directory)
@@ -688,7 +696,7 @@ fn scavenge(store: &Store) {
 
 /// Makes a store whose stream `a` has this many events.
 fn store_to_load(events: u64) -> (Store, TempDir) {
-    let (store, directory) = raised_store();
+    let (store, directory) = started_store();
     for _ in 0..events {
         write(&store, "a", "", "{}");
     }
@@ -880,7 +888,7 @@ fn entries(store: &Store, index: &str) -> Vec<(Bytes, Bytes, bool)> {
 
 #[test]
 fn a_category_reports_soft_and_hard_deletions_also_after_a_scavenge() {
-    let (store, _directory) = raised_store();
+    let (store, _directory) = started_store();
     let entry = |data: &'static str, metadata: &'static str, resolves| {
         (data.into(), metadata.into(), resolves)
     };
@@ -931,19 +939,6 @@ fn a_category_reports_soft_and_hard_deletions_also_after_a_scavenge() {
         entries(&store, "$ce-a"),
         [soft(false), hard, entry("1@a-1", "", true)]
     );
-}
-
-#[test]
-fn a_log_at_the_first_cluster_version_indexes_no_soft_deletion() {
-    let (store, _directory) = store(&["a-1"]);
-    next(
-        &store,
-        Command::Delete {
-            stream: name("a-1"),
-            expected: Expected::Any,
-        },
-    );
-    assert_eq!(entries(&store, "$ce-a").len(), 1);
 }
 
 #[test]
@@ -1322,7 +1317,7 @@ fn expired_events_are_not_part_of_the_backlog() {
     let append = Append::single(name("a-1"), Expected::Any, recent.collect());
     let batch = Batch {
         stamped: Timestamp::from(std::time::SystemTime::now()),
-        commands: vec![Command::Append(append)],
+        proposals: vec![proposal(Command::Append(append))],
     };
     let mark = Mark {
         index: 7,
@@ -1384,7 +1379,7 @@ fn a_step_bounds_the_entries_that_a_filter_examines() {
 
 #[test]
 fn a_query_fails_at_an_unreadable_match_only_until_it_is_deleted() {
-    let (store, _directory) = raised_store();
+    let (store, _directory) = started_store();
     write(&store, "$$secret", "", r#"{"$acl":{"$r":"bob"}}"#);
     write(&store, "secret", "", "{}");
     write(&store, "public", "", "{}");
@@ -1423,11 +1418,7 @@ fn a_query_fails_at_an_unreadable_match_only_until_it_is_deleted() {
 
 #[test]
 fn a_read_of_a_tag_can_fail_at_an_unreadable_event_until_it_is_deleted() {
-    let (store, _directory) = store(&[]);
-    let raise = Housekeeping::RaiseClusterVersion {
-        to: ClusterVersion::THIRD,
-    };
-    next(&store, Command::Housekeeping(raise));
+    let (store, _directory) = started_store();
     write(&store, "$$secret", "", r#"{"$acl":{"$r":"bob"}}"#);
     write(&store, "secret", r#"{"$tags":["a"]}"#, "{}");
     write(&store, "public", r#"{"$tags":["a"]}"#, "{}");

@@ -12,8 +12,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use annals_core::{
-    Append, Batch, Command, Content, Event, EventId, EventType, Expected, Position, Properties,
-    StreamName, Timestamp,
+    Append, Batch, Command, Content, Event, EventId, EventType, Expected, Position, Principal,
+    Properties, Proposal, StreamName, Timestamp,
 };
 use annals_store::{Mark, Options, Store};
 use bytes::Bytes;
@@ -95,7 +95,11 @@ fn fill(directory: &Path, events: u64) -> Result<(), Box<dyn Error>> {
         );
         let batch = Batch {
             stamped: created(at + PER_ENTRY),
-            commands: vec![Command::Append(append)],
+            proposals: vec![Proposal {
+                principal: Principal::open(),
+                seed: None,
+                command: Command::Append(append),
+            }],
         };
         let index = store.mark().map_or(1, |mark| mark.index + 1);
         store.apply(

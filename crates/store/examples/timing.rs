@@ -7,8 +7,8 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use annals_core::{
-    Append, Batch, Command, Content, Event, EventId, EventType, Expected, Position, Properties,
-    Revision, StreamName, Timestamp,
+    Append, Batch, Command, Content, Event, EventId, EventType, Expected, Position, Principal,
+    Properties, Proposal, Revision, StreamName, Timestamp,
 };
 use annals_store::{Direction, IndexName, Mark, Options, PageLimit, Store};
 use bytes::Bytes;
@@ -43,10 +43,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut on_cpu = Duration::ZERO;
     for index in 0..events / EVENTS_PER_ENTRY {
         // As it comes from the replicated log: decoded from one buffer.
-        let commands: Vec<Bytes> = (0..EVENTS_PER_ENTRY / per_append)
-            .map(|_| command(&mut random, bytes, per_append, streams).encode())
+        let proposals: Vec<Bytes> = (0..EVENTS_PER_ENTRY / per_append)
+            .map(|_| proposal(&mut random, bytes, per_append, streams).encode())
             .collect();
-        let entry = Batch::encode(Timestamp::from_ticks(index * 10_000), &commands);
+        let entry = Batch::encode(Timestamp::from_ticks(index * 10_000), &proposals);
         let batch = Batch::decode(entry)?;
         let started = Instant::now();
         let cpu = cpu_of_this_thread();
@@ -146,7 +146,7 @@ fn name(stream: u64) -> StreamName {
     StreamName::new(format!("order-{stream:012}")).expect("a name")
 }
 
-fn command(random: &mut Random, bytes: u64, events: u64, streams: u64) -> Command {
+fn proposal(random: &mut Random, bytes: u64, events: u64, streams: u64) -> Proposal {
     let stream = name(random.next() % streams);
     let events = (0..events).map(|_| {
         let mut data = Vec::with_capacity(bytes as usize);
@@ -166,5 +166,9 @@ fn command(random: &mut Random, bytes: u64, events: u64, streams: u64) -> Comman
             Bytes::from(data),
         )
     });
-    Command::Append(Append::single(stream, Expected::Any, events.collect()))
+    Proposal {
+        principal: Principal::open(),
+        seed: None,
+        command: Command::Append(Append::single(stream, Expected::Any, events.collect())),
+    }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use annals_core::Principal;
 use annals_core::access::Proof;
 use proptest::sample::{select, subsequence};
 
@@ -168,7 +167,7 @@ fn perform(store: &Store, write: Write, stamped: Timestamp) {
     };
     let batch = Batch {
         stamped,
-        commands: vec![command],
+        proposals: vec![proposal(command)],
     };
     store.apply(mark, Some(batch)).expect("applied");
 }
@@ -263,11 +262,11 @@ fn any_query() -> impl Strategy<Value = Query> {
 }
 
 pub(super) fn scope_of_ann() -> ReadScope {
-    ReadScope::of(Some(Arc::new(Principal {
+    ReadScope::of(Arc::new(Principal {
         name: "ann".to_owned(),
         groups: Vec::new(),
         proof: Proof::Account(Revision::FIRST),
-    })))
+    }))
 }
 
 /// Returns what reads of all streams return, in the order of the log.
@@ -401,7 +400,7 @@ proptest! {
         let directory = tempfile::tempdir().expect("a directory");
         let options = Options { ring_bytes, ..Options::default() };
         let store = Store::open(directory.path(), options).expect("a new store");
-        let raise = Housekeeping::RaiseClusterVersion { to: ClusterVersion::THIRD };
+        let raise = Housekeeping::RaiseClusterVersion { to: ClusterVersion::NEWEST };
         next(&store, Command::Housekeeping(raise));
 
         // The first half was written in 1970, so that `$maxAge` hides it.
@@ -480,11 +479,7 @@ fn the_plan_has_the_shortest_lists_that_contain_all_matching_events() {
 
 #[test]
 fn the_plan_reads_the_rarest_tag_unless_another_list_is_shorter() {
-    let (store, _directory) = store(&[]);
-    let raise = Housekeeping::RaiseClusterVersion {
-        to: ClusterVersion::THIRD,
-    };
-    next(&store, Command::Housekeeping(raise));
+    let (store, _directory) = started_store();
     for (stream, event_type, count) in [("a-1", "T", 200), ("b-1", "U", 3), ("c-1", "V", 100)] {
         let events = vec![(event_type.to_owned(), None); count];
         let append = Write::Append(stream.to_owned(), events);

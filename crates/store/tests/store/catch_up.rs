@@ -15,8 +15,8 @@ use tempfile::TempDir;
 
 use crate::common;
 use crate::common::{
-    LogStart, Reference, any_batch, apply_rest, assert_equal, assert_store_is, mark,
-    projecting_workload, pull_views, small, workload,
+    Reference, any_batch, apply_rest, assert_equal, assert_store_is, mark, projecting_workload,
+    proposals, pull_views, small, started, workload,
 };
 
 fn store() -> (TempDir, Store) {
@@ -79,8 +79,7 @@ fn states(data: &TempDir) -> Vec<String> {
 }
 
 proptest! {
-    // Each case runs twice, once for each start of the log.
-    #![proptest_config(ProptestConfig::with_cases(15))]
+    #![proptest_config(ProptestConfig::with_cases(30))]
 
     #[test]
     fn a_store_that_caught_up_behaves_like_one_that_applied_the_log(
@@ -89,34 +88,32 @@ proptest! {
         pulled_until in 1..20usize,
         chunk in 1..20usize,
     ) {
-        for start in LogStart::BOTH {
-            let batches = start.followed_by(&batches);
-            let pulled_until = pulled_until.min(batches.len());
-            let known = known.min(pulled_until - 1);
-            let (_leader_data, leader) = store();
-            let (data, mut follower) = store();
-            let mut reference = Reference::default();
-            for (index, batch) in (1..).zip(&batches[..pulled_until]) {
-                reference.apply(batch);
-                leader.apply(mark(index), Some(batch.clone())).expect("applied");
-            }
-            apply_rest(&follower, &batches[..known]);
-            catch_up(&follower, &leader, chunk);
-            assert_store_is(&follower, &reference);
-            for batch in &batches[pulled_until..] {
-                let expected = reference.apply(batch);
-                let outcomes = follower.apply(mark(reference.applied), Some(batch.clone())).expect("applied");
-                prop_assert_eq!(&outcomes, &expected);
-                let outcomes = leader.apply(mark(reference.applied), Some(batch.clone())).expect("applied");
-                prop_assert_eq!(&outcomes, &expected);
-            }
-            assert_store_is(&follower, &reference);
-            assert_equal(&follower, &leader);
-            drop(follower);
-            follower = Store::open(data.path(), small()).expect("opens again");
-            assert_store_is(&follower, &reference);
-            assert_eq!(states(&data).len(), 1);
+        let batches = started(batches);
+        let pulled_until = pulled_until.min(batches.len());
+        let known = known.min(pulled_until - 1);
+        let (_leader_data, leader) = store();
+        let (data, mut follower) = store();
+        let mut reference = Reference::default();
+        for (index, batch) in (1..).zip(&batches[..pulled_until]) {
+            reference.apply(batch);
+            leader.apply(mark(index), Some(batch.clone())).expect("applied");
         }
+        apply_rest(&follower, &batches[..known]);
+        catch_up(&follower, &leader, chunk);
+        assert_store_is(&follower, &reference);
+        for batch in &batches[pulled_until..] {
+            let expected = reference.apply(batch);
+            let outcomes = follower.apply(mark(reference.applied), Some(batch.clone())).expect("applied");
+            prop_assert_eq!(&outcomes, &expected);
+            let outcomes = leader.apply(mark(reference.applied), Some(batch.clone())).expect("applied");
+            prop_assert_eq!(&outcomes, &expected);
+        }
+        assert_store_is(&follower, &reference);
+        assert_equal(&follower, &leader);
+        drop(follower);
+        follower = Store::open(data.path(), small()).expect("opens again");
+        assert_store_is(&follower, &reference);
+        assert_eq!(states(&data).len(), 1);
     }
 }
 
@@ -441,7 +438,7 @@ fn inline_entries(leader: &Store, happenings: &[(u8, u8)]) -> (Vec<Batch>, [u64;
     let mut apply = |command: Command| {
         entries.push(Batch {
             stamped: Default::default(),
-            commands: vec![command],
+            proposals: proposals(vec![command]),
         });
         apply_rest(leader, &entries);
     };

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use crate::common::{apply_rest, assert_equal, filler, mark, small};
+use crate::common::{apply_rest, assert_equal, filler, mark, proposals, small};
 
 struct Nobody;
 
@@ -26,7 +26,7 @@ impl Audience for Nobody {
 }
 
 fn version(number: u16) -> ClusterVersion {
-    ClusterVersion::new(number).expect("not 0")
+    ClusterVersion::new(number).expect("not below the oldest")
 }
 
 fn store(newest: u16) -> (TempDir, Store) {
@@ -48,7 +48,7 @@ fn open(data: &TempDir, newest: u16) -> Result<Store, OpenError> {
 fn entry(command: impl Into<Command>) -> Batch {
     Batch {
         stamped: annals_core::Timestamp::from_ticks(1_000),
-        commands: vec![command.into()],
+        proposals: proposals(vec![command.into()]),
     }
 }
 
@@ -58,24 +58,24 @@ fn raise(to: u16) -> Batch {
 
 /// A log in which the rules are raised once, between other events.
 fn raised() -> Vec<Batch> {
-    vec![filler("a-1", 1, 5), raise(2), filler("a-1", 100, 5)]
+    vec![filler("a-1", 1, 5), raise(4), filler("a-1", 100, 5)]
 }
 
 #[test]
 fn the_cluster_version_rises_one_at_a_time_and_persists() {
     let (data, store) = store(9);
     let answers: Vec<Outcome> = (1..)
-        .zip([2, 2, 4, 3])
+        .zip([3, 3, 4, 4, 6, 5])
         .flat_map(|(index, to)| store.apply(mark(index), Some(raise(to))).expect("applied"))
         .collect();
     assert_eq!(
         answers,
-        [2, 2, 2, 3].map(|now| Outcome::ClusterVersion(version(now)))
+        [3, 3, 4, 4, 4, 5].map(|now| Outcome::ClusterVersion(version(now)))
     );
     assert_eq!(
         store.tail(),
-        Position::new(2),
-        "an event for each that was carried out"
+        Position::new(3),
+        "an event for each that was applied"
     );
     let all = PageLimit {
         records: usize::MAX,
@@ -90,35 +90,37 @@ fn the_cluster_version_rises_one_at_a_time_and_persists() {
         .collect();
     assert_eq!(
         told,
-        [r#"{"level":2}"#, r#"{"level":3}"#]
+        [r#"{"version":3}"#, r#"{"version":4}"#, r#"{"version":5}"#]
             .map(|data| (cluster_version::STREAM.to_owned(), Bytes::from(data)))
     );
     drop(store);
     assert_eq!(
-        open(&data, 3).expect("opens").registers().cluster_version(),
-        version(3)
+        open(&data, 5).expect("opens").registers().cluster_version(),
+        version(5)
     );
 }
 
 #[test]
 fn only_the_first_event_of_a_log_skips_versions() {
-    let (_data, new) = store(3);
-    let outcomes = new.apply(mark(1), Some(raise(3))).expect("applied");
-    assert_eq!(outcomes, [Outcome::ClusterVersion(version(3))]);
+    let (_data, new) = store(5);
+    assert!(new.cluster_versions().is_log_empty);
+    let outcomes = new.apply(mark(1), Some(raise(5))).expect("applied");
+    assert_eq!(outcomes, [Outcome::ClusterVersion(version(5))]);
     assert_eq!(new.tail(), Position::new(1));
+    assert!(!new.cluster_versions().is_log_empty);
 
-    let (_data, old) = store(3);
-    apply_rest(&old, &[filler("a-1", 1, 1), raise(3)]);
-    assert_eq!(old.registers().cluster_version(), ClusterVersion::FIRST);
+    let (_data, old) = store(5);
+    apply_rest(&old, &[filler("a-1", 1, 1), raise(5)]);
+    assert_eq!(old.registers().cluster_version(), ClusterVersion::OLDEST);
 }
 
 #[test]
 fn an_unsupported_cluster_version_is_neither_applied_nor_opened() {
-    let (data, store) = store(1);
+    let (data, store) = store(3);
     store
         .apply(mark(1), Some(filler("a-1", 1, 5)))
         .expect("applied");
-    let rejected = store.apply(mark(2), Some(raise(2)));
+    let rejected = store.apply(mark(2), Some(raise(4)));
     assert!(
         matches!(rejected, Err(Error::ClusterVersion { .. })),
         "{rejected:?}"
@@ -129,14 +131,14 @@ fn an_unsupported_cluster_version_is_neither_applied_nor_opened() {
     ));
     drop(store);
 
-    let store = open(&data, 2).expect("nothing of it was applied");
+    let store = open(&data, 4).expect("nothing of it was applied");
     assert_eq!(
         (store.mark(), store.registers().cluster_version()),
-        (Some(mark(1)), ClusterVersion::FIRST)
+        (Some(mark(1)), ClusterVersion::OLDEST)
     );
     apply_rest(&store, &raised());
     drop(store);
-    let rejected = open(&data, 1);
+    let rejected = open(&data, 3);
     assert!(
         matches!(rejected, Err(OpenError::ClusterVersion { .. })),
         "{rejected:?}"
@@ -145,7 +147,7 @@ fn an_unsupported_cluster_version_is_neither_applied_nor_opened() {
 
 #[test]
 fn a_catch_up_derives_the_cluster_version_from_the_events() {
-    let (_leader_data, leader) = store(2);
+    let (_leader_data, leader) = store(4);
     apply_rest(&leader, &raised());
     leader.flush().expect("flushed");
     let point = leader
@@ -164,7 +166,7 @@ fn a_catch_up_derives_the_cluster_version_from_the_events() {
         .map(|record| record.encoded().clone())
         .collect();
 
-    let (follower_data, follower) = store(2);
+    let (follower_data, follower) = store(4);
     let mut catch_up = follower.begin_catch_up().expect("begins");
     catch_up.ingest(records.clone()).expect("it follows");
     catch_up
@@ -178,7 +180,7 @@ fn a_catch_up_derives_the_cluster_version_from_the_events() {
     verify(follower_data.path(), &mut problems, &mut Nobody).expect("nobody listens");
     assert!(problems.is_empty(), "{problems:?}");
 
-    let (_earlier_data, earlier) = store(1);
+    let (_earlier_data, earlier) = store(3);
     let rejected = earlier.begin_catch_up().expect("begins").ingest(records);
     assert!(
         matches!(
@@ -190,18 +192,18 @@ fn a_catch_up_derives_the_cluster_version_from_the_events() {
 }
 
 #[test]
-fn an_event_written_before_the_stream_was_reserved_raises_nothing() {
-    let (_data, store) = store(2);
+fn an_appended_event_raises_nothing() {
+    let (_data, store) = store(4);
     let event = Event::new(
         EventId::new(Uuid::from_u128(1)).expect("not nil"),
         EventType::new(cluster_version::RAISED).expect("a type"),
         Content::Json,
         Properties::Opaque,
         Bytes::new(),
-        Bytes::from_static(br#"{"level":2}"#),
+        Bytes::from_static(br#"{"version":4}"#),
     );
     let stream = StreamName::new(cluster_version::STREAM).expect("a name");
     let append = Command::Append(Append::single(stream, Expected::Any, vec![event]));
     store.apply(mark(1), Some(entry(append))).expect("applied");
-    assert_eq!(store.registers().cluster_version(), ClusterVersion::FIRST);
+    assert_eq!(store.registers().cluster_version(), ClusterVersion::OLDEST);
 }

@@ -6,17 +6,16 @@ use std::path::Path;
 
 use annals_core::{Position, Revision, StreamName, Timestamp};
 use annals_store::{Corruption, Direction, Error, Key, OpenError, PageLimit, Store};
-use rocksdb::{ColumnFamilyDescriptor, DB, Options, WriteOptions};
+use rocksdb::{DB, Options, WriteOptions};
 
 use crate::common::{filler, mark, small};
-
-const COLUMNS: [&str; 6] = ["meta", "records", "heads", "runs", "chain", "times"];
+use crate::history::problems;
 
 /// Changes a value behind the store's back.
 fn change(data: &Path, column: &str, key: &[u8], change: impl FnOnce(Vec<u8>) -> Option<Vec<u8>>) {
-    let columns = COLUMNS.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
-    let database =
-        DB::open_cf_descriptors(&Options::default(), data.join("state-1"), columns).expect("opens");
+    let state = data.join("state-1");
+    let columns = DB::list_cf(&Options::default(), &state).expect("there is a state");
+    let database = DB::open_cf(&Options::default(), state, columns).expect("opens");
     let column = database.cf_handle(column).expect("a column");
     let value = database
         .get_cf(column, key)
@@ -225,20 +224,24 @@ fn a_run_that_is_gone_is_noticed() {
 }
 
 #[test]
-fn a_format_from_the_future_is_rejected() {
-    let data = written();
-    change(data.path(), "meta", b"format", |_| {
-        Some(3u32.to_le_bytes().to_vec())
-    });
-    let rejected = Store::open(data.path(), small());
-    assert!(matches!(
-        rejected,
-        Err(OpenError::Format {
-            found: 3,
-            known: 2,
-            ..
-        })
-    ));
+fn an_earlier_or_a_later_format_is_rejected() {
+    for format in [2u32, 4] {
+        let data = written();
+        change(data.path(), "meta", b"format", |_| {
+            Some(format.to_le_bytes().to_vec())
+        });
+        let rejected = Store::open(data.path(), small());
+        assert!(
+            matches!(rejected, Err(OpenError::Format { found, known: 3, .. }) if found == format),
+            "{rejected:?}"
+        );
+        assert_eq!(
+            problems(&data),
+            [format!(
+                "the state has format {format}, but this release reads format 3"
+            )]
+        );
+    }
 }
 
 #[test]

@@ -6,12 +6,11 @@ mod conventions;
 use std::io;
 use std::path::Path;
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::Heads as _;
 use annals_core::erasure::{Change, Hold, Request, Scope, Subject};
 use annals_core::origin::SaltSeed;
 use annals_core::{
-    Batch, Command, Expected, Housekeeping, Position, Principal, Proof, Reclaim, Scavenge,
+    Batch, Command, Expected, Housekeeping, Position, Principal, Proposal, Reclaim, Scavenge,
     Timestamp,
 };
 use annals_store::verify::{Audience, Problems, verify};
@@ -23,8 +22,8 @@ use uuid::Uuid;
 
 use crate::common::tags::assert_tags_are;
 use crate::common::{
-    Reference, any_command, any_stream, apply_rest, assert_equal, filler, mark, pull_views, small,
-    workload,
+    Reference, any_proposal, any_stream, apply_rest, assert_equal, create_accounts, filler, mark,
+    proposal, proposals, pull_views, raise_to_newest, small, workload,
 };
 
 const AUTHOR: &str = "ann";
@@ -36,11 +35,6 @@ fn open(options: Options) -> (TempDir, Store) {
     let data = tempfile::tempdir().expect("a temporary directory");
     let store = Store::open(data.path(), options).expect("opens");
     (data, store)
-}
-
-fn raise() -> Command {
-    let to = ClusterVersion::NEWEST;
-    Command::Housekeeping(Housekeeping::RaiseClusterVersion { to })
 }
 
 fn start(id: u128, subject: Subject) -> Change {
@@ -70,46 +64,40 @@ fn any_change() -> impl Strategy<Value = Change> {
     ]
 }
 
-/// Adds an author to a command, and a salt if it is requested and the command appends.
-fn with_origin(command: Command, is_salted: bool) -> Command {
-    let principal = Principal {
-        name: AUTHOR.to_owned(),
-        groups: Vec::new(),
-        proof: Proof::Node,
-    };
-    let mut seed = None;
-    if is_salted && matches!(command, Command::Append(_)) {
-        seed = Some(Box::new(SaltSeed([7; 16])));
-    }
-    Command::For {
-        principal,
-        seed,
-        command: Box::new(command),
+/// Returns the proposal of a command that has an author.
+fn authored(command: Command) -> Proposal {
+    Proposal {
+        principal: Principal::vouched(AUTHOR),
+        seed: None,
+        command,
     }
 }
 
 fn any_entry() -> impl Strategy<Value = Batch> {
-    let command = prop_oneof![
-        3 => any_command(),
-        3 => (any_command(), any::<bool>()).prop_map(|(command, is_salted)| with_origin(command, is_salted)),
-        3 => any_change().prop_map(|change| with_origin(change.into(), false)),
+    let proposal = prop_oneof![
+        2 => any_proposal(),
+        1 => any_change().prop_map(|change| authored(change.into())),
     ];
 
     // Some entries are far enough apart for snapshots to be accepted again.
     let seconds = 0..3_000u64;
-    (seconds, proptest::collection::vec(command, 1..6)).prop_map(|(seconds, commands)| Batch {
+    (seconds, proptest::collection::vec(proposal, 1..6)).prop_map(|(seconds, proposals)| Batch {
         stamped: Timestamp::default().plus_seconds(seconds),
-        commands,
+        proposals,
     })
 }
 
-/// Returns an entry that raises the cluster version, appends events, and starts the erasure with the
-/// nil id by redacting one of them.
+/// Returns an entry that records the cluster version, appends events, starts the erasure with the
+/// nil id by redacting one of them, and creates the accounts.
 fn first_entry() -> Batch {
     let mut batch = filler("a-1", 1_000, 8);
-    let append = with_origin(batch.commands.remove(0), true);
+    let append = Proposal {
+        seed: Some(SaltSeed([7; 16])),
+        ..authored(batch.proposals.remove(0).command)
+    };
     let erase = start(0, Subject::Events(vec![Position::new(3)]));
-    batch.commands = vec![raise(), append, erase.into()];
+    batch.proposals = vec![proposal(raise_to_newest()), append, proposal(erase.into())];
+    batch.proposals.extend(create_accounts());
     batch
 }
 
@@ -240,7 +228,7 @@ proptest! {
         let mut point = None;
         for (mut batch, scavenges) in std::iter::once((first_entry(), false)).chain(later) {
             if scavenges {
-                batch.commands.push(scavenge_command(&reference));
+                batch.proposals.push(proposal(scavenge_command(&reference)));
             }
             let expected = reference.apply(&batch);
             let outcomes = leader.apply(mark(reference.applied), Some(batch.clone()));
@@ -278,7 +266,7 @@ fn a_node_that_was_down_redacts_its_records_without_being_sent_stubs() {
     };
     let second = Batch {
         stamped: Timestamp::default(),
-        commands: vec![redact.into()],
+        proposals: proposals(vec![redact.into()]),
     };
     let entries = [first_entry(), second];
     let (_leader_data, leader) = open(small());
@@ -304,7 +292,7 @@ fn a_snapshot_that_is_rejected_after_a_redaction_needs_another_scrub() {
     // With the second expectation, a conflict rejects the snapshot before the pause does.
     for expected in [Expected::Any, Expected::Exists] {
         let mut snapshot = filler("$snapshot-state@a-1", 2_000, 1);
-        let Command::Append(append) = &mut snapshot.commands[0] else {
+        let Command::Append(append) = &mut snapshot.proposals[0].command else {
             panic!("a filler appends");
         };
         append.targets[0].expected = expected;
@@ -327,7 +315,7 @@ fn a_snapshot_that_is_rejected_after_a_redaction_needs_another_scrub() {
 /// Returns an entry that appends one event with this data. `id` must be unique.
 fn entry_with(stream: &str, id: u128, data: &'static str) -> Batch {
     let mut batch = filler(stream, id, 1);
-    let Command::Append(append) = &mut batch.commands[0] else {
+    let Command::Append(append) = &mut batch.proposals[0].command else {
         panic!("a filler appends");
     };
     let (_, event) = &mut append.events[0];
@@ -343,7 +331,7 @@ fn entry_with(stream: &str, id: u128, data: &'static str) -> Batch {
 }
 
 #[test]
-fn the_policy_document_counts_from_cluster_version_3_on_and_outlives_its_event() {
+fn the_policy_document_outlives_its_event() {
     const DOCUMENT: &str = r#"{"streamRules":[{"startsWith":"order-","policy":"p"}],
         "streamPolicies":{"p":{"$r":[],"$w":[],"$d":[],"$mr":[],"$mw":[]}}}"#;
     let (leader_data, leader) = open(small());
@@ -355,20 +343,13 @@ fn the_policy_document_counts_from_cluster_version_3_on_and_outlives_its_event()
     };
     let entry_of = |command| Batch {
         stamped: Timestamp::from_ticks(1_000),
-        commands: vec![command],
+        proposals: proposals(vec![command]),
     };
     let rule_count = |store: &Store| {
         let policies = store.policies().expect("readable");
         policies.map(|policies| policies.rule_count())
     };
 
-    // Raising the cluster version does not activate an earlier document.
-    apply(&mut reference, entry_with("$policies", 1, DOCUMENT));
-    for to in [ClusterVersion::SECOND, ClusterVersion::THIRD] {
-        let raise = Housekeeping::RaiseClusterVersion { to };
-        apply(&mut reference, entry_of(raise.into()));
-    }
-    assert_eq!(leader.cluster_versions().log, ClusterVersion::THIRD);
     assert_eq!(rule_count(&leader), None);
 
     // The document is truncated and reclaimed before anybody has parsed it.
@@ -397,8 +378,8 @@ fn redacting_workload() -> Vec<Batch> {
         let positions = vec![Position::new(4 + 3 * number)];
         let erasure = Uuid::nil();
         batch
-            .commands
-            .push(Change::Redact { erasure, positions }.into());
+            .proposals
+            .push(proposal(Change::Redact { erasure, positions }.into()));
         entries.push(batch);
     }
     entries

@@ -1,19 +1,21 @@
-//! The bytes of format 1, as every later release must be able to read them.
+//! The bytes of the stored format, as every later release must be able to read them.
 //!
-//! `golden/state-v1.txt` holds everything that a small store has on disk, a line for each key:
-//! column, key, value, in hexadecimal. When a test here fails because the bytes have changed, the
-//! change needs a new format version and a way to read the old one; the file is never to be made
-//! again. (It was made with `ANNALS_WRITE_GOLDEN=1`.)
+//! `golden/state.txt` holds everything that a small store has on disk, a line for each key: column,
+//! key and value, in hexadecimal. Once a format is released, its files never change: other bytes need
+//! a new format version and a way to read the old one. Until then, this command writes them again:
+//!
+//! ```text
+//! ANNALS_WRITE_GOLDEN=1 cargo test -p annals-store --test store _golden_bytes
+//! ```
 
 use std::path::{Path, PathBuf};
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::Placed;
 use annals_core::origin::{Origin, SaltSeed};
 use annals_core::projection::{Change, Ending, Id, Mode, Name, Partition, Reason, Step, View};
 use annals_core::{
-    Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position,
-    Principal, Properties, Revision, StreamName, Timestamp,
+    Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Import,
+    Imported, Position, Principal, Properties, Proposal, Revision, StreamName, Timestamp,
 };
 use annals_store::verify::{Audience, Problems, verify};
 use annals_store::{Marks, Options as StoreOptions, Record, Store};
@@ -23,13 +25,19 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use crate::common;
-use crate::common::{Reference, assert_store_is, mark};
+use crate::common::{Reference, assert_store_is, mark, proposals, raise_to_newest};
 
-const COLUMNS: [&str; 7] = [
-    "meta", "records", "heads", "runs", "chain", "times", "views",
+const COLUMNS: [&str; 9] = [
+    "meta",
+    "records",
+    "heads",
+    "runs",
+    "chain",
+    "times",
+    "views",
+    "view_indexes",
+    "tags",
 ];
-/// Those of the first release.
-const FIRST_COLUMNS: [&str; 6] = ["meta", "records", "heads", "runs", "chain", "times"];
 
 fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -37,13 +45,11 @@ fn golden(name: &str) -> PathBuf {
         .join(name)
 }
 
-fn raw(data: &Path, columns: &[&str]) -> DB {
+fn raw(data: &Path) -> DB {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    let columns = columns
-        .iter()
-        .map(|name| ColumnFamilyDescriptor::new(*name, Options::default()));
+    let columns = COLUMNS.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
     DB::open_cf_descriptors(&options, data.join("state-1"), columns).expect("opens")
 }
 
@@ -59,7 +65,7 @@ fn unhex(text: &str) -> Vec<u8> {
 }
 
 fn dump(data: &Path, columns: &[&str]) -> String {
-    let database = raw(data, &COLUMNS);
+    let database = raw(data);
     let mut out = String::new();
     for name in columns {
         let column = database.cf_handle(name).expect("a column");
@@ -70,7 +76,9 @@ fn dump(data: &Path, columns: &[&str]) -> String {
             if *name == "meta" && (*key == *b"id seed" || key.starts_with(b"ids")) {
                 continue;
             }
-            out.push_str(&format!("{name} {} {}\n", hex(&key), hex(&value)));
+            let line = format!("{name} {} {}", hex(&key), hex(&value));
+            out.push_str(line.trim_end());
+            out.push('\n');
         }
     }
     out
@@ -81,7 +89,7 @@ fn assert_golden(name: &str, found: &str) {
         std::fs::write(golden(name), found).expect("writable");
     }
     let expected = std::fs::read_to_string(golden(name)).expect("there is a golden file");
-    assert_eq!(found, expected, "the bytes of format 1 have changed");
+    assert_eq!(found, expected, "the stored bytes have changed");
 }
 
 fn event(
@@ -122,7 +130,23 @@ fn scenario() -> Vec<Batch> {
     let opaque = Properties::Opaque;
     let batch = |ticks, commands| Batch {
         stamped: Timestamp::from_ticks(ticks),
-        commands,
+        proposals: proposals(commands),
+    };
+    let tagged = event(6, "One", opaque, br#"{"$tags":["a","b"]}"#, b"{}");
+    let salted = Proposal {
+        principal: Principal::vouched("ann"),
+        seed: Some(SaltSeed([7; 16])),
+        command: append("c-1", vec![tagged]),
+    };
+    let imported = |id| Imported {
+        stream: name("c-2"),
+        revision: None,
+        created: Timestamp::from_ticks(17_000_000_040_000_000),
+        event: event(id, "Two", opaque, br#"{"$correlationId":7}"#, b"{}"),
+    };
+    let import = Import {
+        events: vec![imported(7), imported(8)],
+        keeps_times: true,
     };
     vec![
         batch(
@@ -166,11 +190,16 @@ fn scenario() -> Vec<Batch> {
                 },
             ],
         ),
+        Batch {
+            stamped: Timestamp::from_ticks(17_000_000_030_000_000),
+            proposals: vec![salted],
+        },
+        batch(17_000_000_045_000_000, vec![Command::Import(import)]),
     ]
 }
 
 #[test]
-fn a_store_writes_the_bytes_of_format_1() {
+fn a_state_has_its_golden_bytes() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let store = Store::open(data.path(), StoreOptions::default()).expect("opens");
     for (index, batch) in (1..).zip(scenario()) {
@@ -179,15 +208,16 @@ fn a_store_writes_the_bytes_of_format_1() {
     drop(store);
     let columns =
         DB::list_cf(&Options::default(), data.path().join("state-1")).expect("there is a state");
-    assert!(
-        !columns.iter().any(|name| name == "views"),
-        "the first release can go on with it"
+    assert_eq!(
+        columns.len(),
+        1 + COLUMNS.len(),
+        "the default one and ours: {columns:?}"
     );
-    assert_golden("state-v1.txt", &dump(data.path(), &COLUMNS));
+    assert_golden("state.txt", &dump(data.path(), &COLUMNS));
 }
 
 #[test]
-fn a_saved_chain_hash_has_the_bytes_of_format_1() {
+fn saved_chain_hashes_have_their_golden_bytes() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let store = Store::open(data.path(), StoreOptions::default()).expect("opens");
     for index in 1..=21 {
@@ -202,20 +232,19 @@ fn a_saved_chain_hash_has_the_bytes_of_format_1() {
     }
     drop(store);
     assert_golden(
-        "chain-v1.txt",
+        "chain.txt",
         &dump(data.path(), &["meta", "heads", "runs", "chain", "times"]),
     );
 }
 
-/// A data directory of the first release.
+/// Returns a data directory with the keys of `golden/state.txt`.
 fn written_before() -> TempDir {
     let data = tempfile::tempdir().expect("a temporary directory");
-    let text = std::fs::read_to_string(golden("state-v1.txt")).expect("there is a golden file");
-    let database = raw(data.path(), &FIRST_COLUMNS);
+    let text = std::fs::read_to_string(golden("state.txt")).expect("there is a golden file");
+    let database = raw(data.path());
     for line in text.lines() {
-        let [column, key, value] = line.split(' ').collect::<Vec<_>>()[..] else {
-            panic!("{line}")
-        };
+        let (column, item) = line.split_once(' ').expect("a column and a key");
+        let (key, value) = item.split_once(' ').unwrap_or((item, ""));
         let column = database.cf_handle(column).expect("a column");
         database
             .put_cf(column, unhex(key), unhex(value))
@@ -227,39 +256,9 @@ fn written_before() -> TempDir {
 }
 
 #[test]
-fn a_state_of_format_1_is_raised_to_a_newer_cluster_version() {
-    let data = written_before();
-    let options = StoreOptions {
-        newest_cluster_version: ClusterVersion::FIRST.next(),
-        ..StoreOptions::default()
-    };
-    let store = Store::open(data.path(), options).expect("opens");
-    let raise = Command::Housekeeping(Housekeeping::RaiseClusterVersion {
-        to: ClusterVersion::FIRST.next(),
-    });
-    let batch = Batch {
-        stamped: Timestamp::from_ticks(17_000_000_030_000_000),
-        commands: vec![raise],
-    };
-    let mut reference = Reference::default();
-    for batch in scenario().iter().chain([&batch]) {
-        reference.apply(batch);
-    }
-    store.apply(mark(3), Some(batch)).expect("applied");
-    assert_store_is(&store, &reference);
-    drop(store);
-    // Releases that know no cluster versions read neither this format nor this residue.
-    assert_golden("raised-v2.txt", &dump(data.path(), &COLUMNS));
-}
-
-#[test]
-fn projections_and_views_have_their_bytes() {
+fn projections_and_views_have_their_golden_bytes() {
     let data = tempfile::tempdir().expect("a temporary directory");
-    let options = StoreOptions {
-        newest_cluster_version: ClusterVersion::SECOND,
-        ..StoreOptions::default()
-    };
-    let store = Store::open(data.path(), options).expect("opens");
+    let store = Store::open(data.path(), StoreOptions::default()).expect("opens");
     let name = Name::new("counter").expect("a name");
     let create = Change::Create {
         name: name.clone(),
@@ -286,24 +285,25 @@ fn projections_and_views_have_their_bytes() {
         ending,
     };
     let commands = vec![
-        Command::Housekeeping(Housekeeping::RaiseClusterVersion {
-            to: ClusterVersion::SECOND,
-        }),
+        raise_to_newest(),
         Command::Housekeeping(Housekeeping::ChangeProjection(create)),
         Command::Project(Box::new(step)),
         Command::Housekeeping(Housekeeping::ChangeProjection(end)),
     ];
     let batch = Batch {
         stamped: Timestamp::from_ticks(17_000_000_000_000_000),
-        commands,
+        proposals: proposals(commands),
     };
     store.apply(mark(1), Some(batch)).expect("applied");
     drop(store);
-    assert_golden("projections-v2.txt", &dump(data.path(), &["meta", "views"]));
+    assert_golden(
+        "projections.txt",
+        &dump(data.path(), &["meta", "records", "views"]),
+    );
 }
 
 #[test]
-fn the_origin_has_its_bytes_in_records_and_commands() {
+fn the_origin_has_its_golden_bytes_in_records_and_proposals() {
     let placed = Placed {
         stream: StreamName::new("a-1").expect("a name"),
         revision: Revision::FIRST,
@@ -315,17 +315,15 @@ fn the_origin_has_its_bytes_in_records_and_commands() {
 
     let mut found = String::new();
     for (author, seed) in [("ann", None), ("", Some(seed)), ("ann", Some(seed))] {
-        let command = Command::For {
+        let proposal = Proposal {
             principal: Principal::vouched(author),
-            seed: seed.map(Box::new),
-            command: Box::new(Command::Tombstone {
+            seed,
+            command: Command::Tombstone {
                 stream: placed.stream.clone(),
                 expected: Expected::Any,
-            }),
+            },
         };
-        let origin = Origin::of(&command, ClusterVersion::THIRD, || {
-            unreachable!("it is no step")
-        });
+        let origin = Origin::of(&proposal, || unreachable!("it is no step"));
         let record = Record::encode_with_origin(
             &placed,
             created,
@@ -334,24 +332,20 @@ fn the_origin_has_its_bytes_in_records_and_commands() {
             &mut BytesMut::new(),
         );
         found.push_str(&format!("record {}\n", hex(record.encoded())));
-        found.push_str(&format!("command {}\n", hex(&command.encode())));
+        found.push_str(&format!("proposal {}\n", hex(&proposal.encode())));
 
         assert_eq!(Record::from_slice(record.encoded()), Ok(record));
-        assert_eq!(Command::decode(command.encode()), Ok(command));
+        assert_eq!(Proposal::decode(proposal.encode()), Ok(proposal));
     }
-    assert_golden("origin-v3.txt", &found);
+    assert_golden("origin.txt", &found);
 }
 
 #[test]
-fn a_state_of_format_1_is_read() {
+fn the_golden_state_is_read() {
     let data = written_before();
     let mut problems = Problems::default();
     verify(data.path(), &mut problems, &mut Nobody).expect("nobody listens");
-    assert_eq!(
-        problems,
-        Problems::default(),
-        "also as the first release has left it"
-    );
+    assert_eq!(problems, Problems::default());
     let store = Store::open(data.path(), StoreOptions::default()).expect("opens");
     let mut reference = Reference::default();
     for batch in scenario() {
@@ -361,16 +355,14 @@ fn a_state_of_format_1_is_read() {
     let chain = store
         .chain(Position::new(7))
         .expect("readable")
-        .expect("there are seven events");
+        .expect("there are more events");
     assert_eq!(chain.to_string(), "68852c52fd8766346a2c2c01cf783be0");
     let node = Batch {
         stamped: Timestamp::default(),
-        commands: vec![Command::Housekeeping(Housekeeping::AllocateNode {
-            above: 0,
-        })],
+        proposals: proposals(vec![Housekeeping::AllocateNode { above: 0 }.into()]),
     };
     assert_eq!(
-        store.apply(mark(3), Some(node)).expect("applied"),
+        store.apply(mark(5), Some(node)).expect("applied"),
         [annals_core::Outcome::Node(5)]
     );
 }

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::projection::{
     Answer, Change, Id, Inline, KeyChange, Mode, Name, Partition, Projection, Schema, Step, View,
 };
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Outcome,
-    Properties, StreamName, Timestamp,
+    Properties, Proposal, StreamName, Timestamp,
 };
 use annals_store::verify::{Audience, Problems, verify};
 use annals_store::{PageLimit, Record, Store};
@@ -21,7 +20,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use crate::common::{mark, small};
+use crate::common::{mark, proposal, proposals, raise_to_newest, small};
 
 pub(crate) const PROJECTION: Id = Id::new(1);
 pub(crate) const EVERYTHING: PageLimit = PageLimit {
@@ -96,11 +95,9 @@ impl History {
     }
 
     /// Starts a log with a projection that declares [`INDEXES`].
-    pub(crate) fn new(version: ClusterVersion) -> History {
+    pub(crate) fn new() -> History {
         let mut history = History::empty();
-        history.apply(vec![
-            Housekeeping::RaiseClusterVersion { to: version }.into(),
-        ]);
+        history.apply(vec![raise_to_newest()]);
         history.change(Change::Create {
             name: name(),
             mode: Mode::Continuous,
@@ -112,7 +109,7 @@ impl History {
 
     /// Starts a log in which the writes of each list are one entry.
     pub(crate) fn of(entries: &[Vec<Write>], is_inline: bool) -> History {
-        let mut history = History::new(ClusterVersion::NEWEST);
+        let mut history = History::new();
         if is_inline {
             let step = Step {
                 attach: Some(Arc::new(Inline::parse(INLINE).expect("valid"))),
@@ -141,7 +138,7 @@ impl History {
     pub(crate) fn apply(&mut self, commands: Vec<Command>) -> Option<Outcome> {
         let batch = Batch {
             stamped: Timestamp::default(),
-            commands,
+            proposals: proposals(commands),
         };
         self.entries.push(batch.clone());
         let applied = self
@@ -191,7 +188,8 @@ impl History {
     pub(crate) fn commit(&mut self, step: Step) {
         let has_event = step.views.len() % 2 == 1;
         let command = Command::Project(Box::new(step));
-        assert_eq!(Command::decode(command.encode()), Ok(command.clone()));
+        let proposed = proposal(command.clone());
+        assert_eq!(Proposal::decode(proposed.encode()), Ok(proposed));
         let outcome = self.apply(vec![command]);
         assert!(matches!(
             outcome,

@@ -2,18 +2,16 @@
 
 use std::time::Instant;
 
+use annals_core::Outcome;
 use annals_core::limits::REMEMBERED_IDS;
-use annals_core::{Batch, Outcome};
 use annals_store::{Options, Store};
 
 use crate::common::{filler, mark};
 
 /// True if an event is detected as a retry.
 fn is_remembered(store: &Store, index: u64, id: u64) -> bool {
-    let Batch { stamped, commands } = filler("a-1", u128::from(id), 1);
-    let outcomes = store
-        .apply(mark(index), Some(Batch { stamped, commands }))
-        .expect("applied");
+    let batch = filler("a-1", u128::from(id), 1);
+    let outcomes = store.apply(mark(index), Some(batch)).expect("applied");
     match &outcomes[..] {
         [Outcome::Appended(appended)] => appended.repeated,
         other => panic!("{other:?}"),

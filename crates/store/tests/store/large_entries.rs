@@ -8,7 +8,7 @@ use annals_store::{Options, Store};
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::common::{assert_equal, filler, mark};
+use crate::common::{assert_equal, filler, mark, proposals};
 
 const MIB: usize = 1024 * 1024;
 
@@ -28,7 +28,7 @@ fn large_entry(events: std::ops::Range<u8>) -> Batch {
     let append = Append::single(stream, Expected::Any, events.map(event).collect());
     Batch {
         stamped: Timestamp::from_ticks(1_000),
-        commands: vec![Command::Append(append)],
+        proposals: proposals(vec![Command::Append(append)]),
     }
 }
 

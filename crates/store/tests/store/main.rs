@@ -9,6 +9,7 @@ mod format;
 mod history;
 mod idempotency_window;
 mod large_entries;
+mod principals;
 mod reads;
 mod reclaim;
 mod recovery;

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 
 use crate::common;
 use crate::common::{
-    LogStart, NEWEST_CLUSTER_VERSION, Reference, any_batch, apply_rest, assert_store_is, filler,
-    mark, small, workload,
+    NEWEST_CLUSTER_VERSION, Reference, any_batch, apply_rest, assert_store_is, filler, first_entry,
+    mark, proposals, small, workload,
 };
 
 #[derive(Clone, Debug)]
@@ -29,19 +29,11 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn agrees(steps: &[Step], options: &Options) {
-    for start in LogStart::BOTH {
-        let mut all_steps = Vec::from_iter(start.entry().map(Step::Apply));
-        all_steps.extend_from_slice(steps);
-        agrees_after(all_steps, options);
-    }
-}
-
-fn agrees_after(steps: Vec<Step>, options: &Options) {
+fn agrees(steps: Vec<Step>, options: &Options) {
     let data = tempfile::tempdir().expect("a temporary directory");
     let mut store = Store::open(data.path(), options.clone()).expect("opens");
     let mut reference = Reference::default();
-    for step in steps {
+    for step in std::iter::once(Step::Apply(first_entry())).chain(steps) {
         match step {
             Step::Apply(batch) => {
                 let expected = reference.apply(&batch);
@@ -71,16 +63,16 @@ fn agrees_after(steps: Vec<Step>, options: &Options) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(60))]
+    #![proptest_config(ProptestConfig::with_cases(120))]
 
     #[test]
     fn a_store_returns_the_same_results_as_the_reference(steps in proptest::collection::vec(any_step(), 1..25)) {
-        agrees(&steps, &small());
+        agrees(steps, &small());
     }
 
     #[test]
     fn results_are_the_same_when_everything_is_in_memory(steps in proptest::collection::vec(any_step(), 1..15)) {
-        agrees(&steps, &Options { newest_cluster_version: NEWEST_CLUSTER_VERSION, ..Options::default() });
+        agrees(steps, &Options { newest_cluster_version: NEWEST_CLUSTER_VERSION, ..Options::default() });
     }
 }
 
@@ -285,7 +277,7 @@ fn an_event_is_hidden_once_it_is_older_than_the_maximum_age() {
     );
     let batch = Batch {
         stamped: seconds(9),
-        commands: vec![annals_core::Command::Append(append)],
+        proposals: proposals(vec![annals_core::Command::Append(append)]),
     };
     store.apply(mark(10), Some(batch)).expect("applied");
     let limit = PageLimit {

@@ -14,8 +14,8 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use crate::common::{
-    LogStart, Reference, any_batch, apply_rest, assert_equal, filler, mark, pull_views, small,
-    workload,
+    Reference, any_batch, apply_rest, assert_equal, filler, mark, proposals, pull_views, small,
+    started, workload,
 };
 
 const ALL: PageLimit = PageLimit {
@@ -61,7 +61,7 @@ impl Run {
     fn command(&mut self, command: Command) -> Outcome {
         let batch = Batch {
             stamped: self.store.newest_time(),
-            commands: vec![command],
+            proposals: proposals(vec![command]),
         };
         self.apply(batch).remove(0)
     }
@@ -91,7 +91,9 @@ impl Run {
         let found = gone.step.positions.clone();
         let step = Batch {
             stamped: self.store.newest_time(),
-            commands: vec![Command::Housekeeping(Housekeeping::Reclaim(gone.step))],
+            proposals: proposals(vec![Command::Housekeeping(Housekeeping::Reclaim(
+                gone.step,
+            ))]),
         };
         let next = mark(self.entries.len() as u64 + 1);
         assert_eq!(
@@ -190,8 +192,7 @@ fn take_over(mut catch_up: CatchUp, from: &Store, point: annals_store::Durable) 
 }
 
 proptest! {
-    // Each case runs twice, once for each start of the log.
-    #![proptest_config(ProptestConfig::with_cases(20))]
+    #![proptest_config(ProptestConfig::with_cases(40))]
 
     // One that applied everything, one that applied it again after a restart, one that
     // began empty, one that knew the beginning whole: all hold the same bytes, and
@@ -204,52 +205,50 @@ proptest! {
         known in 0..20usize,
         taken in 0..30usize,
     ) {
-        for start in LogStart::BOTH {
-            let (_data, leader) = store();
-            let mut run = Run::new(leader.clone());
-            for batch in start.followed_by(&before) {
-                run.apply(batch);
-            }
-            run.start(1);
-            let mut points = vec![(run.entries.len(), durable(&leader))];
-            for (records, batch) in steps.clone() {
-                run.step(records);
-                if let Some(batch) = batch {
-                    run.apply(batch);
-                }
-                points.push((run.entries.len(), durable(&leader)));
-            }
-            while run.step(20) {}
-            for batch in after.clone() {
-                run.apply(batch);
-            }
-            run.scavenge(2);
-            run.assert_reclaimed();
-
-            // From a point of the past, although the leader has reclaimed more since.
-            let (applied, point) = points.swap_remove(taken % points.len());
-            let known = known.min(applied - 1);
-            for known in [0, known] {
-                let (data, follower) = store();
-                apply_rest(&follower, &run.entries[..known]);
-                take_over(follower.begin_catch_up().expect("begins"), &leader, point.clone());
-                apply_rest(&follower, &run.entries);
-                assert_equal(&follower, &leader);
-                prop_assert_eq!(follower.registers().scavenge, leader.registers().scavenge);
-                drop(follower);
-                let follower = Store::open(data.path(), small()).expect("opens again");
-                assert_equal(&follower, &leader);
-                prop_assert_eq!(follower.registers().scavenge, leader.registers().scavenge);
-            }
-            let (data, again) = store();
-            apply_rest(&again, &run.entries[..known]);
-            drop(again);
-            let again = Store::open(data.path(), small()).expect("opens again");
-            apply_rest(&again, &run.entries);
-            assert_equal(&again, &leader);
-            drop((again, leader, run));
-            assert_intact(data.path());
+        let (_data, leader) = store();
+        let mut run = Run::new(leader.clone());
+        for batch in started(before) {
+            run.apply(batch);
         }
+        run.start(1);
+        let mut points = vec![(run.entries.len(), durable(&leader))];
+        for (records, batch) in steps {
+            run.step(records);
+            if let Some(batch) = batch {
+                run.apply(batch);
+            }
+            points.push((run.entries.len(), durable(&leader)));
+        }
+        while run.step(20) {}
+        for batch in after {
+            run.apply(batch);
+        }
+        run.scavenge(2);
+        run.assert_reclaimed();
+
+        // From a point of the past, although the leader has reclaimed more since.
+        let (applied, point) = points.swap_remove(taken % points.len());
+        let known = known.min(applied - 1);
+        for known in [0, known] {
+            let (data, follower) = store();
+            apply_rest(&follower, &run.entries[..known]);
+            take_over(follower.begin_catch_up().expect("begins"), &leader, point.clone());
+            apply_rest(&follower, &run.entries);
+            assert_equal(&follower, &leader);
+            prop_assert_eq!(follower.registers().scavenge, leader.registers().scavenge);
+            drop(follower);
+            let follower = Store::open(data.path(), small()).expect("opens again");
+            assert_equal(&follower, &leader);
+            prop_assert_eq!(follower.registers().scavenge, leader.registers().scavenge);
+        }
+        let (data, again) = store();
+        apply_rest(&again, &run.entries[..known]);
+        drop(again);
+        let again = Store::open(data.path(), small()).expect("opens again");
+        apply_rest(&again, &run.entries);
+        assert_equal(&again, &leader);
+        drop((again, leader, run));
+        assert_intact(data.path());
     }
 }
 
@@ -297,7 +296,7 @@ fn a_deleted_stream_is_reclaimed_at_once_and_its_revisions_continue() {
         "the chain hash is of what was written"
     );
     // Known forever, under an exact expected revision.
-    let again = filler("a-1", 1, 5).commands.remove(0);
+    let again = filler("a-1", 1, 5).proposals.remove(0).command;
     let Command::Append(mut append) = again else {
         panic!("an append")
     };
@@ -440,8 +439,8 @@ fn compaction_frees_the_space_of_reclaimed_events() {
             entry * 100 + 1,
             100,
         );
-        for command in &mut batch.commands {
-            let Command::Append(append) = command else {
+        for proposal in &mut batch.proposals {
+            let Command::Append(append) = &mut proposal.command else {
                 continue;
             };
             for (_, event) in &mut append.events {

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::erasure::{self, Request, Subject};
 use annals_core::projection::Change;
 use annals_core::{
@@ -178,7 +177,7 @@ fn write_states(history: &mut History, writes: &[Write]) {
 
 /// Returns a log with the marker in an event and in a state, both of which are in files.
 fn with_marker() -> (History, Position) {
-    let mut history = History::new(ClusterVersion::NEWEST);
+    let mut history = History::new();
     fill(&mut history, 2);
     let position = append_marker(&mut history);
     write_states(&mut history, &[state("a", MARKER), state("b", "kept")]);
@@ -194,7 +193,7 @@ fn erase(history: &mut History, position: Position) {
 
 #[test]
 fn redacted_events_are_removed_wherever_they_are_in_the_log() {
-    let mut history = History::new(ClusterVersion::NEWEST);
+    let mut history = History::new();
     let mut positions = Vec::new();
     for _ in 0..5 {
         positions.push(append_marker(&mut history));
@@ -212,7 +211,7 @@ fn redacted_events_are_removed_wherever_they_are_in_the_log() {
 
 #[test]
 fn events_that_were_scavenged_but_not_compacted_are_removed() {
-    let mut history = History::new(ClusterVersion::NEWEST);
+    let mut history = History::new();
     append_marker(&mut history);
     assert_on_disk(&history);
     history.apply(vec![Command::Delete {
@@ -229,7 +228,7 @@ fn events_that_were_scavenged_but_not_compacted_are_removed() {
 
 #[test]
 fn an_index_key_is_removed_from_the_tables_and_from_the_manifest() {
-    let mut history = History::new(ClusterVersion::NEWEST);
+    let mut history = History::new();
     write_states(&mut history, &[state("a", MARKER)]);
     history.store.flush().expect("flushed");
     write_states(&mut history, &[state("a", "corrected")]);
@@ -247,7 +246,7 @@ fn an_index_key_is_removed_from_the_tables_and_from_the_manifest() {
 
 #[test]
 fn the_states_of_a_deleted_projection_are_removed_from_the_last_level() {
-    let mut history = History::new(ClusterVersion::NEWEST);
+    let mut history = History::new();
     write_states(&mut history, &[state("a", MARKER)]);
     scrub_all(&history.store);
     history.change(Change::Disable {
@@ -387,7 +386,7 @@ fn a_scrub_fails_if_its_compactions_do_not_run() {
 
 #[test]
 fn a_scrub_of_a_position_that_is_not_applied_fails() {
-    let history = History::new(ClusterVersion::NEWEST);
+    let history = History::new();
     let store = &history.store;
     let step = store.scrub(Position::START, store.tail().next()).step(None);
     assert!(matches!(step, Err(ScrubError::NotApplied { .. })));
@@ -449,8 +448,6 @@ fn the_cost_of_a_redaction_does_not_grow_with_the_log() {
         let data = tempfile::tempdir().expect("a directory");
         history.store = Store::open(data.path(), Options::default()).expect("opens");
         history.data = data;
-        let to = ClusterVersion::THIRD;
-        history.apply(vec![Housekeeping::RaiseClusterVersion { to }.into()]);
         let position = append_marker(&mut history);
         for _ in 0..entries {
             fill(&mut history, 1);
@@ -459,7 +456,7 @@ fn the_cost_of_a_redaction_does_not_grow_with_the_log() {
                 .entries
                 .last_mut()
                 .expect("applied")
-                .commands
+                .proposals
                 .clear();
         }
         history.store.flush().expect("flushed");

@@ -1,12 +1,11 @@
 //! Entries that are applied without waiting for anything: to the same effect, or
 //! not at all.
 
-use annals_core::cluster_version::ClusterVersion;
-use annals_core::{Batch, Housekeeping, Position, Timestamp};
+use annals_core::{Batch, Position};
 use annals_store::{Options, Store};
 use proptest::prelude::*;
 
-use crate::common::{Reference, any_batch, assert_store_is, filler, mark, small};
+use crate::common::{Reference, any_batch, assert_store_is, filler, first_entry, mark, small};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -23,21 +22,12 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Returns the step that starts a log at the latest cluster version, which has tags and conditions.
-fn enable_tags() -> Step {
-    let to = ClusterVersion::NEWEST;
-    Step::Apply(Batch {
-        stamped: Timestamp::default(),
-        commands: vec![Housekeeping::RaiseClusterVersion { to }.into()],
-    })
-}
-
 /// Each command as an entry of its own.
 fn alone(batch: Batch) -> impl Iterator<Item = Batch> {
     let stamped = batch.stamped;
-    batch.commands.into_iter().map(move |command| Batch {
+    batch.proposals.into_iter().map(move |proposal| Batch {
         stamped,
-        commands: vec![command],
+        proposals: vec![proposal],
     })
 }
 
@@ -47,10 +37,10 @@ proptest! {
     #[test]
     fn it_is_the_same_however_an_entry_is_applied(
         mut steps in proptest::collection::vec(any_step(), 1..25),
-        has_tags in any::<bool>(),
+        is_started in proptest::bool::weighted(0.8),
     ) {
-        if has_tags {
-            steps.insert(0, enable_tags());
+        if is_started {
+            steps.insert(0, Step::Apply(first_entry()));
         }
         let data = tempfile::tempdir().expect("a temporary directory");
         let mut store = Store::open(data.path(), small()).expect("opens");
@@ -131,17 +121,9 @@ fn try_apply_declines_an_entry_that_needs_the_disk() {
 fn try_apply_declines_an_entry_with_several_commands() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let store = Store::open(data.path(), Options::default()).expect("opens");
-    let Batch {
-        stamped,
-        mut commands,
-    } = filler("a-1", 1, 1);
-    commands.extend(filler("a-2", 10, 1).commands);
-    assert_eq!(
-        store
-            .try_apply(mark(1), Batch { stamped, commands })
-            .expect("applied"),
-        None
-    );
+    let mut batch = filler("a-1", 1, 1);
+    batch.proposals.extend(filler("a-2", 10, 1).proposals);
+    assert_eq!(store.try_apply(mark(1), batch).expect("applied"), None);
     assert_eq!(store.mark(), None);
 }
 

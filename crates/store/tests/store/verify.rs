@@ -14,7 +14,7 @@ use rocksdb::{ColumnFamilyDescriptor, DB, Options, WriteOptions};
 use tempfile::TempDir;
 
 use crate::common::{
-    LogStart, any_batch, apply_rest, filler, mark, projecting_workload, pull_views, small, workload,
+    any_batch, apply_rest, filler, mark, projecting_workload, pull_views, small, started, workload,
 };
 
 #[derive(Default)]
@@ -273,36 +273,34 @@ fn damaged_views_and_views_that_lead_nowhere_are_found() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(40))]
+    #![proptest_config(ProptestConfig::with_cases(80))]
 
     #[test]
     fn whatever_was_applied_is_verified(batches in proptest::collection::vec(any_batch(), 1..30), caught_up: bool) {
-        for start in LogStart::BOTH {
-            let batches = start.followed_by(&batches);
-            let data = tempfile::tempdir().expect("a temporary directory");
-            let store = Store::open(data.path(), small()).expect("opens");
-            apply_rest(&store, &batches);
-            store.flush().expect("flushed");
-            let other = tempfile::tempdir().expect("a temporary directory");
-            let looked_at = if caught_up {
-                let point = store.durable().expect("readable").expect("something was applied");
-                let behind = Store::open(other.path(), small()).expect("opens");
-                let all = PageLimit { records: usize::MAX, bytes: usize::MAX };
-                let records = store.read_all(Position::START, Direction::Forward, all).expect("readable");
-                let mut catch_up = behind.begin_catch_up().expect("begins");
-                catch_up.ingest(records.iter().map(|record| record.encoded().clone()).collect()).expect("it follows");
-                pull_views(&mut catch_up, &store, &point.residue);
-                catch_up.finish(point.mark, &point.residue).expect("the same log");
-                close(behind);
-                other.path()
-            } else {
-                data.path()
-            };
-            close(store);
-            let (_, problems, told) = look(looked_at);
-            prop_assert_eq!(&problems.told, &Vec::<String>::new());
-            prop_assert!((1..).zip(&told).all(|(position, record)| record.position() == Position::new(position)));
-        }
+        let batches = started(batches);
+        let data = tempfile::tempdir().expect("a temporary directory");
+        let store = Store::open(data.path(), small()).expect("opens");
+        apply_rest(&store, &batches);
+        store.flush().expect("flushed");
+        let other = tempfile::tempdir().expect("a temporary directory");
+        let looked_at = if caught_up {
+            let point = store.durable().expect("readable").expect("something was applied");
+            let behind = Store::open(other.path(), small()).expect("opens");
+            let all = PageLimit { records: usize::MAX, bytes: usize::MAX };
+            let records = store.read_all(Position::START, Direction::Forward, all).expect("readable");
+            let mut catch_up = behind.begin_catch_up().expect("begins");
+            catch_up.ingest(records.iter().map(|record| record.encoded().clone()).collect()).expect("it follows");
+            pull_views(&mut catch_up, &store, &point.residue);
+            catch_up.finish(point.mark, &point.residue).expect("the same log");
+            close(behind);
+            other.path()
+        } else {
+            data.path()
+        };
+        close(store);
+        let (_, problems, told) = look(looked_at);
+        prop_assert_eq!(&problems.told, &Vec::<String>::new());
+        prop_assert!((1..).zip(&told).all(|(position, record)| record.position() == Position::new(position)));
     }
 }
 
@@ -363,7 +361,7 @@ fn a_chain_hash_that_differs_is_found() {
 
     let data = written();
     // Where the applied state holds the chain hash.
-    change(data.path(), "meta", b"standing", add(24, 1));
+    change(data.path(), "meta", b"applied", add(24, 1));
     finds(&data, &["the chain hash of all events is"]);
 }
 

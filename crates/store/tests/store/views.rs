@@ -14,7 +14,7 @@ use proptest::test_runner::TestRunner;
 use uuid::Uuid;
 
 use crate::common;
-use crate::common::{Reference, apply_rest, mark, projecting_workload, small};
+use crate::common::{Reference, apply_rest, mark, projecting_workload, proposals, small};
 
 const PROJECTION: Id = Id::new(1);
 
@@ -35,7 +35,7 @@ fn step(at: u64) -> Batch {
         .collect();
     Batch {
         stamped: Timestamp::default(),
-        commands: vec![Command::Project(Box::new(step))],
+        proposals: proposals(vec![Command::Project(Box::new(step))]),
     }
 }
 
@@ -115,6 +115,7 @@ fn random_runs_have_steps_that_are_applied() {
     let mut superseded = 0;
     for _ in 0..200 {
         let mut reference = Reference::default();
+        reference.apply(&common::first_entry());
         for batch in runs.new_tree(&mut runner).expect("batches").current() {
             for outcome in reference.apply(&batch) {
                 stepped += u32::from(matches!(outcome, Outcome::Projection(Answer::Stepped(_))));
@@ -146,7 +147,7 @@ fn a_scavenge_leaves_the_definition_that_counts() {
         let next = store.mark().expect("entries were applied").index + 1;
         let batch = Batch {
             stamped: Timestamp::default(),
-            commands: vec![command],
+            proposals: proposals(vec![command]),
         };
         store.apply(mark(next), Some(batch)).expect("applied")
     };

@@ -5,12 +5,15 @@ pub(crate) mod tags;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::sync::Arc;
 
+use annals_core::access::{ADMINS, account_stream};
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, Placed, decide};
 use annals_core::erasure::Redacted;
+use annals_core::import::NO_TIME;
 use annals_core::lease::Acquire;
-use annals_core::origin::Origin;
+use annals_core::origin::{Origin, SaltSeed};
 use annals_core::projection::{
     Change, Ending, Id, Mode, Name, Partition, Reason, Registry, Step, View,
 };
@@ -18,8 +21,8 @@ use annals_core::query::Indexes;
 use annals_core::scavenge::Facts;
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Head, Housekeeping,
-    Outcome, Position, Properties, Registers, Revision, Role, State, StreamName, Target, Timestamp,
-    metadata, snapshot,
+    Import, Imported, Outcome, Position, Principal, Proof, Properties, Proposal, Registers,
+    Revision, Role, State, StreamName, Target, Timestamp, metadata, snapshot,
 };
 use annals_store::{CatchUp, Direction, IndexName, Located, Mark, PageLimit, Record, Store};
 use bytes::Bytes;
@@ -38,6 +41,8 @@ pub(crate) struct Reference {
     tags: BTreeMap<Position, Vec<String>>,
     /// The bytes that the author, the salt and the tags add to the record at each position.
     field_bytes: BTreeMap<Position, usize>,
+    /// The positions of the events after which their atomic write continues.
+    inside_writes: BTreeSet<Position>,
     pub(crate) projections: Registry,
     /// By projection, generation and partition.
     pub(crate) views: BTreeMap<(Id, u32, Partition), View>,
@@ -67,7 +72,6 @@ impl Heads for Reference {
                 if covered_stream.is_some()
                     && let Some(through) = snapshot::through(placed.event.metadata())
                     && placed.revision != Revision::TOMBSTONE
-                    && self.is_at_second_level(placed)
                 {
                     head.add_snapshot(through, &covered);
                 }
@@ -160,17 +164,21 @@ impl Reference {
         let created = batch.stamped.max(self.newest_time());
         self.now = created;
         let mut outcomes = Vec::new();
-        for command in &batch.commands {
-            let Ok(decision) = decide(self, command);
+        for proposal in &batch.proposals {
+            let command = &proposal.command;
+            let Ok(decision) = decide(self, proposal);
             if let Outcome::Node(id) = decision.outcome {
                 self.last_node = id;
             }
-            let mut is_held = self.registers.cluster_version()
-                >= annals_core::cluster_version::ClusterVersion::SECOND
-                && annals_core::clock::may_stay_held(command, &decision.events)
+            let mut is_held = annals_core::clock::may_stay_held(command, &decision.events)
                 && (self.is_clock_held || self.newest_time() == Timestamp::default());
-            let version = self.registers.cluster_version();
-            let origin = Origin::of(command, version, || self.projections.clone());
+            let origin = Origin::of(proposal, || self.projections.clone());
+            if let Some((_, inner)) = decision.events.split_last()
+                && !matches!(command, Command::Import(_))
+            {
+                self.inside_writes
+                    .extend(inner.iter().map(|placed| placed.position));
+            }
             self.registers = self.registers.with(decision.registers);
             self.reclaimed.extend(decision.reclaimed);
             let effects = decision
@@ -196,8 +204,6 @@ impl Reference {
                     .or(self.registers.raised_version);
                 if placed.stream.as_str() == annals_core::access::policies::STREAM
                     && placed.revision != Revision::TOMBSTONE
-                    && self.registers.cluster_version()
-                        >= annals_core::access::policies::MIN_CLUSTER_VERSION
                 {
                     self.registers.policies = Some(placed.position);
                 }
@@ -214,7 +220,7 @@ impl Reference {
                 is_held &= own < created || created == Timestamp::default();
                 self.is_clock_held = is_held;
                 let created = own.max(self.newest_time()).min(created);
-                let tags = tags::tags_of(&placed, version);
+                let tags = tags::tags_of(&placed);
                 self.field_bytes
                     .insert(placed.position, field_bytes(&origin, &tags));
                 self.tags.insert(placed.position, tags);
@@ -223,23 +229,6 @@ impl Reference {
             outcomes.push(decision.outcome);
         }
         outcomes
-    }
-
-    /// True if the cluster version was raised before this event.
-    fn is_at_second_level(&self, event: &Placed) -> bool {
-        self.events.iter().any(|(other, _)| {
-            other.position < event.position && other.raised_cluster_version().is_some()
-        })
-    }
-
-    /// The stream whose deletion the indexes report for this event.
-    fn deleted_by(&self, event: &Placed) -> Option<StreamName> {
-        let deleted = match event.describes() {
-            _ if event.revision == Revision::TOMBSTONE => event.stream.clone(),
-            Some((described, metadata)) if metadata.hides_everything() => described,
-            Some(_) | None => return None,
-        };
-        (!deleted.is_system() && self.is_at_second_level(event)).then_some(deleted)
     }
 
     pub(crate) fn mark(&self) -> Option<Mark> {
@@ -268,28 +257,23 @@ impl Reference {
     pub(crate) fn index(&self, index: &IndexName) -> Vec<&(Placed, Timestamp)> {
         let belongs = |(placed, _): &&(Placed, Timestamp)| match index {
             IndexName::Category(category) => {
-                let deleted = self.deleted_by(placed);
+                let deleted = deleted_by(placed);
                 let stream = deleted.as_ref().unwrap_or(&placed.stream);
                 self.registers.category_rule().category_of(stream.as_str()) == Some(category)
             }
-            IndexName::EventType(of) if of == "$deleted" => self.deleted_by(placed).is_some(),
+            IndexName::EventType(of) if of == "$deleted" => deleted_by(placed).is_some(),
             IndexName::EventType(of) => {
                 placed.event.event_type().as_str() == of && of != EventType::LINK
             }
             IndexName::Correlation(id) => {
-                let is_number = placed.event.properties().has_numeric_id();
-                let found = if is_number {
-                    metadata::correlation_number
-                } else {
-                    metadata::correlation_id
-                };
+                let found = metadata::correlation_id(placed.event.metadata());
                 // Projections derive ids of version 8. Their writes to metadata and results are not
                 // indexed.
                 let is_internal = placed.stream.is_metastream()
                     || placed.stream.as_str().starts_with("$projections-");
                 let is_derived = placed.event.id().uuid().get_version_num() == 8;
-                let is_bookkeeping = is_internal && is_derived && self.is_at_second_level(placed);
-                !is_bookkeeping && found(placed.event.metadata()).as_ref() == Some(id)
+                let is_bookkeeping = is_internal && is_derived;
+                !is_bookkeeping && found.as_ref() == Some(id)
             }
             IndexName::Streams => placed.revision == Revision::FIRST && !placed.stream.is_system(),
         };
@@ -317,6 +301,16 @@ impl Reference {
             })
             .collect()
     }
+}
+
+/// The stream whose deletion the indexes report for this event.
+fn deleted_by(event: &Placed) -> Option<StreamName> {
+    let deleted = match event.describes() {
+        _ if event.revision == Revision::TOMBSTONE => event.stream.clone(),
+        Some((described, metadata)) if metadata.hides_everything() => described,
+        Some(_) | None => return None,
+    };
+    (!deleted.is_system()).then_some(deleted)
 }
 
 fn redaction_in(placed: &Placed) -> Option<Redacted> {
@@ -555,6 +549,15 @@ fn assert_past_is(store: &Store, reference: &Reference) {
             },
             "{ticks}"
         );
+        assert!(
+            store.is_boundary(located.position).expect("readable"),
+            "{ticks}"
+        );
+    }
+    for (placed, _) in &reference.events {
+        let at = placed.position;
+        let is_inside = reference.inside_writes.contains(&at);
+        assert_eq!(store.is_boundary(at).expect("readable"), !is_inside, "{at}");
     }
     let streams = reference.streams();
     let indexes = [
@@ -777,28 +780,27 @@ fn any_event() -> impl Strategy<Value = Event> {
         Just(&br#"{"$maxAge":2,"x":1}"#[..]),
         Just(&br#"{"$tb":2}"#[..]),
         Just(&br#"{"$tb":9223372036854775807}"#[..]),
+        Just(&br#"{"$acl":{"$w":"bob"}}"#[..]),
         Just(&[0u8; 100][..]),
     ];
-    // Earlier releases wrote numbers without saying so, and did not index them.
     let metadata = prop_oneof![
-        2 => Just((Properties::Opaque, &b""[..])),
-        2 => Just((Properties::Opaque, &br#"{"$correlationId":"x"}"#[..])),
-        1 => Just((Properties::Opaque, &br#"{"$correlationId":7}"#[..])),
-        1 => Just((Properties::OpaqueNumericId, &br#"{"$correlationId":7}"#[..])),
-        1 => Just((Properties::Opaque, &br#"{"$through":0}"#[..])),
-        1 => Just((Properties::Opaque, &br#"{"$through":2}"#[..])),
-        1 => Just((Properties::Opaque, &br#"{"$tags":["a"]}"#[..])),
-        1 => Just((Properties::Opaque, &br#"{"$tags":["b","ab"]}"#[..])),
-        1 => Just((Properties::Opaque, &br#"{"$tags":["a","b"],"$correlationId":"x"}"#[..])),
+        2 => Just(&b""[..]),
+        2 => Just(&br#"{"$correlationId":"x"}"#[..]),
+        1 => Just(&br#"{"$correlationId":7}"#[..]),
+        1 => Just(&br#"{"$through":0}"#[..]),
+        1 => Just(&br#"{"$through":2}"#[..]),
+        1 => Just(&br#"{"$tags":["a"]}"#[..]),
+        1 => Just(&br#"{"$tags":["b","ab"]}"#[..]),
+        1 => Just(&br#"{"$tags":["a","b"],"$correlationId":"x"}"#[..]),
     ];
     let event_type = prop_oneof![4 => Just("One"), 2 => Just("Two"), 1 => Just(EventType::LINK)];
     (1..30u128, event_type, any::<bool>(), metadata, data).prop_map(
-        |(id, event_type, json, (properties, metadata), data)| {
+        |(id, event_type, json, metadata, data)| {
             Event::new(
                 EventId::new(Uuid::from_u128(id)).expect("not nil"),
                 EventType::new(event_type).expect("a type"),
                 if json { Content::Json } else { Content::Binary },
-                properties,
+                Properties::Opaque,
                 Bytes::from_static(metadata),
                 Bytes::from_static(data),
             )
@@ -853,11 +855,38 @@ fn any_append() -> impl Strategy<Value = Command> {
     })
 }
 
-/// Cluster versions that no release knows yet have no rules of their own.
-pub(crate) const NEWEST_CLUSTER_VERSION: ClusterVersion = match ClusterVersion::new(4) {
-    Some(version) => version,
-    None => ClusterVersion::FIRST,
-};
+fn any_import() -> impl Strategy<Value = Command> {
+    let revision = prop_oneof![
+        12 => Just(None),
+        3 => (0..4u64).prop_map(Revision::new),
+        1 => Just(Some(Revision::TOMBSTONE)),
+    ];
+    let created = prop_oneof![
+        5 => (0..60_000_000u64).prop_map(Timestamp::from_ticks),
+        1 => Just(NO_TIME),
+    ];
+    let imported = (any_stream(), revision, created, any_event())
+        .prop_map(|(stream, revision, created, event)| Imported {
+            stream,
+            revision,
+            created,
+            event,
+        })
+        .prop_filter("a metastream has no tombstone", |imported| {
+            imported.revision != Some(Revision::TOMBSTONE) || !imported.stream.is_metastream()
+        });
+    let events = proptest::collection::vec(imported, 1..5);
+    (events, proptest::bool::weighted(0.2)).prop_map(|(events, keeps_times)| {
+        Command::Import(Import {
+            events,
+            keeps_times,
+        })
+    })
+}
+
+/// The version after the latest real one. It has no rules of its own.
+pub(crate) const NEWEST_CLUSTER_VERSION: ClusterVersion =
+    ClusterVersion::new(ClusterVersion::NEWEST.get() + 1).expect("it is above the oldest");
 
 fn any_change() -> impl Strategy<Value = Change> {
     let name = || {
@@ -926,6 +955,7 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
     let plain = || any_stream().prop_filter("not a metastream", |stream| !stream.is_metastream());
     prop_oneof![
         20 => any_append(),
+        5 => any_import(),
         2 => (plain(), any_expected()).prop_map(|(stream, expected)| Command::Delete { stream, expected }),
         1 => (plain(), any_expected()).prop_map(|(stream, expected)| Command::Tombstone { stream, expected }),
         1 => (0..5u64).prop_map(|above| Command::Housekeeping(Housekeeping::AllocateNode { above })),
@@ -933,9 +963,8 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
             Command::Housekeeping(Housekeeping::AcquireLease(Acquire { node, boot: boot(node), seconds }))
         }),
         1 => (1..4u64).prop_map(|node| Command::Housekeeping(Housekeeping::ReleaseLease { node, boot: boot(node) })),
-        // Cluster version 2 has rules of its own.
-        3 => prop_oneof![3 => Just(2), 1 => 1..=NEWEST_CLUSTER_VERSION.get()].prop_map(|to| {
-            let to = ClusterVersion::new(to).expect("not 0");
+        1 => (ClusterVersion::OLDEST.get()..=NEWEST_CLUSTER_VERSION.get()).prop_map(|to| {
+            let to = ClusterVersion::new(to).expect("a supported version");
             Command::Housekeeping(Housekeeping::RaiseClusterVersion { to })
         }),
         5 => any_change().prop_map(|change| Command::Housekeeping(Housekeeping::ChangeProjection(change))),
@@ -943,15 +972,74 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
     ]
 }
 
+/// The login name of an account in `$admins`.
+pub(crate) const ADMINISTRATOR: &str = "admin";
+
+/// The login name of an account without groups.
+pub(crate) const ORDINARY: &str = "eve";
+
+/// Returns the principal of an account that [`create_accounts`] creates.
+fn account(name: &str, groups: Vec<String>) -> Arc<Principal> {
+    Arc::new(Principal {
+        name: name.to_owned(),
+        groups,
+        proof: Proof::Account(Revision::FIRST),
+    })
+}
+
+pub(crate) fn administrator() -> Arc<Principal> {
+    account(ADMINISTRATOR, vec![ADMINS.to_owned()])
+}
+
+/// Returns the proposals that write the first event of each account. `apply` does not read its content.
+pub(crate) fn create_accounts() -> Vec<Proposal> {
+    let create = |name: &str| {
+        let stream = account_stream(name).expect("a login name");
+        Proposal::of_node(filler(stream.as_str(), 1, 1).proposals.remove(0).command)
+    };
+    vec![create(ADMINISTRATOR), create(ORDINARY)]
+}
+
+/// Any command of any principal. Those of accounts are denied until [`create_accounts`] is applied.
+pub(crate) fn any_proposal() -> impl Strategy<Value = Proposal> {
+    let principal = prop_oneof![
+        2 => Just(Principal::open()),
+        1 => Just(Principal::node()),
+        1 => Just(Principal::vouched("ann")),
+        3 => Just(administrator()),
+        3 => Just(account(ORDINARY, Vec::new())),
+    ];
+    let seed = proptest::option::weighted(0.2, any::<[u8; 16]>().prop_map(SaltSeed));
+    (principal, seed, any_command()).prop_map(|(principal, seed, command)| Proposal {
+        principal,
+        seed,
+        command,
+    })
+}
+
 pub(crate) fn any_batch() -> impl Strategy<Value = Batch> {
     (
         0..60_000_000u64,
-        proptest::collection::vec(any_command(), 0..6),
+        proptest::collection::vec(any_proposal(), 0..6),
     )
-        .prop_map(|(ticks, commands)| Batch {
+        .prop_map(|(ticks, proposals)| Batch {
             stamped: Timestamp::from_ticks(ticks),
-            commands,
+            proposals,
         })
+}
+
+/// Returns a command as a node without accounts proposes it.
+pub(crate) fn proposal(command: Command) -> Proposal {
+    Proposal {
+        principal: Principal::open(),
+        seed: None,
+        command,
+    }
+}
+
+/// As [`proposal`], for the commands of one entry.
+pub(crate) fn proposals(commands: Vec<Command>) -> Vec<Proposal> {
+    commands.into_iter().map(proposal).collect()
 }
 
 /// Returns the command with which a new cluster starts its log.
@@ -960,38 +1048,19 @@ pub(crate) fn raise_to_newest() -> Command {
     Housekeeping::RaiseClusterVersion { to }.into()
 }
 
-/// The cluster version at which a log starts.
-///
-/// Random commands rarely raise a log beyond version 2, so a property runs each case with both
-/// starts. The start is not drawn at random, because saved regressions depend on theirs.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum LogStart {
-    /// The latest version, as in a new cluster.
-    Newest,
-    /// Version 1, as in a cluster of the first release.
-    First,
+/// Returns the first entry of a new cluster with accounts. It leaves the clock of the log held.
+pub(crate) fn first_entry() -> Batch {
+    let mut proposals = vec![Proposal::of_node(raise_to_newest())];
+    proposals.extend(create_accounts());
+    Batch {
+        stamped: Timestamp::default(),
+        proposals,
+    }
 }
 
-impl LogStart {
-    pub(crate) const BOTH: [LogStart; 2] = [LogStart::Newest, LogStart::First];
-
-    /// Returns the entry that precedes all others, if there is one.
-    pub(crate) fn entry(self) -> Option<Batch> {
-        match self {
-            LogStart::Newest => Some(Batch {
-                stamped: Timestamp::default(),
-                commands: vec![raise_to_newest()],
-            }),
-            LogStart::First => None,
-        }
-    }
-
-    /// Returns the whole log that continues with these entries.
-    pub(crate) fn followed_by(self, batches: &[Batch]) -> Vec<Batch> {
-        let mut log = Vec::from_iter(self.entry());
-        log.extend_from_slice(batches);
-        log
-    }
+/// Returns the whole log in which these entries follow [`first_entry`].
+pub(crate) fn started(batches: Vec<Batch>) -> Vec<Batch> {
+    std::iter::once(first_entry()).chain(batches).collect()
 }
 
 /// A batch that appends this many small events to one stream.
@@ -1009,11 +1078,11 @@ pub(crate) fn filler(stream: &str, first_id: u128, events: u64) -> Batch {
     let stream = StreamName::new(stream.to_owned()).expect("a name");
     Batch {
         stamped: Timestamp::from_ticks(1_000),
-        commands: vec![Command::Append(Append::single(
+        proposals: proposals(vec![Command::Append(Append::single(
             stream,
             Expected::Any,
             (0..events).map(event).collect(),
-        ))],
+        ))]),
     }
 }
 
@@ -1029,7 +1098,7 @@ pub(crate) fn small() -> annals_store::Options {
 
 /// Entries that are the same in every process: appends to some fifty streams
 /// with metadata, correlation ids, deletions and repetitions among them. The first
-/// entry raises the cluster version, as in a new cluster.
+/// entry records the cluster version, as in a new cluster.
 pub(crate) fn workload(entries: u64) -> Vec<Batch> {
     let mut seed = 0x2545_F491_4F6C_DD1D_u64;
     let mut random = move |below: u64| {
@@ -1088,7 +1157,7 @@ fn workload_batch(entry: u64, random: &mut impl FnMut(u64) -> u64) -> Batch {
     }
     Batch {
         stamped: Timestamp::from_ticks(entry * 3_000_000),
-        commands,
+        proposals: proposals(commands),
     }
 }
 
@@ -1096,7 +1165,7 @@ fn workload_batch(entry: u64, random: &mut impl FnMut(u64) -> u64) -> Batch {
 pub(crate) fn projecting_workload(entries: u64) -> Vec<Batch> {
     let mut batches = workload(entries);
     let name = Name::new("p").expect("a name");
-    let change = |change| Command::Housekeeping(Housekeeping::ChangeProjection(change));
+    let change = |change| proposal(Housekeeping::ChangeProjection(change).into());
     let mut after = 0;
     let mut generation = 1;
     for (entry, batch) in (0..).zip(&mut batches) {
@@ -1104,7 +1173,7 @@ pub(crate) fn projecting_workload(entries: u64) -> Vec<Batch> {
             let definition = Bytes::from_static(b"{}");
             let mode = Mode::Continuous;
             let name = name.clone();
-            batch.commands.push(change(Change::Create {
+            batch.proposals.push(change(Change::Create {
                 name,
                 mode,
                 emits: true,
@@ -1114,7 +1183,7 @@ pub(crate) fn projecting_workload(entries: u64) -> Vec<Batch> {
         }
         if entry % 150 == 0 {
             batch
-                .commands
+                .proposals
                 .push(change(Change::Reset { name: name.clone() }));
             (after, generation) = (0, generation + 1);
         }
@@ -1145,7 +1214,9 @@ pub(crate) fn projecting_workload(entries: u64) -> Vec<Batch> {
         );
         step.emitted
             .push((StreamName::new("emitted-1").expect("a name"), event));
-        batch.commands.push(Command::Project(Box::new(step)));
+        batch
+            .proposals
+            .push(proposal(Command::Project(Box::new(step))));
         after = entry;
     }
     batches

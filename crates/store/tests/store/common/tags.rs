@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads as _, Placed};
 use annals_core::query::{Condition, Indexes, Query, QueryItem, Search, SearchStep};
 use annals_core::tag::Tag;
@@ -17,9 +16,9 @@ use super::Reference;
 const TAGS: [&str; 3] = ["a", "ab", "b"];
 const TYPES: [&str; 3] = ["One", "Two", "$metadata"];
 
-/// Returns the tags under which an event is indexed, if a command of this cluster version writes it.
-pub(super) fn tags_of(placed: &Placed, version: ClusterVersion) -> Vec<String> {
-    if version < ClusterVersion::THIRD || placed.stream.is_system() {
+/// Returns the tags under which an event is indexed.
+pub(super) fn tags_of(placed: &Placed) -> Vec<String> {
+    if placed.stream.is_system() {
         return Vec::new();
     }
     let metadata = annals_json::tree(placed.event.metadata()).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Naming conventions: when `apply` accepts them, and that every node builds the same indexes from
 //! them, whichever events have become stubs.
 
-use annals_core::conventions::{CategoryRule, Rejection};
+use annals_core::conventions::Rejection;
 use annals_core::import::NO_TIME;
 use annals_core::{
     Append, Content, Event, EventId, EventType, Expected, Import, Imported, Outcome, Properties,
@@ -21,25 +21,21 @@ struct Log {
 }
 
 impl Log {
-    fn at_first_version() -> Log {
+    fn new() -> Log {
         let (data, store) = open(small());
-        Log {
+        let mut log = Log {
             data,
             store,
             entries: Vec::new(),
-        }
-    }
-
-    fn new() -> Log {
-        let mut log = Log::at_first_version();
-        log.apply(raise());
+        };
+        log.apply(raise_to_newest());
         log
     }
 
     fn apply(&mut self, command: Command) -> Outcome {
         let batch = Batch {
             stamped: Timestamp::from_ticks(1_000),
-            commands: vec![command],
+            proposals: proposals(vec![command]),
         };
         self.entries.push(batch.clone());
         let applied = self
@@ -249,22 +245,4 @@ fn the_order_within_one_command_decides_whether_conventions_are_accepted() {
 
     log.apply(import(&[("$conventions", DOCUMENT), ("account:A-1", "{}")]));
     assert_eq!(entries(&log.store, "$ce-account"), [log.store.tail().get()]);
-}
-
-#[test]
-fn an_event_from_before_cluster_version_3_has_no_effect() {
-    let mut log = Log::at_first_version();
-    log.append("$conventions", with_data("no document"));
-    log.append("$conventions", with_data(DOCUMENT));
-    for to in [ClusterVersion::SECOND, ClusterVersion::THIRD] {
-        log.apply(Housekeeping::RaiseClusterVersion { to }.into());
-    }
-    assert_eq!(log.store.cluster_versions().log, ClusterVersion::THIRD);
-    assert_eq!(log.store.category_rule(), CategoryRule::DEFAULT);
-
-    log.append("account:A-1", with_data("{}"));
-    assert_eq!(
-        log.set(DOCUMENT),
-        Outcome::Conventions(Rejection::HasEvents)
-    );
 }

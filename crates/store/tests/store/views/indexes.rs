@@ -1,6 +1,5 @@
 //! Index entries follow their views through steps, rebuilds and catch-ups, and a verification checks that.
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::projection::{Answer, Change, Step};
 use annals_core::{Command, Outcome, Position};
 use annals_store::{Direction, PageLimit};
@@ -37,16 +36,8 @@ fn entries(database: &DB) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn cluster_version_2_has_no_schemas_and_no_column_that_its_release_cannot_open() {
-    let mut history = History::new(ClusterVersion::SECOND);
-    history.commit(history.step(1, &[write("a", 1)]));
-    assert_eq!(history.projection().schema, None);
-    assert!(!column_names(&history.close()).contains(&COLUMN.to_owned()));
-}
-
-#[test]
 fn a_step_without_its_keys_is_not_applied() {
-    let mut history = History::new(ClusterVersion::THIRD);
+    let mut history = History::new();
     let step = Step {
         keys: Vec::new(),
         ..history.step(1, &[write("a", 1)])
@@ -124,7 +115,7 @@ fn a_verification_finds_entries_that_are_missing_outdated_or_without_a_view() {
 
 #[test]
 fn a_verification_finds_keys_that_do_not_belong_to_their_state() {
-    let mut history = History::new(ClusterVersion::THIRD);
+    let mut history = History::new();
     let step = Step {
         keys: history.step(1, &[write("a", 2)]).keys,
         ..history.step(1, &[write("a", 1)])
