@@ -115,9 +115,9 @@ impl Command {
         }
     }
 
-    /// True if the command writes only metadata, tombstones, audit events, the progress of an erasure
-    /// or the cluster's own events. Such commands are needed to free disk space, because metadata sets
-    /// the retention of a stream.
+    /// True if the command writes only metadata, tombstones, audit events, the progress of an erasure,
+    /// a halt of work or the cluster's own events. Such commands are needed to free disk space, because
+    /// metadata sets the retention of a stream.
     pub fn can_free_space(&self) -> bool {
         match self {
             Command::Append(append) => append.events.iter().all(|(target, _)| {
@@ -128,7 +128,10 @@ impl Command {
                 stream.is_some_and(|stream| {
                     let kind = annals_system_streams::kind_of(stream.as_str());
                     stream.is_metastream()
-                        || matches!(kind, Some(StreamKind::Audit | StreamKind::Erasure))
+                        || matches!(
+                            kind,
+                            Some(StreamKind::Audit | StreamKind::Erasure | StreamKind::Halts)
+                        )
                 })
             }),
             Command::Import(_) => false,

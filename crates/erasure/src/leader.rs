@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use annals_core::erasure;
+use annals_log::resumable::{Halt, Work, WorkKind};
 use annals_log::{Failure, blocking};
 use annals_raft::{LeaderTask, Leadership};
 use annals_store::Store;
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
+use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use crate::{Erasures, job, journal};
@@ -41,12 +41,14 @@ pub(crate) async fn run(erasures: &Arc<Erasures>) {
 
 /// Starts the job of each erasure that is or becomes unfinished. Returns only with a failure.
 async fn lead(erasures: &Arc<Erasures>) -> Result<(), Failure> {
-    let store = erasures.log.store();
+    let log = &erasures.log;
+    let store = log.store();
+    let mut halts = log.watch_halts();
     let mut list_watch = store.watch_stream(&erasure::erasures_stream());
     let mut listed = 0;
     let mut waiting = VecDeque::new();
     let mut running_ids = HashSet::new();
-    let mut running = FuturesUnordered::new();
+    let mut running = JoinSet::new();
     loop {
         // A request and a retry both add a link to the list.
         list_watch.look();
@@ -59,21 +61,31 @@ async fn lead(erasures: &Arc<Erasures>) -> Result<(), Failure> {
             }
         }
 
-        // An erasure that is retried while its job runs waits for that job.
+        // An erasure that is retried while its job runs waits for that job. A halted one waits too, so
+        // that it does not block the others.
+        halts.mark_unchanged();
+        let may_start = |id: &Uuid| log.halt_of(&work_of(*id)).is_none();
         while running.len() < JOBS_MAX
-            && let Some(index) = waiting.iter().position(|id| !running_ids.contains(id))
+            && let Some(index) = waiting
+                .iter()
+                .position(|id| !running_ids.contains(id) && may_start(id))
             && let Some(id) = waiting.remove(index)
         {
             running_ids.insert(id);
-            running.push(finish(erasures, id));
+            let erasures = erasures.clone();
+            running.spawn(async move { (id, finish(&erasures, id).await) });
         }
         let jobs = waiting.len() + running.len();
         erasures.unfinished_jobs.store(jobs, Ordering::Relaxed);
 
         tokio::select! {
             () = list_watch.changed() => {}
-            Some(id) = running.next() => {
+            _ = halts.changed() => {}
+            Some(Ok((id, result))) = running.join_next() => {
                 running_ids.remove(&id);
+                if result.is_err() && !waiting.contains(&id) {
+                    waiting.push_back(id);
+                }
             }
         }
     }
@@ -94,13 +106,22 @@ fn unfinished_from(store: &Store, from: u64) -> Result<(Vec<Uuid>, u64), Failure
     Ok((unfinished, length))
 }
 
-/// Runs a job until it succeeds, with exponential backoff. Returns the id.
-async fn finish(erasures: &Arc<Erasures>, id: Uuid) -> Uuid {
+/// Returns the name of an erasure's job.
+pub(crate) fn work_of(id: Uuid) -> Work {
+    Work::new(WorkKind::Erasure, id)
+}
+
+/// Runs a job until it succeeds or is halted, with exponential backoff.
+async fn finish(erasures: &Arc<Erasures>, id: Uuid) -> Result<(), Halt> {
+    let log = &erasures.log;
+    let work = work_of(id);
     let mut delay = RETRY_DELAY_MIN;
-    while let Err(error) = job::run(erasures, id).await {
+    while let Err(error) = log.attempt(&work, job::run(erasures, id)).await? {
         tracing::warn!(erasure = %id, %error, ?delay, "an erasure job was interrupted; retrying");
+        log.note_failure(&work, &error);
         tokio::time::sleep(delay).await;
         delay = (delay * 2).min(RETRY_DELAY_MAX);
     }
-    id
+    log.note_progress(&work);
+    Ok(())
 }

@@ -31,8 +31,9 @@ mod scrub;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use annals_log::Log;
+use annals_log::{Failure, Log};
 use annals_projections::Projections;
+use uuid::Uuid;
 
 pub use self::preview::Preview;
 pub use self::report::{Report, ReportPage};
@@ -70,6 +71,15 @@ impl Erasures {
     /// Returns the number of jobs that are running or waiting on this node. It is 0 on a follower.
     pub fn unfinished_jobs(&self) -> usize {
         self.unfinished_jobs.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if there is an erasure with this id whose job has not finished. Blocking.
+    ///
+    /// # Errors
+    /// The failure of a read.
+    pub fn is_unfinished(&self, id: Uuid) -> Result<bool, Failure> {
+        let recorded = journal::erasure(self.log.store(), id)?;
+        Ok(recorded.is_some_and(|recorded| !recorded.progress.is_finished))
     }
 
     /// Returns the number of members that have not reported the latest scrub, as far as this node knows.

@@ -13,6 +13,7 @@ use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Position, Properties, Revision,
     Role, StreamName, Target, Timestamp,
 };
+use annals_log::resumable::Halts;
 use annals_log::{Author, Caller, Component, Failure, blocking};
 use annals_raft::{Route, Status};
 use annals_store::Store;
@@ -22,6 +23,7 @@ use uuid::Uuid;
 use crate::Erasures;
 use crate::former_nodes::Departures;
 use crate::journal::{self, Recorded};
+use crate::leader::work_of;
 use crate::scrub::{self, Scrubs};
 
 /// The maximum number of backups that a report lists by name, of existing and of deleted ones each.
@@ -64,12 +66,13 @@ impl Erasures {
     /// [`Failure::ErasureNotFound`], or the failure of a read.
     pub async fn report(&self, id: Uuid) -> Result<Report, Failure> {
         let scrubs = scrub::current(self).await?;
+        let halts = self.log.halts().await?;
         let status = self.log.status();
         let store = self.log.store().clone();
         blocking(move || {
             let recorded = existing(&store, id)?;
             let departures = Departures::read(&store, &status)?;
-            report_of(&store, recorded, &scrubs, &status, &departures)
+            report_of(&store, recorded, &halts, &scrubs, &status, &departures)
         })
         .await
     }
@@ -80,6 +83,7 @@ impl Erasures {
     /// The failure of a read.
     pub async fn reports(&self, before: Option<u64>, limit: usize) -> Result<ReportPage, Failure> {
         let scrubs = scrub::current(self).await?;
+        let halts = self.log.halts().await?;
         let status = self.log.status();
         let store = self.log.store().clone();
         blocking(move || {
@@ -99,7 +103,14 @@ impl Erasures {
                 // A retry adds another link. That of the request directly follows the request.
                 let link = store.position_at(&list, Revision::saturating(revision))?;
                 if link == Some(recorded.position.next()) {
-                    reports.push(report_of(&store, recorded, &scrubs, &status, &departures)?);
+                    reports.push(report_of(
+                        &store,
+                        recorded,
+                        &halts,
+                        &scrubs,
+                        &status,
+                        &departures,
+                    )?);
                 }
             }
             let next = (revision > 0).then_some(revision);
@@ -108,7 +119,8 @@ impl Erasures {
         .await
     }
 
-    /// Makes the job of an erasure run again from its start. Returns the position of that request.
+    /// Makes the job of an erasure run again from its start, even if it is suspended or cancelled. Returns
+    /// the position of that request.
     ///
     /// # Errors
     /// [`Failure::ErasureNotFound`], or the failure of the command.
@@ -159,6 +171,7 @@ impl Erasures {
             .propose(author, command, Route::Forward, deadline)
             .await?;
         let appended = outcome.into_append()?.map_err(Failure::from_rejection)?;
+        self.log.release_work(Some(caller), &work_of(id)).await?;
         Ok(appended.position)
     }
 }
@@ -171,6 +184,7 @@ fn existing(store: &Store, id: Uuid) -> Result<Recorded, Failure> {
 fn report_of(
     store: &Store,
     recorded: Recorded,
+    halts: &Halts,
     scrubs: &Scrubs,
     status: &Status,
     departures: &Departures,
@@ -179,6 +193,15 @@ fn report_of(
     let mut copies = progress.copies.clone();
     if copies.is_empty() {
         copies = pending_rows(&recorded.request, "waiting to start");
+    }
+    if !progress.is_finished
+        && let Some(halt) = halts.of(&work_of(recorded.request.id))
+    {
+        for copy in &mut copies {
+            if copy.state == CopyState::Pending {
+                copy.detail = format!("The job is not finished: {halt}.");
+            }
+        }
     }
     let redactions = erasure::redactions_stream();
     let first_revision = Revision::saturating(recorded.request.first_redaction);

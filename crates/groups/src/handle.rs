@@ -94,6 +94,8 @@ pub struct ConsumerInfo {
 pub struct Info {
     /// The definition that the runner uses.
     pub definition: Definition,
+    /// True if the group is suspended, cancelled or paused.
+    pub is_halted: bool,
     /// True if the last attempt to read the source failed.
     pub stuck: bool,
     /// True if it has read to the end of its source.

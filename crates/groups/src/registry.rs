@@ -3,12 +3,13 @@
 //! [`Groups::run`] fills the registry when the node becomes the leader, and clears it when the node
 //! loses leadership or is drained.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_core::Revision;
 use annals_core::group::GroupName;
+use annals_log::resumable::Work;
 use annals_log::{Failure, Log};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -17,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::definition::Definitions;
 use crate::handle::Handle;
 use crate::stats::GroupStats;
+use crate::{journal, runner};
 
 /// The longest time that a drained node waits for its last checkpoints.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,6 +63,15 @@ impl Groups {
     /// Returns the groups that this node serves, if it leads.
     pub fn leading(&self) -> Option<Arc<Leading>> {
         self.leading.lock().clone()
+    }
+
+    /// Returns the work of every group that is defined, whichever node leads. Blocking.
+    ///
+    /// # Errors
+    /// The failure of a read.
+    pub fn defined_work(&self) -> Result<BTreeSet<Work>, Failure> {
+        let (_, definitions) = journal::load_definitions(self.log.store())?;
+        Ok(definitions.0.keys().map(runner::work_of).collect())
     }
 
     /// Returns the progress of each group, if this node serves them.

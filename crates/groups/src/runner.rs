@@ -8,6 +8,7 @@
 //! the reads and writes that are due. It then waits for a request, a [`Completion`] of background
 //! work, a new event in the source, or a tick.
 //!
+//! - [`halted`] responds to requests while the group is suspended, cancelled or paused.
 //! - [`parked`] parks (dead-letters), replays and truncates messages.
 //! - [`permissions`] decides which consumer may receive which message.
 //! - [`redacted`] discards the messages of redacted events.
@@ -21,6 +22,7 @@
 //! - If a checkpoint is rejected, the runner discards its state and restarts from the last stored
 //!   checkpoint. Events may then be delivered again, but none is skipped.
 
+mod halted;
 mod parked;
 mod permissions;
 mod redacted;
@@ -31,8 +33,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use annals_core::group::{ConsumerId, Delivery, Full, Group, Message, NackAction, Origin, Park};
+use annals_core::group::{
+    ConsumerId, Delivery, Full, Group, GroupName, Message, NackAction, Origin, Park,
+};
 use annals_core::{EventId, Position, Revision, StreamName};
+use annals_log::resumable::{Work, WorkKind};
 use annals_log::{Caller, Failure, Log, blocking};
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -150,6 +155,11 @@ struct Runner {
     stats: watch::Sender<GroupStats>,
 }
 
+/// Returns the name under which a group is suspended, cancelled and retried.
+pub(crate) fn work_of(name: &GroupName) -> Work {
+    Work::new(WorkKind::Group, name)
+}
+
 /// Spawns the runner of a group. This node must be the leader. Cancelling `stop` ends the runner
 /// immediately, without a final checkpoint.
 pub(crate) fn start(log: Arc<Log>, definition: Definition, stop: CancellationToken) -> Handle {
@@ -171,14 +181,25 @@ async fn keep_serving(
     stats: watch::Sender<GroupStats>,
 ) {
     let mut requests = Requests::new(requests);
+    let work = work_of(&definition.name);
     loop {
-        let result = match Runner::load(log.clone(), definition.clone(), stats.clone()).await {
-            Ok(runner) => runner.run(&mut requests).await,
-            Err(failure) => Err(failure),
+        let serve = async {
+            let runner = Runner::load(log.clone(), definition.clone(), stats.clone()).await?;
+            runner.run(&mut requests).await
         };
-        let Err(failure) = result else {
-            return;
+        let attempted = log.attempt(&work, serve).await;
+        let failure = match attempted {
+            Ok(Ok(())) => return,
+            Ok(Err(failure)) => failure,
+            Err(halt) => {
+                let flow = halted::respond(&log, &definition, &mut requests, &stats, halt).await;
+                if flow.is_break() {
+                    return;
+                }
+                continue;
+            }
         };
+        log.note_failure(&work, &failure);
         tracing::warn!(
             group = definition.name.to_string(),
             failure = failure.message(),
@@ -397,6 +418,7 @@ impl Runner {
                 self.checkpoint_revision = Some(revision);
                 self.has_checkpoint = true;
                 self.group.checkpointed(at, self.now());
+                self.log.note_progress(&work_of(&self.definition.name));
             }
             Err(failure @ Failure::Conflict(_)) => return Err(failure),
             Err(Failure::Decided { failure, .. }) => return Err(*failure),

@@ -32,8 +32,11 @@ async fn run(work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
         .acquire_owned()
         .await
         .expect("the semaphore is never closed");
+    // If the process ends during the read, the work that started it is to blame.
+    let step = crate::resumable::current_step();
     let task = tokio::task::spawn_blocking(move || {
         let result = work();
+        drop(step);
         drop(permit);
         result
     });

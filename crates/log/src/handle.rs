@@ -15,6 +15,7 @@ use crate::audit::Audit;
 use crate::authorization::Principals;
 use crate::deadline::Deadline;
 use crate::failure::Failure;
+use crate::resumable::Resumable;
 use crate::tracer::ProposalTracer;
 
 /// The settings of a [`Log`].
@@ -38,6 +39,7 @@ pub struct Log {
     pub(crate) node: Node,
     pub(crate) principals: Arc<dyn Principals>,
     pub(crate) audit: Audit,
+    pub(crate) resumable: Resumable,
     pub(crate) tracer: Option<Box<dyn ProposalTracer>>,
     pub(crate) settings: Settings,
     stopping: CancellationToken,
@@ -47,10 +49,12 @@ impl Log {
     /// Creates the handle for an open node. `stopping` is cancelled when the process is about to stop.
     ///
     /// The caller must run [`Log::write_audit_trail`]. Otherwise audited commands eventually block.
+    /// It must also run [`Log::follow_halts`].
     pub fn new(
         node: Node,
         settings: Settings,
         principals: Arc<dyn Principals>,
+        resumable: Resumable,
         tracer: Option<Box<dyn ProposalTracer>>,
         stopping: CancellationToken,
     ) -> Log {
@@ -58,6 +62,7 @@ impl Log {
             node,
             principals,
             audit: Audit::default(),
+            resumable,
             tracer,
             settings,
             stopping,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use annals_background::Kind;
 use annals_core::Position;
-use annals_log::{Failure, ReadPacer, blocking};
+use annals_log::{Failure, ReadPacer, blocking, resumable};
 use annals_projector::messages::Event;
 use annals_reading::Wakeup;
 use annals_store::PageLimit;
@@ -141,7 +141,7 @@ impl Feed {
         self.wakeup.mark_seen();
         let projections = self.projections.clone();
         let on_behalf_of = self.on_behalf_of.clone();
-        let prefetch = tokio::spawn(async move {
+        let read = resumable::inherit(async move {
             let started = Instant::now();
             let permit = reader.pacer.admit(reader.source.cursor()).await;
             reader.throttled = started.elapsed();
@@ -160,7 +160,7 @@ impl Feed {
             })
             .await
         });
-        self.prefetch = Some(AbortOnDropHandle::new(prefetch));
+        self.prefetch = Some(AbortOnDropHandle::new(tokio::spawn(read)));
     }
 
     /// Returns the time that the pages so far waited for the background budget.

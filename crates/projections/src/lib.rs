@@ -53,6 +53,7 @@ pub mod waiting;
 pub use definition::Definition;
 pub use handle::Projections;
 pub use placement::node_of;
+pub use runner::work_of;
 pub use settings::{Placement, ProjectionsOnError, SandboxPolicy, Settings};
 pub use stats::{Stats, Tally};
 pub use supervisor::EngineUsage;

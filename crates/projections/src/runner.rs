@@ -27,6 +27,8 @@
 //!   then skips the event, stops its partition, or faults the generation.
 //! - Everything that ends a run is an [`Interruption`], including an ordinary change of the
 //!   projection. [`run`] handles it and restarts.
+//! - Folding is [resumable work](annals_log::resumable), so it is suspended if it keeps crashing the node
+//!   or ending with infrastructure errors.
 
 mod live;
 mod pipeline;
@@ -39,6 +41,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_core::projection::{Change, Mode, Projection, RunStatus};
+use annals_log::resumable::{Work, WorkKind};
 use annals_log::{Failure, blocking};
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use futures::future::OptionFuture;
@@ -106,6 +109,11 @@ impl From<Failure> for Interruption {
     }
 }
 
+/// Returns the name under which a projection is suspended, cancelled and retried.
+pub fn work_of(projection: &Projection) -> Work {
+    Work::new(WorkKind::Projection, &projection.name)
+}
+
 /// Runs a projection until the sender of `entry` is dropped. The future may be dropped at any time.
 pub(crate) async fn run(
     projections: Arc<Projections>,
@@ -135,6 +143,8 @@ pub(crate) async fn run(
         if let Interruption::Infrastructure(failure) = interruption {
             let projection = &proposer.projection().name;
             tracing::debug!(%projection, %failure, "restarting the projection runner");
+            let work = work_of(proposer.projection());
+            projections.log.note_failure(&work, &failure);
             tokio::time::sleep(delays.next().expect("the backoff is unlimited")).await;
         }
     }
@@ -152,7 +162,23 @@ async fn run_until_interrupted(proposer: &mut Proposer) -> Result<Infallible, In
         return Err(interruption);
     }
 
-    // Start the generations that accept steps. A rebuild continues while the live one is faulted.
+    // Only folding is halted. The owner of an inline projection must still be watched.
+    let log = proposer.projections().log.clone();
+    let work = work_of(&projection);
+    let attempted = log.attempt(&work, fold(proposer)).await;
+    match attempted {
+        Ok(result) => result,
+        Err(halt) => tokio::select! {
+            changed = proposer.changed() => Err(changed),
+            _ = log.halt_changed(&work, Some(halt)) => Err(Interruption::Changed),
+        },
+    }
+}
+
+/// Folds events into the generations that accept steps.
+async fn fold(proposer: &mut Proposer) -> Result<Infallible, Interruption> {
+    // A rebuild continues while the live generation is faulted.
+    let projection = proposer.projection().clone();
     let mut live = None;
     if projection.takes_steps(projection.live.number) {
         live = Some(LiveGeneration::start(proposer).await?);

@@ -46,6 +46,7 @@ pub mod verify;
 pub mod version;
 mod waiting;
 pub mod web;
+mod work;
 mod write_coalescing;
 
 pub use annals_access::api_key::generate as generate_api_key;

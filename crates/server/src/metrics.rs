@@ -30,6 +30,7 @@ mod scrape;
 mod selects;
 mod tls;
 mod users_file;
+mod work;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,6 +64,7 @@ use self::selects::SelectMetrics;
 use self::tls::Tls;
 pub(crate) use self::tls::TlsFile;
 use self::users_file::UsersFileGauges;
+use self::work::WorkMetrics;
 use crate::config::Signal;
 use crate::time::unix_seconds;
 use crate::version;
@@ -105,6 +107,7 @@ struct Inner {
     disk: DiskMetrics,
     scavenge: Scavenges,
     erasure: ErasureMetrics,
+    work: WorkMetrics,
     background: Background,
     operation: Operation,
     users_file: UsersFileGauges,
@@ -266,6 +269,7 @@ impl Metrics {
         let disk = DiskMetrics::declare(&mut d);
         let scavenge = Scavenges::declare(&mut d);
         let erasure = ErasureMetrics::declare(&mut d);
+        let work = WorkMetrics::declare(&mut d);
         let background = Background::declare(&mut d, budget);
         let operation = Operation::declare(&mut d);
         let users_file = UsersFileGauges::declare(&mut d);
@@ -333,6 +337,7 @@ impl Metrics {
             disk,
             scavenge,
             erasure,
+            work,
             background,
             operation,
             users_file,

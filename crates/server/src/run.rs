@@ -23,6 +23,7 @@ use annals_access::{Access, Directory};
 use annals_background::Budget;
 use annals_erasure::Erasures;
 use annals_groups::Groups;
+use annals_log::resumable::Resumable;
 use annals_log::{Caller, Failure, Log, ProposalTracer};
 use annals_projections::Projections;
 use annals_raft::{Connect, Contact, Node, OpenError};
@@ -53,7 +54,7 @@ use crate::telemetry::spans::Tracing;
 use crate::telemetry::{Prepared, Telemetry};
 use crate::tls::{self, LoadError, Tls};
 use crate::web::MakeSite;
-use crate::{http, listener, maintenance, memory, scavenge, seeds, version, waiting};
+use crate::{http, listener, maintenance, memory, scavenge, seeds, version, waiting, work};
 
 /// The time that clients have to receive the end of their calls during shutdown.
 pub(crate) const FINAL_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -131,6 +132,7 @@ pub struct Server {
     reloading: Option<JoinHandle<()>>,
     scavenging: JoinHandle<((), (), ())>,
     erasing: JoinHandle<()>,
+    following_halts: JoinHandle<()>,
     maintaining: JoinHandle<()>,
     telemetry: Telemetry,
     stop_listening: CancellationToken,
@@ -342,6 +344,7 @@ impl Server {
                 scavenge::compact_reclaimed(context.clone()),
             )),
             erasing: tokio::spawn(context.erasures.clone().run()),
+            following_halts: tokio::spawn(work::keep(context.clone())),
             maintaining: tokio::spawn(maintenance::keep(context.clone())),
             telemetry,
             context,
@@ -386,6 +389,8 @@ impl Server {
         let _ = tokio::time::timeout_at(deadline, self.auditing).await;
         let _ = tokio::time::timeout_at(deadline, self.scavenging).await;
         let _ = tokio::time::timeout_at(deadline, self.erasing).await;
+        let _ = tokio::time::timeout_at(deadline, self.following_halts).await;
+        self.context.log.note_orderly_stop();
         let _ = tokio::time::timeout_at(deadline, self.maintaining).await;
         self.context.logs.note_stopping();
         // Keep the listener running, because the leadership transfer needs peers.
@@ -526,6 +531,7 @@ fn log_of(
         node.clone(),
         settings,
         directory,
+        Resumable::open(&config.data, config.pause_work),
         tracer,
         stopping.clone(),
     ))

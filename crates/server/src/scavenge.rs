@@ -17,6 +17,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use annals_background::{Ceiling, Kind, Permit, Progress, StepSize, Task};
 use annals_core::scavenge::Answer;
 use annals_core::{Command, Housekeeping, Scavenge};
+use annals_log::resumable::{Work, WorkKind};
 use annals_log::{Author, Caller, Component, Failure, blocking, broken};
 use annals_raft::{LeaderTask, Leadership, Route, Status};
 use annals_store::ScanLimit;
@@ -119,32 +120,65 @@ pub(crate) async fn drive(context: Shared) {
         drained: None,
     };
     task.run(context.node.watch_status(), |leadership| {
-        take_steps(context.clone(), leadership)
+        lead(context.clone(), leadership)
     })
     .await;
 }
 
-async fn take_steps(context: Shared, leadership: Leadership) -> Result<(), Failure> {
-    let mut registers = context.log.store().watch_registers();
-    let mut logged_at = Instant::now();
-    let mut task = Task::new(context.log.background(), Kind::Scavenge, "");
-    let mut ceiling = Ceiling::new(context.config.scavenge_bytes_per_second);
-    loop {
+/// Runs each scavenge that is started and is not halted, until the leadership ends.
+async fn lead(context: Shared, leadership: Leadership) -> Result<(), Failure> {
+    let log = &context.log;
+    let mut registers = log.store().watch_registers();
+    while !leadership.stop.is_cancelled() {
         let running = registers
             .borrow_and_update()
             .scavenge
             .filter(Scavenge::is_running);
         let Some(scavenge) = running else {
             tokio::select! {
-                () = leadership.stop.cancelled() => return Ok(()),
+                () = leadership.stop.cancelled() => {}
                 changed = registers.changed() => if changed.is_err() { return Ok(()) },
             }
             continue;
         };
+
+        let work = Work::new(WorkKind::Scavenge, scavenge.id);
+        let steps = take_steps(&context, &leadership, scavenge.id, &work);
+        match log.attempt(&work, steps).await {
+            Ok(Ok(())) => {}
+            Ok(Err(failure)) => {
+                log.note_failure(&work, &failure);
+                return Err(failure);
+            }
+            Err(halt) => tokio::select! {
+                () = leadership.stop.cancelled() => {}
+                _ = log.halt_changed(&work, Some(halt)) => {}
+                changed = registers.changed() => if changed.is_err() { return Ok(()) },
+            },
+        }
+    }
+    Ok(())
+}
+
+/// Continues one scavenge, until it or the leadership ends.
+async fn take_steps(
+    context: &Shared,
+    leadership: &Leadership,
+    id: Uuid,
+    work: &Work,
+) -> Result<(), Failure> {
+    let registers = context.log.store().watch_registers();
+    let mut logged_at = Instant::now();
+    let mut task = Task::new(context.log.background(), Kind::Scavenge, "");
+    let mut ceiling = Ceiling::new(context.config.scavenge_bytes_per_second);
+    loop {
+        let last = registers.borrow().scavenge;
+        let Some(scavenge) = last.filter(|last| last.id == id && last.is_running()) else {
+            return Ok(());
+        };
         if scavenge.cursor.get() == 0 || logged_at.elapsed() >= LOG_INTERVAL {
             logged_at = Instant::now();
             let Scavenge {
-                id,
                 cursor,
                 point,
                 events,
@@ -163,7 +197,8 @@ async fn take_steps(context: Shared, leadership: Leadership) -> Result<(), Failu
         let Some(permit) = stop.run_until_cancelled(task.admit_at(progress)).await else {
             return Ok(());
         };
-        let scanned = step(&context, &scavenge, permit).await?;
+        let scanned = step(context, &scavenge, permit).await?;
+        context.log.note_progress(work);
         let Some(()) = stop.run_until_cancelled(ceiling.wait_after(scanned)).await else {
             return Ok(());
         };

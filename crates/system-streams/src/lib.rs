@@ -91,6 +91,8 @@ pub enum StreamKind {
     Erasure,
     /// Legal holds.
     Holds,
+    /// The work that is suspended or cancelled.
+    Halts,
     /// Definitions, checkpoints and parked events of consumer groups.
     Group,
     /// Definitions, results and failures of projections.
@@ -164,7 +166,7 @@ mod rows {
     const NOT_AUDITED: bool = false;
     const WORKERS: Writers = Writers::Group(CONNECTOR_WORKERS);
 
-    pub(crate) const TABLE: [SystemStream; 38] = [
+    pub(crate) const TABLE: [SystemStream; 39] = [
         row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
@@ -194,6 +196,7 @@ mod rows {
         row(Prefix(ERASURE),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
         row(Exact(SCRUBS),                StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
         row(Exact(HOLDS),                 StreamKind::Holds,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
+        row(Exact(HALTS),                 StreamKind::Halts,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
         row(Exact(GROUP_DEFINITIONS),     StreamKind::Group,                Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
         row(Prefix(GROUP),                StreamKind::Group,                Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED),
         row(Exact(PROJECTION_REGISTRY),   StreamKind::Projection,           Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
@@ -275,8 +278,8 @@ pub fn holds_credentials(name: impl AsRef<[u8]>) -> bool {
 }
 
 /// True if no projection reads the stream, whoever owns the projection. That holds for credentials,
-/// permissions, the audit trail, erasures, legal holds, the state of connectors, and the metadata of
-/// every system stream.
+/// permissions, the audit trail, erasures, legal holds, halted work, the state of connectors, and the
+/// metadata of every system stream.
 pub fn is_hidden_from_projections(name: &str) -> bool {
     if let Some(described) = name.strip_prefix(METADATA) {
         return SystemStream::of(described).is_some();
@@ -289,6 +292,7 @@ pub fn is_hidden_from_projections(name: &str) -> bool {
                     | StreamKind::Redactions
                     | StreamKind::Erasure
                     | StreamKind::Holds
+                    | StreamKind::Halts
                     | StreamKind::Connector
             )
     })

@@ -52,6 +52,8 @@ pub const RULES: &str = "$rules";
 pub const SCAVENGES: &str = "$scavenges";
 /// The prefix of the stream of one scavenge.
 pub const SCAVENGE: &str = "$scavenges-";
+/// The erasures, scavenges, projections and consumer groups that were suspended, cancelled or retried.
+pub const HALTS: &str = "$halts";
 /// KurrentDB's record of elections. Annals does not write it, and filtered reads omit it.
 pub const EPOCHS: &str = "$epoch-information";
 

@@ -41,6 +41,7 @@ pub fn has_server_state(stream: &str) -> bool {
         | StreamKind::Redactions
         | StreamKind::Erasure
         | StreamKind::Holds
+        | StreamKind::Halts
         | StreamKind::ConnectorDefinitions
         | StreamKind::Reserved => true,
     }
@@ -56,6 +57,7 @@ pub fn is_permanent(stream: &str) -> bool {
         names::ERASURES,
         names::SCRUBS,
         names::HOLDS,
+        names::HALTS,
         names::CONVENTIONS,
     ];
     permanent.contains(&stream) || stream.starts_with(names::ERASURE)

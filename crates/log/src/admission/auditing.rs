@@ -20,6 +20,7 @@ use crate::blocking::blocking;
 use crate::caller::Caller;
 use crate::failure::Failure;
 use crate::handle::Log;
+use crate::resumable;
 
 /// The entries of a command that is being proposed. If this is dropped before [`PendingAudit::finish`],
 /// they are recorded with [`Decision::Unknown`].
@@ -116,6 +117,7 @@ async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec
         Author::ComponentFor(Component::Accounts | Component::Providers, _)
     );
     let changes_erasure = matches!(author, Author::ComponentFor(Component::Erasure, _));
+    let changes_work = matches!(author, Author::ComponentFor(Component::Work, _));
     match command {
         // The entry is one of the events of this append.
         Command::Append(_) if changes_account => Vec::new(),
@@ -126,6 +128,19 @@ async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec
                 .iter()
                 .filter_map(|target| target.stream.as_str().strip_prefix(names::ERASURE));
             ids.map(|id| Action::new("erasures:retry", id)).collect()
+        }
+        Command::Append(append) if changes_work => {
+            let mut actions = Vec::new();
+            for (_, event) in &append.events {
+                if let Some(change) = resumable::Change::parse(event.data()) {
+                    let name = match change.halt {
+                        Some(_) => "work:cancel",
+                        None => "work:retry",
+                    };
+                    actions.push(Action::new(name, change.work.to_string()));
+                }
+            }
+            actions
         }
         Command::Append(append) => {
             let mut actions = Vec::new();

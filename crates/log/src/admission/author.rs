@@ -55,6 +55,8 @@ pub enum Component {
     Scavenger,
     /// Console sessions.
     Sessions,
+    /// Suspensions, cancellations and retries of resumable work.
+    Work,
 }
 
 impl Component {
@@ -93,6 +95,7 @@ impl Component {
             Component::Groups => &[StreamKind::Group],
             Component::Providers => &[StreamKind::Provider, StreamKind::Audit],
             Component::Sessions => &[StreamKind::Session],
+            Component::Work => &[StreamKind::Halts],
             Component::Projections | Component::Scavenger => &[],
         };
         let described = stream.described();

@@ -15,7 +15,7 @@ use annals_raft::{Route, WaitLimits};
 use annals_store::Store;
 use tokio::sync::watch;
 
-use super::Interruption;
+use super::{Interruption, work_of};
 use crate::blame::{BatchOutcome, EventFailure, FailureKind};
 use crate::handle::Projections;
 use crate::stats::Stats;
@@ -127,6 +127,8 @@ impl Proposer {
                 )));
             }
         };
+        let work = work_of(&self.projection);
+        self.projections.log.note_progress(&work);
         self.stats.steps.add(1);
         self.stats.events.add(folded_events.into());
         self.stats.emitted.add(emitted_events as u64);

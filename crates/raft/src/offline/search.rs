@@ -25,6 +25,7 @@ pub const FILE_TYPES: &[(&str, Encoding)] = &[
     ("restoring", Encoding::Plain),
     ("outdated", Encoding::Plain),
     ("recovered", Encoding::Plain),
+    ("attempts", Encoding::Plain),
     ("local-token", Encoding::Plain),
     ("admin-password", Encoding::Plain),
     ("jwks-*", Encoding::Plain),

@@ -81,6 +81,7 @@ impl Metrics {
         );
         inner.scavenge.refresh(node.store());
         inner.erasure.refresh(&context.erasures);
+        inner.work.refresh(context);
         inner.background.refresh();
         inner.operation.refresh(&context.logs);
         if let Some(file) = context.access.users_file() {

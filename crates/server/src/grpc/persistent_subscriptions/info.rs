@@ -15,6 +15,7 @@ pub(super) fn to_proto(info: &Info) -> SubscriptionInfo {
     let settings = &definition.settings;
     let place = |at: Option<u64>| at.map(|at| written(name.is_all(), at)).unwrap_or_default();
     let status = match (info.stuck, info.live) {
+        _ if info.is_halted => "Suspended",
         (true, _) => "NotReady",
         (false, true) => "Live",
         (false, false) => "Behind",

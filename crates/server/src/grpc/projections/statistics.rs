@@ -135,7 +135,11 @@ fn details_of(
     } else {
         projection.live.checkpoint.position
     };
+    let halts = context.log.watch_halts();
+    let halt = halts.borrow().of(&annals_projections::work_of(projection));
     let status = match &projection.status {
+        // `apply` folds an inline projection, so a halt does not stop it.
+        RunStatus::Running if halt.is_some() && projection.inline.is_none() => "Running/Suspended",
         RunStatus::Running if projection.running_rebuild().is_some() => "Running/Rebuilding",
         RunStatus::Running if is_building(&context.projections, projection)? => "Running/Building",
         RunStatus::Running => "Running",
