@@ -142,6 +142,10 @@ const KEEP: &[&str] = &[
     "scavenge start",
     "scavenge status",
     "scavenge stop",
+    "work ls",
+    "work retry",
+    // A retry resumes the work.
+    "work cancel",
     "erasure status",
     "erasure ls",
     "hold place",

@@ -450,6 +450,9 @@ fn groups(commands: &mut Commands, server: &str) {
     commands.at(server, "psub parked", &["order-1", "mailer"]);
     commands.at(server, "psub drop-parked", &["order-1", "mailer", "--yes"]);
     commands.at(server, "psub replay", &["order-1", "mailer"]);
+    commands.at(server, "work cancel", &["group", "order-1::mailer"]);
+    commands.at(server, "work ls", &[]);
+    commands.at(server, "work retry", &["group", "order-1::mailer"]);
     commands.at(server, "psub delete", &["order-1", "mailer", "--yes"]);
 }
 

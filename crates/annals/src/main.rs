@@ -48,6 +48,7 @@ use crate::commands::{
     all, auth, backup, bench, certs, cluster, completion, config, connector, context, conventions,
     doctor, erasure, event, explain, export, hold, import, log, login, metrics, new, node, policy,
     projection, provider, psub, reference, scavenge, sql, stream, user, verify, version, whoami,
+    work,
 };
 use crate::failure::Failure;
 use crate::output::Output;
@@ -139,6 +140,8 @@ enum Command {
     Node(node::Arguments),
     /// Reclaim the disk space of deleted, truncated and expired events (compaction).
     Scavenge(scavenge::Arguments),
+    /// List, retry and cancel suspended erasures, scavenges, projections and groups.
+    Work(work::Arguments),
     /// Follow the removal of erased events from every copy.
     Erasure(erasure::Arguments),
     /// Manage legal holds, which preserve events against retention and erasure.
@@ -265,6 +268,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Cluster(arguments) => cluster::run(arguments).await,
         Command::Node(arguments) => node::run(arguments).await,
         Command::Scavenge(arguments) => scavenge::run(arguments).await,
+        Command::Work(arguments) => work::run(arguments).await,
         Command::Erasure(arguments) => erasure::run(arguments).await,
         Command::Hold(arguments) => hold::run(arguments).await,
         Command::Backup(arguments) => backup::run(arguments).await,

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::commands::{
     auth, backup, bench, cluster, connector, context, conventions, doctor, erasure, explain,
     export, hold, import, log, logs, metrics, node, policy, projection, provider, psub, scavenge,
-    sql, stream, user, verify, version, whoami,
+    sql, stream, user, verify, version, whoami, work,
 };
 
 /// The form of a command's output.
@@ -151,6 +151,9 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<scavenge::Scavenge>("scavenge start", Shape::Once, "scavenge"),
     of::<scavenge::Scavenge>("scavenge status", Shape::Once, "scavenge"),
     of::<scavenge::Scavenge>("scavenge stop", Shape::Once, "scavenge"),
+    of::<work::Work>("work ls", Shape::Lines, "work"),
+    of::<work::Work>("work retry", Shape::Once, "work"),
+    of::<work::Work>("work cancel", Shape::Once, "work"),
     of::<erasure::report::ErasureReport>("erasure status", Shape::Once, "erasure"),
     of::<erasure::report::ErasureReport>("erasure ls", Shape::Lines, "erasure"),
     of::<erasure::report::ErasureReport>("erasure retry", Shape::Once, "erasure"),

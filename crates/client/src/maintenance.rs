@@ -1,11 +1,12 @@
-//! Maintenance of the connected node.
+//! Maintenance of the connected node, and of the work that its cluster resumes.
 
 use std::time::Duration;
 
 use annals_proto::annals::v1::drain_request::Mode;
 use annals_proto::annals::v1::maintenance_client::MaintenanceClient;
 use annals_proto::annals::v1::{
-    DrainProgress, DrainRequest, InfoReply, InfoRequest, ResumeReply, ResumeRequest,
+    DrainProgress, DrainRequest, InfoReply, InfoRequest, ListWorkReply, ListWorkRequest,
+    ResumeReply, ResumeRequest, Work, WorkRequest,
 };
 use tonic::transport::Channel;
 
@@ -94,6 +95,47 @@ impl Maintenance {
         let request = || self.client.request(ResumeRequest {}, Deadline::Long);
         self.client
             .call(|channel| async move { service(channel).resume(request()).await })
+            .await
+    }
+
+    /// Returns the work that is suspended or cancelled, and whether the node pauses all work.
+    ///
+    /// # Errors
+    /// The node could not be reached, or the caller is not an operator.
+    pub async fn list_work(&self) -> Result<ListWorkReply, Error> {
+        let request = || self.client.request(ListWorkRequest {}, Deadline::Default);
+        self.client
+            .call(|channel| async move { service(channel).list_work(request()).await })
+            .await
+    }
+
+    /// Resumes work that [`Maintenance::list_work`] has returned.
+    ///
+    /// # Errors
+    /// The work is neither suspended nor cancelled, the cluster is unavailable, or the caller is not an operator.
+    pub async fn retry_work(&self, kind: &str, name: &str) -> Result<Work, Error> {
+        let message = WorkRequest {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+        };
+        let request = || self.client.request(message.clone(), Deadline::Long);
+        self.client
+            .call(|channel| async move { service(channel).retry_work(request()).await })
+            .await
+    }
+
+    /// Halts an `erasure`, a `projection` or a `group` until it is retried, or stops a `scavenge`.
+    ///
+    /// # Errors
+    /// The work does not exist or has finished, the cluster is unavailable, or the caller lacks permission.
+    pub async fn cancel_work(&self, kind: &str, name: &str) -> Result<Work, Error> {
+        let message = WorkRequest {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+        };
+        let request = || self.client.request(message.clone(), Deadline::Long);
+        self.client
+            .call(|channel| async move { service(channel).cancel_work(request()).await })
             .await
     }
 

@@ -162,6 +162,8 @@ error_codes! {
     DoctorErasures = "ANN-3023",
     /// A node cannot use an identity provider.
     DoctorProviders = "ANN-3024",
+    /// Resumable work is suspended, or a node pauses all of it.
+    DoctorWork = "ANN-3025",
 }
 
 impl fmt::Display for ErrorCode {

@@ -37,7 +37,7 @@ pub(crate) const SHAPES: &[Shape] = &[
 const UNAUTHENTICATED: &str = "16";
 
 /// Methods that only an operator may call.
-const OPERATORS: [&str; 43] = [
+const OPERATORS: [&str; 46] = [
     "annals.v1.Cluster/AddNode",
     "annals.v1.Cluster/Promote",
     "annals.v1.Cluster/Remove",
@@ -47,6 +47,9 @@ const OPERATORS: [&str; 43] = [
     "annals.v1.Cluster/StopScavenge",
     "annals.v1.Maintenance/Drain",
     "annals.v1.Maintenance/Resume",
+    "annals.v1.Maintenance/ListWork",
+    "annals.v1.Maintenance/RetryWork",
+    "annals.v1.Maintenance/CancelWork",
     "annals.v1.Logs/Level",
     "annals.v1.Logs/Lines",
     "annals.v1.Backup/Records",

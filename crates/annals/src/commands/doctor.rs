@@ -10,6 +10,7 @@ mod erasures;
 mod machine;
 mod names;
 mod providers;
+mod work;
 
 use std::path::PathBuf;
 

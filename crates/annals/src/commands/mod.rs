@@ -38,6 +38,7 @@ pub(crate) mod user;
 pub(crate) mod verify;
 pub(crate) mod version;
 pub(crate) mod whoami;
+pub(crate) mod work;
 
 use std::io::IsTerminal as _;
 

@@ -1,4 +1,4 @@
-//! `annals.v1.Maintenance`: draining and resuming the called node.
+//! `annals.v1.Maintenance`: draining and resuming the called node, and retrying or cancelling resumable work.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -6,12 +6,14 @@ use std::time::{Duration, Instant};
 use annals_core::lease::SECONDS_MAX;
 use annals_core::{Lease, Timestamp};
 use annals_log::audit::Decision;
+use annals_log::resumable::{Halt, Work, WorkKind};
+use annals_log::{Caller, Failure};
 use annals_proto::annals::v1::drain_request::Mode;
 use annals_proto::annals::v1::info_reply::Check;
 use annals_proto::annals::v1::maintenance_server::{Maintenance, MaintenanceServer};
 use annals_proto::annals::v1::{
-    DrainProgress, DrainRequest, InfoReply, InfoRequest, MaintenanceLease, ResumeReply,
-    ResumeRequest,
+    self, DrainProgress, DrainRequest, InfoReply, InfoRequest, ListWorkReply, ListWorkRequest,
+    MaintenanceLease, ResumeReply, ResumeRequest, WorkRequest,
 };
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -22,7 +24,7 @@ use tonic::{Request, Response, Status};
 use crate::consistency::reject_v1;
 use crate::context::Context;
 use crate::maintenance::{self, NotDrained, ProgressReporter, WaitLimits, stopping};
-use crate::version;
+use crate::{version, work};
 
 /// The number of steps that may wait for the client. Later ones are dropped.
 const STEPS: usize = 32;
@@ -34,6 +36,36 @@ pub(crate) fn service(context: Arc<Context>) -> MaintenanceServer<Service> {
 
 pub(crate) struct Service {
     context: Arc<Context>,
+}
+
+impl Service {
+    /// Returns the caller and the work of a request, once this node knows of all earlier changes.
+    async fn work_request(
+        &self,
+        request: Request<WorkRequest>,
+        operation: &'static str,
+    ) -> Result<(Caller, Work), Failure> {
+        let caller = self.context.operator(&request, operation).await?;
+        let WorkRequest { kind, name } = request.into_inner();
+        let Some(kind) = WorkKind::named(&kind) else {
+            let kinds = WorkKind::ALL.map(WorkKind::as_str).join(", ");
+            let why = format!("the kind of work must be one of: {kinds}");
+            return Err(Failure::invalid("kind", why));
+        };
+        let deadline = Instant::now() + self.context.config.request_timeout();
+        self.context.log.read_barrier(deadline).await?;
+        Ok((caller, Work { kind, name }))
+    }
+}
+
+/// Converts a piece of work. `halt` is `None` after a retry.
+fn work_to_proto(work: Work, halt: Option<Halt>) -> v1::Work {
+    v1::Work {
+        kind: work.kind.as_str().to_owned(),
+        name: work.name,
+        state: halt.map_or("resumed", Halt::as_str).to_owned(),
+        suspended: halt.is_some_and(Halt::is_suspension),
+    }
 }
 
 #[tonic::async_trait]
@@ -117,6 +149,64 @@ impl Maintenance for Service {
             node: self.context.node.status().node,
             was_drained,
         }))
+    }
+
+    async fn list_work(
+        &self,
+        request: Request<ListWorkRequest>,
+    ) -> Result<Response<ListWorkReply>, Status> {
+        let reject = |failure: Failure| reject_v1(&self.context, &failure);
+        let caller = self.context.operator(&request, "work:list").await;
+        caller.map_err(reject)?;
+        let halts = self.context.log.halts().await.map_err(reject)?;
+        let halted = halts.all().into_iter();
+        Ok(Response::new(ListWorkReply {
+            work: halted
+                .map(|(work, halt)| work_to_proto(work, Some(halt)))
+                .collect(),
+            paused: self.context.config.pause_work,
+        }))
+    }
+
+    async fn retry_work(
+        &self,
+        request: Request<WorkRequest>,
+    ) -> Result<Response<v1::Work>, Status> {
+        let log = &self.context.log;
+        let reject = |failure: Failure| reject_v1(&self.context, &failure);
+        let parsed = self.work_request(request, "work:retry").await;
+        let (caller, work) = parsed.map_err(reject)?;
+        if log.halts().await.map_err(reject)?.of(&work).is_none() {
+            return Err(Status::not_found(
+                "no work of this kind and name is suspended or cancelled",
+            ));
+        }
+        let released = log.release_work(Some(&caller), &work).await;
+        released.map_err(reject)?;
+        Ok(Response::new(work_to_proto(work, None)))
+    }
+
+    async fn cancel_work(
+        &self,
+        request: Request<WorkRequest>,
+    ) -> Result<Response<v1::Work>, Status> {
+        const OPERATION: &str = "work:cancel";
+        let reject = |failure: Failure| reject_v1(&self.context, &failure);
+        let parsed = self.work_request(request, OPERATION).await;
+        let (caller, work) = parsed.map_err(reject)?;
+        if !work.kind.may_operators_cancel() {
+            let permitted = self.context.log.permit_admin(&caller, OPERATION);
+            permitted.map_err(reject)?;
+        }
+        let missing = work::missing(&self.context, vec![work.clone()]).await;
+        if !missing.map_err(reject)?.is_empty() {
+            return Err(Status::not_found(
+                "there is no unfinished work of this kind and name",
+            ));
+        }
+        let cancelled = work::cancel(&self.context, &caller, &work).await;
+        cancelled.map_err(reject)?;
+        Ok(Response::new(work_to_proto(work, Some(Halt::Cancelled))))
     }
 
     async fn info(&self, _: Request<InfoRequest>) -> Result<Response<InfoReply>, Status> {
