@@ -5,7 +5,7 @@ use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use annals_client::{Client, Error, Group, GroupConsumer, GroupMessage, Groups, NackAction};
+use annals_client::{Client, Error, Group, GroupConsumer, GroupMessage, Groups, Kind, NackAction};
 use annals_program::Stop;
 use anyhow::Context as _;
 use tokio::io::AsyncWriteExt as _;
@@ -85,7 +85,9 @@ async fn next(
         *consumer = loop {
             tokio::time::sleep(PAUSE).await;
             match groups.consume(group, 1).await {
-                Err(error) if error.is_retryable() => {}
+                Err(error) if error.kind() == Kind::Unavailable => {}
+                // For example, the group is suspended.
+                Err(error) if error.is_retryable() => eprintln!("{error}; retrying"),
                 joined => break joined?,
             }
         };
