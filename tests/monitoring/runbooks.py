@@ -40,6 +40,8 @@ NOT_EXECUTED = (
     "annals node logs -f",
     "annals projection skip",
     "annals scavenge stop",
+    "annals work cancel",
+    "annals work retry",
 )
 
 # These need a stopped node or a waiting drain, and connect to no server. Only their flags are checked.

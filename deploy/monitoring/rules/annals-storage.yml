@@ -122,3 +122,25 @@ groups:
           description: >-
             A scavenge is running, but has not examined any event for 30 minutes.
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsScavengeStuck.md
+
+      - alert: AnnalsWorkSuspended
+        expr: max by (cluster, job, kind) (annals_work_suspended{cluster=~".*"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has suspended work of the kind {{ $labels.kind }}"
+          description: >-
+            The work has crashed a node or failed repeatedly. It does not continue until an operator retries it.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsWorkSuspended.md
+
+      - alert: AnnalsWorkPaused
+        expr: annals_work_paused{cluster=~".*"} == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} runs no erasures, scavenges, projections or consumer groups"
+          description: >-
+            The node has been running with the option pause_work for an hour.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsWorkPaused.md

@@ -175,3 +175,42 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="AnnalsScavengeStuck",alertstate="firing",severity="warning",cluster="c",job="annals"}'
             value: 1
+
+  - name: an erasure is suspended, and then retried
+    interval: 1m
+    input_series:
+      - series: 'annals_work_suspended{cluster="c",job="annals",instance="n1",kind="erasure"}'
+        values: '0x10 1x10 0x10'
+      - series: 'annals_work_suspended{cluster="c",job="annals",instance="n2",kind="erasure"}'
+        values: '0x10 1x10 0x10'
+      - series: 'annals_work_suspended{cluster="c",job="annals",instance="n1",kind="group"}'
+        values: '0x32'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsWorkSuspended",severity="critical",alertstate="firing"}
+        eval_time: 10m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsWorkSuspended",severity="critical",alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsWorkSuspended",alertstate="firing",severity="critical",cluster="c",job="annals",kind="erasure"}'
+            value: 1
+      - expr: ALERTS{alertname="AnnalsWorkSuspended",severity="critical",alertstate="firing"}
+        eval_time: 30m
+        exp_samples: []
+
+  - name: one node still pauses its work
+    interval: 1m
+    input_series:
+      - series: 'annals_work_paused{cluster="c",job="annals",instance="n1"}'
+        values: '1x90'
+      - series: 'annals_work_paused{cluster="c",job="annals",instance="n2"}'
+        values: '1x30 0x60'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsWorkPaused",severity="warning",alertstate="firing"}
+        eval_time: 30m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsWorkPaused",severity="warning",alertstate="firing"}
+        eval_time: 80m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsWorkPaused",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1"}'
+            value: 1

@@ -1454,3 +1454,27 @@ spec:
         labels:
           namespace: annals
           severity: warning
+      - alert: AnnalsWorkSuspended
+        annotations:
+          description: The work has crashed a node or failed repeatedly. It does not continue
+            until an operator retries it.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsWorkSuspended.md
+          summary: Cluster {{ $labels.cluster }} has suspended work of the kind {{ $labels.kind
+            }}
+        expr: max by (cluster, job, kind) (annals_work_suspended{cluster="annals/annals"})
+          > 0
+        for: 1m
+        labels:
+          namespace: annals
+          severity: critical
+      - alert: AnnalsWorkPaused
+        annotations:
+          description: The node has been running with the option pause_work for an hour.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsWorkPaused.md
+          summary: '{{ $labels.instance }} runs no erasures, scavenges, projections or
+            consumer groups'
+        expr: annals_work_paused{cluster="annals/annals"} == 1
+        for: 1h
+        labels:
+          namespace: annals
+          severity: warning
