@@ -42,6 +42,7 @@ mod restart;
 mod scavenge;
 mod schemas;
 mod slow_commits;
+mod suspended_work;
 mod three_nodes;
 mod tls;
 mod transcripts;

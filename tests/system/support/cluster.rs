@@ -209,6 +209,20 @@ impl TestCluster {
         })
     }
 
+    /// Spawns the nodes again that have exited, as a supervisor does. Returns how they exited.
+    pub(crate) fn respawn_exited(&mut self) -> Vec<ExitStatus> {
+        let mut statuses = Vec::new();
+        for port in self.running() {
+            let process = self.processes.get_mut(&port).expect("the node is running");
+            if let Some(status) = process.child.try_wait().expect("our child") {
+                statuses.push(status);
+                self.take_process(port);
+                self.spawn(port);
+            }
+        }
+        statuses
+    }
+
     /// Pauses a node with SIGSTOP. Its connections stay open, as in a partition. Requests wait in its
     /// sockets, so it later handles them before it has received what the others have committed.
     pub(crate) fn pause(&mut self, port: u16) {
