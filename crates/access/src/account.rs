@@ -77,7 +77,7 @@ impl Account {
         is_admin && !self.disabled && !self.is_service()
     }
 
-    /// Returns the account without the parts that need [`crate::api_key::MIN_CLUSTER_VERSION`].
+    /// Returns the account without the parts whose change does not end its sessions.
     pub(crate) fn without_keys_and_delegates(&self) -> Account {
         Account {
             keys: Vec::new(),
@@ -123,7 +123,6 @@ impl StoredAccount {
 pub(crate) struct Accounts(Mutex<HashMap<String, (Removals, StoredAccount)>>);
 
 /// A value that changes whenever the content of an event is removed, which moves no stream's revision.
-/// A leader of an earlier release can scavenge the latest event of an account.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Removals {
     reclaim_commands: u64,
@@ -201,7 +200,8 @@ pub(crate) fn change_metadata(stable_since: Option<u64>) -> Bytes {
     metadata.to_string().into()
 }
 
-/// Returns the time of a change of an account. Events of release 0.1 have no metadata.
+/// Returns the time of a change of an account. An event that was appended or imported directly may not
+/// have one in its metadata.
 fn changed_at(record: &Record, metadata: &serde_json::Value) -> Timestamp {
     metadata["at"]
         .as_str()

@@ -14,7 +14,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_log::{Caller, Failure, Identity, IdentityKind, KeyDigest};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
@@ -23,10 +22,6 @@ use zeroize::Zeroizing;
 use crate::credentials::Credentials;
 use crate::session_token::unix_seconds;
 use crate::{Access, Account, proofs};
-
-/// The cluster version from which accounts may have keys and delegates. Release 0.2 would reject the
-/// keys, and drop both when it changes the account.
-pub const MIN_CLUSTER_VERSION: ClusterVersion = annals_core::access::external::MIN_CLUSTER_VERSION;
 
 /// The maximum number of keys of one account, including expired ones.
 pub const KEYS_MAX: usize = 16;

@@ -81,7 +81,7 @@ impl Access {
             }),
             cluster: cluster_id(&self.log),
             expires,
-            ticket_key: Some(TicketKey::new(&token)),
+            ticket_key: TicketKey::new(&token),
         };
         let data = serde_json::to_vec(&record)
             .map_err(|error| Failure::broken("writing a session", &error))?;
@@ -116,7 +116,7 @@ mod tests {
             assertion: None,
             cluster: None,
             expires: 0,
-            ticket_key: None,
+            ticket_key: TicketKey::new("token"),
         };
         assert!(record.ticket_login().starts_with("k8s/a/bü"));
         assert!(check_login(&record.ticket_login()).is_ok());

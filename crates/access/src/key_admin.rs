@@ -22,7 +22,7 @@ impl Access {
     ///
     /// # Errors
     /// [`Failure::AccessDenied`] unless the caller is an administrator, [`Failure::KeyNotAllowed`],
-    /// [`Failure::ClusterVersionTooLow`], or as [`register::create`].
+    /// or as [`register::create`].
     pub async fn create_service_account(
         &self,
         caller: &Caller,
@@ -33,7 +33,6 @@ impl Access {
         const ACTION: &str = "users:create";
         self.log.permit_admin(caller, ACTION)?;
         self.log.reject_key(caller, ACTION, &login)?;
-        self.prepare_key_change().await?;
         register::create(&self.log, caller, &Account::new(login, full_name, groups)).await
     }
 
@@ -154,7 +153,9 @@ impl Access {
     ) -> Result<(), Failure> {
         self.log.reject_key(caller, action, login)?;
         for _ in 0..ATTEMPTS_MAX {
-            self.prepare_key_change().await?;
+            // The change must be based on every acknowledged one.
+            let deadline = self.log.patience(Deadline::NONE).outcome;
+            self.log.read_barrier(deadline).await?;
             let stored = self.load_account(login).await?;
             let mut account = (*stored.account).clone();
             change(&mut account)?;
@@ -167,13 +168,6 @@ impl Access {
             }
         }
         Err(Failure::UserConflict(login.to_owned()))
-    }
-
-    /// Waits until this node has applied every acknowledged change, and checks the cluster version.
-    async fn prepare_key_change(&self) -> Result<(), Failure> {
-        let deadline = self.log.patience(Deadline::NONE).outcome;
-        self.log.read_barrier(deadline).await?;
-        register::check_keys_supported(&self.log)
     }
 
     async fn load_account(&self, login: &str) -> Result<StoredAccount, Failure> {

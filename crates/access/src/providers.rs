@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use annals_core::access::external::{MIN_CLUSTER_VERSION, providers_stream};
+use annals_core::access::external::providers_stream;
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision, Role,
     StreamName, Target,
@@ -158,12 +158,7 @@ impl Providers {
         if cached.revision == Some(revision) {
             return Ok(cached);
         }
-        // Members of an earlier release could not decode the commands of an external identity.
-        if store.registers().cluster_version() < MIN_CLUSTER_VERSION {
-            return Ok(Arc::default());
-        }
 
-        // In an earlier release, an administrator could append anything to this stream.
         let record = store
             .record_at(&self.stream, revision)
             .map_err(|error| broken(&error))?;
@@ -204,7 +199,7 @@ impl Access {
     ///
     /// # Errors
     /// [`Failure::AccessDenied`] unless the caller is an administrator, [`Failure::Invalid`],
-    /// [`Failure::ClusterVersionTooLow`], or a failure to write.
+    /// or a failure to write.
     pub async fn apply_provider(
         &self,
         caller: &Caller,
@@ -257,12 +252,6 @@ impl Access {
     pub(crate) async fn latest_providers(&self) -> Result<Arc<ProviderSet>, Failure> {
         let deadline = self.log.patience(Deadline::NONE).outcome;
         self.log.read_barrier(deadline).await?;
-        if self.log.store().registers().cluster_version() < MIN_CLUSTER_VERSION {
-            return Err(Failure::ClusterVersionTooLow {
-                what: "identity providers",
-                needed: MIN_CLUSTER_VERSION,
-            });
-        }
         self.providers()
     }
 }

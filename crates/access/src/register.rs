@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use crate::account::load;
 use crate::account::{self, ACCOUNT_TYPE, Account, StoredAccount};
-use crate::api_key::{self, ApiKey, DESCRIPTION_BYTES_MAX, KEYS_MAX};
+use crate::api_key::{ApiKey, DESCRIPTION_BYTES_MAX, KEYS_MAX};
 
 /// The stream with the name of every account that was ever created.
 pub const USERS: &str = annals_core::system_streams::names::ACCOUNTS;
@@ -88,20 +88,6 @@ fn check_keys(keys: &[ApiKey]) -> Result<(), Failure> {
             );
             return Err(Failure::invalid("description", why));
         }
-    }
-    Ok(())
-}
-
-/// Checks that every member knows keys and delegates.
-///
-/// # Errors
-/// [`Failure::ClusterVersionTooLow`].
-pub(crate) fn check_keys_supported(log: &Log) -> Result<(), Failure> {
-    if log.store().registers().cluster_version() < api_key::MIN_CLUSTER_VERSION {
-        return Err(Failure::ClusterVersionTooLow {
-            what: "service accounts, API keys and delegates",
-            needed: api_key::MIN_CLUSTER_VERSION,
-        });
     }
     Ok(())
 }

@@ -108,12 +108,12 @@ impl Access {
     /// to the browser.
     ///
     /// # Errors
-    /// [`Failure::Unauthenticated`]: the session has ended, or was started by a release without tickets.
+    /// [`Failure::Unauthenticated`]: the session has ended.
     pub fn issue_ticket(&self, token: &str) -> Result<(String, String), Failure> {
         let session = id_of(token.as_bytes()).ok_or(Failure::Unauthenticated)?;
         let record = self.directory.valid_session(&self.log, session)?;
         let login = record.ticket_login();
-        let key = record.ticket_key.ok_or(Failure::Unauthenticated)?;
+        let key = record.ticket_key;
         let ticket = key.sign(token, session, unix_seconds() + LIFETIME.as_secs());
         Ok((login, ticket))
     }
@@ -140,7 +140,7 @@ impl Access {
         let record = self.directory.valid_session(&self.log, ticket.session);
         let record = record.ok()?;
         let is_valid = record.ticket_login() == given.login
-            && record.ticket_key?.accepts(&ticket, unix_seconds());
+            && record.ticket_key.accepts(&ticket, unix_seconds());
         if is_valid { Some(ticket.session) } else { None }
     }
 }

@@ -59,9 +59,8 @@ pub(crate) struct SessionRecord {
     pub(crate) cluster: Option<String>,
     /// The end of the session, in seconds since 1970.
     pub(crate) expires: u64,
-    /// `None` if a release without tickets has started the session.
-    #[serde(default)]
-    pub(crate) ticket_key: Option<TicketKey>,
+    /// The key that verifies the tickets of the session.
+    pub(crate) ticket_key: TicketKey,
 }
 
 /// The sessions that are valid on this node only.

@@ -72,7 +72,7 @@ impl Access {
             assertion: None,
             cluster: cluster_id(&self.log),
             expires: unix_seconds() + LIFETIME.as_secs(),
-            ticket_key: Some(TicketKey::new(&token)),
+            ticket_key: TicketKey::new(&token),
         };
 
         let data = serde_json::to_vec(&record)
@@ -92,7 +92,7 @@ impl Access {
         );
         let (token, id) = new_token();
         record.expires = unix_seconds() + LOCAL_LIFETIME.as_secs();
-        record.ticket_key = Some(TicketKey::new(&token));
+        record.ticket_key = TicketKey::new(&token);
         self.directory.local_sessions.insert(id, record);
         Ok(token)
     }

@@ -116,11 +116,6 @@ impl Declared {
         let is_admin = self.groups.iter().any(|group| group == ADMINS);
         is_admin && !self.disabled && self.password.is_some()
     }
-
-    /// Returns true if the account has keys or delegates, which not every cluster version allows.
-    pub(super) fn has_keys_or_delegates(&self) -> bool {
-        !self.keys.is_empty() || !self.delegates.is_empty()
-    }
 }
 
 #[derive(Deserialize)]

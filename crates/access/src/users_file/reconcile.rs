@@ -11,7 +11,6 @@
 //! - A change from before this leadership stands for [`PROPAGATION_SECONDS`] if this node's file is
 //!   older than the change. A declaration that disables the account is applied regardless.
 //! - No write disables or demotes the last administrator with a password.
-//! - While the cluster version is too low for keys and delegates, the rest of a declaration is applied.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -48,8 +47,6 @@ enum Obstacle {
         "it was changed or deleted after this node read its file, which may be outdated; waiting up to {PROPAGATION_SECONDS} s for a newer one"
     )]
     FileMayBeOutdated,
-    #[error("its keys and delegates need a higher cluster version; run `annals cluster raise`")]
-    ClusterVersionTooLow,
 }
 
 /// The result of comparing one account with its declaration.
@@ -140,11 +137,6 @@ impl<'a> Reconciler<'a> {
         self.inherited
             .retain(|login, _| super::contains(accounts, login));
 
-        if accounts.iter().any(Declared::has_keys_or_delegates) {
-            // Otherwise a new cluster would become ready without the declared keys.
-            self.access.log.settle_version().await?;
-        }
-
         // Administrators come first, so that a successor exists before another one is demoted.
         // `admin` comes last, because the nodes of a new cluster are ready once it exists.
         let mut ordered: Vec<&Declared> = accounts.iter().collect();
@@ -188,19 +180,13 @@ impl<'a> Reconciler<'a> {
         self.inherited
             .entry(declared.login.clone())
             .or_insert(state);
-        let omits_keys = declared.has_keys_or_delegates()
-            && register::check_keys_supported(&self.access.log).is_err();
-        let reconciled = match stored {
-            Some(stored) => self.update(declared, read_at, &stored).await?,
+        match stored {
+            Some(stored) => self.update(declared, read_at, &stored).await,
             None if self.may_undo_deletion(declared, read_at, state) => {
-                Reconciled::Blocked(Obstacle::FileMayBeOutdated)
+                Ok(Reconciled::Blocked(Obstacle::FileMayBeOutdated))
             }
-            None => self.create(declared, state).await?,
-        };
-        if omits_keys && matches!(reconciled, Reconciled::Matches) {
-            return Ok(Reconciled::Blocked(Obstacle::ClusterVersionTooLow));
+            None => self.create(declared, state).await,
         }
-        Ok(reconciled)
     }
 
     /// Returns the account to store for a declaration. `stored` is the current one, if there is one.
@@ -211,9 +197,6 @@ impl<'a> Reconciler<'a> {
     ) -> Result<Account, Failure> {
         let stored_hash = stored.map(|account| &account.hash);
         let mut account = declared.to_account(self.hash_for(declared, stored_hash).await?);
-        if register::check_keys_supported(&self.access.log).is_err() {
-            return Ok(account.without_keys_and_delegates());
-        }
 
         // A key keeps the time at which it was first stored.
         let stored_keys = stored.map_or(&[][..], |account| &account.keys);
