@@ -44,13 +44,9 @@ pub struct Selection {
     /// Matches names that start with one of these prefixes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub prefixes: Vec<String>,
-    /// Matches names against this regular expression. If set, `prefixes` is ignored.
+    /// Matches names against this regular expression, in .NET's dialect. If set, `prefixes` is ignored.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub regex: String,
-    /// True if `regex` is in .NET's dialect. Release 0.1 did not write this field and read some
-    /// expressions differently. Its groups must not start to skip events after an upgrade.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_dotnet_regex: bool,
 }
 
 /// The stored definition of one group.
@@ -155,30 +151,6 @@ impl Definitions {
             .find(is_free)
     }
 
-    /// Assigns separate streams to groups that share them, which earlier releases allowed, and
-    /// returns those groups. The owner of a shared checkpoint is unknown, so all of them restart
-    /// from their start position.
-    pub(crate) fn separate(&mut self) -> Vec<GroupName> {
-        let mut groups_by_name: BTreeMap<String, Vec<GroupName>> = BTreeMap::new();
-        for definition in self.0.values() {
-            let name_in_streams = definition.called().into_owned();
-            let groups = groups_by_name.entry(name_in_streams).or_default();
-            groups.push(definition.name.clone());
-        }
-        let shared: Vec<GroupName> = groups_by_name
-            .into_values()
-            .filter(|groups| groups.len() > 1)
-            .flatten()
-            .collect();
-        for name in &shared {
-            let called = self.called(name);
-            if let Some(definition) = self.0.get_mut(name) {
-                definition.called = called;
-            }
-        }
-        shared
-    }
-
     /// Returns the definitions as a document.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let document = Document {
@@ -224,7 +196,6 @@ mod tests {
                 by_stream: true,
                 prefixes: vec!["order-".into()],
                 regex: String::new(),
-                is_dotnet_regex: false,
             }),
             settings: Settings {
                 strategy: Strategy::PinnedByCorrelation,
@@ -245,21 +216,6 @@ mod tests {
         assert!(matches!(
             Definitions::decode(br#"{"version":2,"entries":[]}"#),
             Err(DecodeError::Version(2))
-        ));
-    }
-
-    #[test]
-    fn a_filter_that_release_0_1_stored_keeps_its_meaning() {
-        let passes = |stored: &str| {
-            let selection: Selection = annals_json::from_str(stored).expect("a selection");
-            let Ok(annals_reading::SelectedBy::Filter(filter)) = crate::selected(&selection) else {
-                panic!("{stored} is a filter")
-            };
-            filter.passes("a", "").expect("cheap")
-        };
-        assert!(passes(r#"{"byStream":true,"regex":"[a-z&&[^b]]+"}"#));
-        assert!(!passes(
-            r#"{"byStream":true,"regex":"[a-z&&[^b]]+","isDotnetRegex":true}"#
         ));
     }
 
@@ -303,13 +259,6 @@ mod tests {
             None,
             "it is the default of some clients"
         );
-    }
-
-    fn all(groups: &[(&str, &str)]) -> Definitions {
-        let definitions = groups
-            .iter()
-            .map(|(source, group)| definition(source, group));
-        Definitions(definitions.map(|one| (one.name.clone(), one)).collect())
     }
 
     #[test]
@@ -362,32 +311,5 @@ mod tests {
             definitions.0[&first].called, None,
             "the first has the name that applications expect"
         );
-    }
-
-    #[test]
-    fn groups_of_an_earlier_release_keep_their_streams_unless_they_share_them() {
-        let mut alone = all(&[("X::Invoice", "mailer"), ("Y", "b::c"), ("Z", "d")]);
-        let before = alone.clone();
-        assert!(alone.separate().is_empty());
-        assert_eq!(alone, before);
-        let mut sharing = all(&[
-            ("X::Invoice", "mailer"),
-            ("X", "Invoice::mailer"),
-            ("Z", "d"),
-        ]);
-        assert_eq!(sharing.separate().len(), 2);
-        let streams: Vec<_> = sharing
-            .0
-            .values()
-            .map(|one| one.streams().expect("valid").parked.to_string())
-            .collect();
-        let parked = |called: &str| format!("$persistentsubscription-{called}-parked");
-        let both = [
-            parked("X::Invoice::mailer::2"),
-            parked("X::Invoice::mailer::3"),
-            parked("Z::d"),
-        ];
-        assert_eq!(streams, both);
-        assert!(sharing.separate().is_empty(), "once");
     }
 }

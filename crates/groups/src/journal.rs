@@ -182,8 +182,7 @@ pub(crate) struct Checkpoint {
     pub(crate) done_above: String,
 }
 
-/// The metadata of a checkpoint's event. Empty if nothing after the checkpoint is done, or if an
-/// earlier release wrote it.
+/// The metadata of a checkpoint's event. Empty if nothing after the checkpoint is done.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct CheckpointMetadata {
@@ -338,7 +337,7 @@ pub(crate) async fn park(
     );
 
     let mut append = Append::single(parked, Expected::Any, vec![event]);
-    append.targets.extend(redactions.fence(log.store()));
+    append.targets.push(redactions.fence());
     let Err(failure) = propose(log, AUTHOR, append).await else {
         return Ok(Parking::Committed);
     };

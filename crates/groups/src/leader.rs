@@ -70,18 +70,7 @@ impl Leading {
         let log = &groups.log;
         log.read_barrier(Instant::now() + BARRIER_TIMEOUT).await?;
         let store = log.store().clone();
-        let (mut revision, mut definitions) =
-            blocking(move || journal::load_definitions(&store)).await?;
-
-        // Migrate groups of earlier releases that share their streams.
-        let separated = definitions.separate();
-        if !separated.is_empty() {
-            revision = Some(journal::save_definitions(log, None, revision, &definitions).await?);
-        }
-        for group in separated {
-            tracing::warn!(%group, "consumer group shared its checkpoint stream with another group; restarting from its start position");
-            limit_checkpoint_stream(log, &definitions.0[&group]).await;
-        }
+        let (revision, definitions) = blocking(move || journal::load_definitions(&store)).await?;
 
         let stop = leadership.lost.child_token();
         let handles = start_runners(log, &definitions, &stop);

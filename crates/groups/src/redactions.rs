@@ -11,7 +11,7 @@
 
 use std::collections::HashSet;
 
-use annals_core::erasure::{self, redactions_stream};
+use annals_core::erasure::redactions_stream;
 use annals_core::{Expected, Position, Revision, Role, Target};
 use annals_log::Failure;
 use annals_reading::{RecordedEvent, ResolvedEvent};
@@ -61,17 +61,13 @@ impl RedactionMark {
         store.registers().last_redaction > self.position
     }
 
-    /// Returns the condition that rejects an append if there is a later redaction. There is none while
-    /// the cluster version has no redactions.
-    pub(crate) fn fence(self, store: &Store) -> Option<Target> {
-        if store.registers().cluster_version() < erasure::MIN_CLUSTER_VERSION {
-            return None;
-        }
-        Some(Target {
+    /// Returns the condition that rejects an append if there is a later redaction.
+    pub(crate) fn fence(self) -> Target {
+        Target {
             stream: redactions_stream(),
             expected: self.revision.map_or(Expected::NoStream, Expected::Exactly),
             role: Role::Check,
-        })
+        }
     }
 }
 

@@ -290,10 +290,8 @@ pub fn selected(selection: &Selection) -> Result<SelectedBy, Failure> {
     };
     let filter = if selection.regex.is_empty() {
         Filter::prefixes(subject, selection.prefixes.clone())?
-    } else if selection.is_dotnet_regex {
-        Filter::regex(subject, &selection.regex)?
     } else {
-        Filter::untranslated_regex(subject, &selection.regex)?
+        Filter::regex(subject, &selection.regex)?
     };
     Ok(SelectedBy::Filter(filter))
 }

@@ -349,7 +349,6 @@ fn selection(name: &GroupName, filter: FilterOptions) -> Result<Selection, Failu
         by_stream,
         prefixes,
         regex,
-        is_dotnet_regex: has_regex,
     };
     // A filter that cannot be compiled later would stop the group.
     annals_groups::selected(&selection).map_err(|failure| failed(name, failure.message()))?;
