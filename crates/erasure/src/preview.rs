@@ -49,9 +49,6 @@ fn examine(
     status: &Status,
     request: &Request,
 ) -> Result<(Preview, Vec<RedactedEvent>), Failure> {
-    if store.registers().cluster_version() < erasure::MIN_CLUSTER_VERSION {
-        return Err(Rejection::ClusterVersionTooLow.into());
-    }
     check_erasure_request(store, request)?;
     let (event_count, positions) = positions_of(store, &request.subject)?;
 

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::projection::{
     Answer, Change, Ending, FailedPartition, Inline, Mode, PROJECTIONS_MAX, Partition, Projection,
-    Reason, Step, inline, schema,
+    Reason, Step, inline,
 };
 use annals_core::{Command, Expected, Housekeeping, Position, Revision, Timestamp};
 use annals_log::audit::Decision;
@@ -72,19 +71,8 @@ pub async fn check(
         ));
     }
 
-    // Release 0.2 cannot load a script that has these options, even if they declare nothing.
     let schema = folder.schema()?;
-    let source = folder.source();
-    if schema.is_some() || source.columns.is_some() || source.indexes.is_some() {
-        let what = "columns and indexes of projections";
-        check_version(projections, what, schema::MIN_CLUSTER_VERSION).await?;
-    }
-    if folder.inline().is_some_and(|inline| inline.reads_author()) {
-        let what = "inline projections with /createdBy";
-        check_version(projections, what, annals_core::origin::MIN_CLUSTER_VERSION).await?;
-    }
-
-    check_categories(projections, source).await?;
+    check_categories(projections, folder.source()).await?;
 
     // Store the source with the definition, and check that the owner may read it.
     let saved_at = Some(Timestamp::from(SystemTime::now()).ticks());
@@ -100,8 +88,7 @@ pub async fn check(
     Ok(definition.encode())
 }
 
-/// Checks that streams can have the categories of a new script. Stored scripts are not checked, so that
-/// a projection that an earlier release accepted keeps running.
+/// Checks that streams can have the categories of a new script.
 pub(crate) async fn check_categories(
     projections: &Projections,
     source: &Source,
@@ -114,26 +101,6 @@ pub(crate) async fn check_categories(
             .await?;
     }
     check().map_err(|error| Failure::invalid_script(error.to_string()))
-}
-
-/// Checks that the cluster version allows a feature. It never decreases, so the log will agree.
-async fn check_version(
-    projections: &Projections,
-    what: &'static str,
-    needed: ClusterVersion,
-) -> Result<(), Failure> {
-    let log = &projections.log;
-    let is_too_low = || log.store().registers().cluster_version() < needed;
-    log.settle_version().await?;
-    // The version may have been raised through another node just now.
-    if is_too_low() {
-        log.read_barrier(Instant::now() + log.request_timeout())
-            .await?;
-    }
-    if is_too_low() {
-        return Err(Failure::ClusterVersionTooLow { what, needed });
-    }
-    Ok(())
 }
 
 /// Returns the number of attached inline projections, apart from the one with this name.
@@ -251,10 +218,6 @@ pub async fn apply(
         Answer::TooMany => Err(Failure::ProjectionLimit(format!(
             "The limit of {PROJECTIONS_MAX} projections is reached."
         ))),
-        Answer::ClusterVersionTooLow => Err(Failure::ClusterVersionTooLow {
-            what: "projections",
-            needed: ClusterVersion::SECOND,
-        }),
         Answer::Stepped(_) | Answer::Assigned => Err(Failure::Broken),
     }
 }

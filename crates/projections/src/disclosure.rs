@@ -14,7 +14,7 @@ use annals_core::system_streams::is_hidden_from_projections;
 use annals_core::system_streams::metadata_keys::COMPUTED_LINK_MEMBER;
 use annals_log::Failure;
 use annals_reading::{link_target, writers_may_read};
-use annals_store::{Author, Record, Store, WriteMark};
+use annals_store::{Author, Record, Store};
 use bytes::Bytes;
 
 /// True if no projection reads this stream.
@@ -54,10 +54,8 @@ fn was_checked(link: &Record, target: &Record) -> bool {
         return false;
     }
 
-    let marks = link.marks();
-    match marks.author {
-        // Releases that write no such mark did not check links.
-        Author::Caller => marks.write != WriteMark::Unknown,
+    match link.marks().author {
+        Author::Caller => true,
         // A script may have taken the target of a computed link from an event's data.
         Author::Projection => !link
             .metadata_slice()

@@ -371,7 +371,6 @@ async fn change(
         | Answer::NameTaken
         | Answer::TooMany
         | Answer::Runs
-        | Answer::ClusterVersionTooLow
         | Answer::Assigned
         | Answer::IndexesChanged => {
             tracing::error!(?answer, "unexpected outcome of an erasure in a projection");

@@ -451,7 +451,7 @@
     current.created = created;
     current.position = position;
     current.linkMetadataRaw = linkMetadataRaw || null;
-    // Undefined and not null, so that the JSON of an event without an author is as in earlier releases.
+    // Undefined and not null, so that the JSON of an event without an author does not have the key.
     current.createdBy = createdBy;
     current.link =
       linkStreamId === undefined ? undefined : { streamId: linkStreamId, createdBy: linkCreatedBy, targetCreatedBy };

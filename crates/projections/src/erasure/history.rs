@@ -23,8 +23,6 @@ pub(super) struct History {
     pub(super) runs: Vec<Run>,
     /// The position at which the live generation of `entry` became live.
     pub(super) live_since: Position,
-    /// The last event of the registry that has a fault reason. Only cluster version 2 wrote those.
-    pub(super) recorded_reason: Option<Position>,
 }
 
 /// A period in which one generation had one definition and one role.
@@ -83,7 +81,6 @@ impl History {
             entry,
             runs: Vec::new(),
             live_since: at,
-            recorded_reason: None,
         }
     }
 
@@ -92,11 +89,6 @@ impl History {
         if entry.live.number != self.entry.live.number {
             self.live_since = at;
         }
-        let mut faults = entry.generations().filter_map(|of| entry.fault(of.number));
-        if faults.any(|reason| !reason.as_str().is_empty()) {
-            self.recorded_reason = Some(at);
-        }
-        drop(faults);
 
         // End the runs that the entry no longer has, and start the new ones.
         let mut current = vec![self.run(&entry, &entry.live, entry.definition, at)];
@@ -181,8 +173,6 @@ pub(super) async fn load(store: &Store) -> Result<Vec<Arc<History>>, Failure> {
 }
 
 fn read(store: &Store) -> Result<Vec<Arc<History>>, Failure> {
-    // Read the registry first, so that the events cover each of its entries.
-    let registry = store.projections();
     let stream = StreamName::new(REGISTRY).expect("our own names are valid");
     let end = Revision::after(store.head(&stream)?.last);
     let mut histories: BTreeMap<Id, History> = BTreeMap::new();
@@ -191,25 +181,14 @@ fn read(store: &Store) -> Result<Vec<Arc<History>>, Failure> {
         let Some(record) = store.record_at(&stream, revision)? else {
             continue;
         };
-        // An administrator may have written to the stream before it was reserved.
-        let Ok(entry) = Projection::decode(record.data()) else {
-            continue;
-        };
+        let entry = Projection::decode(record.data())
+            .map_err(|error| Failure::broken("reading the registry", &error))?;
         let at = record.position();
         last_changes.insert(entry.id, (at, record.event_type() == DELETED));
         histories
             .entry(entry.id)
             .or_insert_with(|| History::new(entry.clone(), at))
             .record(entry, at);
-    }
-
-    // The stream has no events if it was tombstoned before it was reserved. Assume the worst then.
-    for entry in registry.iter() {
-        histories.entry(entry.id).or_insert_with(|| {
-            let mut history = History::new(Projection::clone(entry), Position::START);
-            history.record(Projection::clone(entry), Position::START);
-            history
-        });
     }
 
     let mut loaded = Vec::with_capacity(histories.len());
@@ -227,7 +206,7 @@ fn read(store: &Store) -> Result<Vec<Arc<History>>, Failure> {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use annals_core::projection::{Reason, Rebuild, RunStatus};
+    use annals_core::projection::Rebuild;
 
     use super::*;
     use crate::fixtures;
@@ -282,16 +261,5 @@ pub(super) mod tests {
             ]
         );
         assert_eq!(history.live_since, Position::new(30));
-    }
-
-    #[test]
-    fn only_an_event_with_a_reason_is_remembered() {
-        let faulted = |reason| Projection {
-            status: RunStatus::Faulted(Reason::new(reason)),
-            ..fixtures::projection()
-        };
-        let history = history_of(&[fixtures::projection(), faulted("ada"), faulted("")]);
-        assert_eq!(history.recorded_reason, Some(Position::new(20)));
-        assert_eq!(history.runs.len(), 1);
     }
 }

@@ -152,16 +152,6 @@ pub(super) async fn remaining(
     let manual = |kind, detail: &str| CopyStatus::new(kind, name, CopyState::Manual, detail);
     let mut copies = Vec::new();
 
-    let first_event = inputs.list.iter().map(|input| input.position).min();
-    if let Some(recorded) = history.recorded_reason
-        && first_event.is_some_and(|first| first < recorded)
-    {
-        let detail = format!(
-            "before cluster version 3, the reason of a fault was written to the permanent stream \
-             $projections-$registry, last at position {recorded}. Check whether it quotes an erased event"
-        );
-        copies.push(manual(CopyKind::ParkedEvents, &detail));
-    }
     let Some(reach) = exposure.outputs.clone() else {
         return Ok(copies);
     };
