@@ -146,10 +146,8 @@ pub struct ConnectorReport {
     /// For HTTP: the events after `done` that were delivered while an earlier one was being retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ahead: Option<DeliveredAhead>,
-    /// The systems that may have the connector's events, and the progress of erasures in them. `None` in a report of
-    /// release 0.2.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub history: Option<ConnectorHistory>,
+    /// The systems that may have the connector's events, and the progress of erasures in them.
+    pub history: ConnectorHistory,
 }
 
 impl ConnectorReport {
@@ -342,12 +340,8 @@ impl Connectors {
             if expected == Expected::NoStream {
                 return Ok(());
             }
-            let history = report.history.get_or_insert_with(|| ConnectorHistory {
-                is_partial: report.version > 0,
-                ..ConnectorHistory::default()
-            });
-            history.is_deleted = true;
-            history.deleted_at = Some(millis(SystemTime::now()));
+            report.history.is_deleted = true;
+            report.history.deleted_at = Some(millis(SystemTime::now()));
             report.error = None;
 
             let event = NewEvent::new(REPORT, true, json!(report).to_string());

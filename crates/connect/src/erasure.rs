@@ -59,7 +59,7 @@ impl<'a> RedactionWatch<'a> {
         let checked_at = Instant::now();
         let last = progress.client.connectors().last_redaction().await?;
 
-        let history = progress.snapshot().history.unwrap_or_default();
+        let history = progress.snapshot().history;
         let system = history
             .current()
             .expect("a sink records its target before it starts");
@@ -150,22 +150,11 @@ impl<'a> RedactionWatch<'a> {
         }
     }
 
-    /// Returns the condition that there is no unchecked redaction. `None` if the cluster version has no redactions.
-    pub(crate) async fn fence(&self) -> Result<Option<StreamAppend>> {
-        let expected = match self.checked.checked_sub(1) {
-            Some(revision) => Expected::Exactly(revision),
-            None if self
-                .progress
-                .client
-                .connectors()
-                .supports_redactions()
-                .await? =>
-            {
-                Expected::NoStream
-            }
-            None => return Ok(None),
-        };
-        Ok(Some(StreamAppend::check(REDACTIONS, expected)))
+    /// Returns the condition that there is no unchecked redaction.
+    pub(crate) fn fence(&self) -> StreamAppend {
+        let last_checked = self.checked.checked_sub(1);
+        let expected = last_checked.map_or(Expected::NoStream, Expected::Exactly);
+        StreamAppend::check(REDACTIONS, expected)
     }
 
     fn is_due(&self, interval: Duration) -> bool {
@@ -177,8 +166,7 @@ impl<'a> RedactionWatch<'a> {
 /// Sends a hint for each new redaction, until it is dropped. All connectors of a worker share this subscription.
 pub(crate) async fn send_hints(client: Client, hints: watch::Sender<u64>) {
     loop {
-        // This fails on nodes of an earlier release, which is harmless. Other failures also affect the checks, and
-        // the connectors report those.
+        // A failure also affects the checks, and the connectors report it.
         let Err(error) = follow(&client, &hints).await;
         tracing::debug!(%error, "cannot subscribe to redactions; retrying");
         tokio::time::sleep(RESUBSCRIBE_DELAY).await;
@@ -209,7 +197,7 @@ pub(crate) async fn record_system(
     entry: &ConnectorEntry,
 ) -> Result<()> {
     let mut system = definition.external_system(entry);
-    let history = progress.snapshot().history.unwrap_or_default();
+    let history = progress.snapshot().history;
     if !history.has(&system) {
         // A new target cannot receive the events that are redacted already.
         if system.removal != Removal::AtSource {

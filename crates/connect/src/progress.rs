@@ -137,10 +137,10 @@ impl ConnectorProgress {
         &self,
         record: NewEvent,
         done: ConnectorMark,
-        fence: Option<StreamAppend>,
+        fence: StreamAppend,
     ) -> Result<()> {
         let parked = StreamAppend::new(connectors::parked(&self.name), Expected::Any, vec![record]);
-        let others = std::iter::once(parked).chain(fence).collect();
+        let others = vec![parked, fence];
 
         let mut stored = self.stored.lock().await;
         let report = ConnectorReport {

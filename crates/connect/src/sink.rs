@@ -367,7 +367,7 @@ impl<'a> ConnectorSink<'a> {
 
         // The reason may quote the event, so it must not be appended after the event's redaction.
         loop {
-            let fence = redactions.fence().await?;
+            let fence = redactions.fence();
             let checked = redactions.checked;
             match self
                 .progress

@@ -111,21 +111,8 @@ impl StateMachine {
     /// Continues from the last stored report, under the name of a new owner.
     pub(crate) fn take_over(mut stored: ConnectorReport, worker: &str) -> Self {
         stored.worker = worker.to_owned();
-
-        // Release 0.2 kept no history. Its errors may quote events, so they are not copied into further reports.
-        if stored.history.is_none() {
-            stored.error = None;
-            if stored.state == ConnectorState::Stopped {
-                stored.error =
-                    Some("stopped before an upgrade: resume it to see the error again".to_owned());
-            }
-        }
-        let history = stored.history.get_or_insert_with(|| ConnectorHistory {
-            is_partial: stored.version > 0,
-            ..ConnectorHistory::default()
-        });
-        history.is_deleted = false;
-        history.deleted_at = None;
+        stored.history.is_deleted = false;
+        stored.history.deleted_at = None;
         StateMachine { report: stored }
     }
 
@@ -221,11 +208,11 @@ impl StateMachine {
 
             // Erasure.
             Transition::SystemUsed { system, tail } => {
-                report.history.get_or_insert_default().record(system, tail);
+                report.history.record(system, tail);
             }
             Transition::ErasedBefore(revision) => {
-                let history = report.history.get_or_insert_default();
-                let current = history
+                let current = report
+                    .history
                     .systems
                     .last_mut()
                     .expect("a sink records its target before it starts");
@@ -387,22 +374,9 @@ mod tests {
             written: ConnectorMark::at(10),
             done: ConnectorMark::at(10),
             file: Some(file),
-            history: Some(ConnectorHistory::default()),
             ..ConnectorReport::default()
         };
         assert_eq!(*machine.report(), expected);
-    }
-
-    #[test]
-    fn a_report_of_an_earlier_release_loses_its_error_and_gets_a_partial_history() {
-        let old = ConnectorReport {
-            version: 1,
-            error: Some("invalid address ada@example.com".to_owned()),
-            ..ConnectorReport::default()
-        };
-        let report = StateMachine::take_over(old, "first").report().clone();
-        assert_eq!(report.error, None);
-        assert!(report.history.is_some_and(|history| history.is_partial));
     }
 
     #[test]

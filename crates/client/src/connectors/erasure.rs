@@ -14,16 +14,14 @@ use uuid::Uuid;
 
 use super::{
     ConnectorEntry, ConnectorHistory, ConnectorReport, ConnectorState, Connectors, ExternalSystem,
-    RedactedEvent, Removal, ignoring, invalid, reports,
+    RedactedEvent, Removal, invalid, reports,
 };
 use crate::erasures::CONNECTOR_KIND;
-use crate::{Client, Direction, Error, Kind, Place, Query};
+use crate::{Client, Direction, Error, Place};
 
 /// The time for which a worker may still send events after the deletion of its connector. It confirms its ownership
 /// every second while it writes.
 const DELETION_MARGIN: Duration = Duration::from_secs(5);
-/// The maximum number of reports of release 0.2 that are searched for errors.
-const OLD_REPORTS_MAX: u64 = 1_000;
 /// The maximum number of stream names in one reply of a search.
 const SEARCH_PAGE_MAX: u32 = 1_000;
 
@@ -122,16 +120,10 @@ struct Trace {
     /// `None` if the connector was deleted.
     entry: Option<ConnectorEntry>,
     history: ConnectorHistory,
-    /// True if the history is a placeholder, because only workers of release 0.2 have run the connector.
-    is_outdated: bool,
     /// For each system of the history: the last redaction of an event that it may have.
     last_redactions: Vec<Option<u64>>,
-    /// The lowest position of those events.
-    first_position: Option<u64>,
     /// Why the worker has not run `on_erase` yet.
     delay: String,
-    /// True if a report of release 0.2 has an error that may quote one of the events.
-    has_old_errors: bool,
 }
 
 /// The state of the events in one place, with its explanation.
@@ -139,16 +131,8 @@ type Finding = (State, String);
 
 impl Trace {
     fn new(name: String, entry: Option<ConnectorEntry>, report: ConnectorReport) -> Self {
-        let has_run = report.version > 0;
-        let mut history = report.history.unwrap_or(ConnectorHistory {
-            is_partial: has_run,
-            ..ConnectorHistory::default()
-        });
-
-        // Without a history, assume the worst.
-        let is_outdated = history.is_partial && history.systems.is_empty();
-        let is_source = entry.as_ref().is_some_and(|entry| entry.is_source);
-        if is_source {
+        let mut history = report.history;
+        if entry.as_ref().is_some_and(|entry| entry.is_source) {
             // Any worker accepts webhooks, even if no owner has recorded the definition.
             let is_recorded = entry
                 .as_ref()
@@ -157,9 +141,6 @@ impl Trace {
                 let unknown = ExternalSystem::unknown("the connector's source", Removal::AtSource);
                 history.systems.push(unknown);
             }
-        } else if is_outdated {
-            let unknown = ExternalSystem::unknown("its external system", Removal::Unsupported);
-            history.systems.push(unknown);
         }
 
         Trace {
@@ -167,7 +148,6 @@ impl Trace {
             entry,
             last_redactions: vec![None; history.systems.len()],
             history,
-            is_outdated: is_outdated && !is_source,
             ..Trace::default()
         }
     }
@@ -175,13 +155,8 @@ impl Trace {
     /// Adds the events of a redaction. Revisions must ascend.
     fn add(&mut self, events: &[RedactedEvent], revision: u64) {
         for (system, last) in self.history.systems.iter().zip(&mut self.last_redactions) {
-            for event in events
-                .iter()
-                .filter(|event| system.may_have(event, revision))
-            {
+            if events.iter().any(|event| system.may_have(event, revision)) {
                 *last = Some(revision);
-                let first = self.first_position.get_or_insert(event.position);
-                *first = event.position.min(*first);
             }
         }
     }
@@ -198,14 +173,6 @@ impl Trace {
                 let is_current = index + 1 == self.history.systems.len();
                 findings.push(self.finding(system, last_redaction, is_current));
             }
-        }
-        if self.has_old_errors {
-            let stream = reports(&self.name);
-            let detail = format!(
-                "reports of release 0.2 in {stream} have errors that may quote the events, as may the log of that \
-                 worker: redact or scavenge those reports"
-            );
-            findings.push((State::Manual, detail));
         }
         findings
     }
@@ -225,11 +192,6 @@ impl Trace {
 
         let remedy = match system.removal {
             _ if self.entry.is_none() => "the connector was deleted, so remove them there",
-            _ if self.is_outdated => {
-                let detail =
-                    "no worker of release 0.3 has loaded the connector yet: start or upgrade one";
-                return (State::Pending, detail.to_owned());
-            }
             _ if !is_current => "the connector no longer uses it, so remove them there",
             Removal::OnErase => {
                 let detail = format!("on_erase has not run in {name} yet: {}", self.delay);
@@ -266,11 +228,7 @@ impl Trace {
         let mut findings = self.findings();
         for (state, _) in &mut findings {
             if *state == State::Pending {
-                *state = if self.is_outdated {
-                    State::Manual
-                } else {
-                    State::Done
-                };
+                *state = State::Done;
             }
         }
         Some(self.summarize(findings))
@@ -287,10 +245,7 @@ impl Trace {
             State::Done
         };
 
-        let mut details: Vec<String> = findings.into_iter().map(|(_, detail)| detail).collect();
-        if self.history.is_partial && !self.is_outdated {
-            details.push("definitions that it had only under release 0.2 are not known".to_owned());
-        }
+        let details: Vec<String> = findings.into_iter().map(|(_, detail)| detail).collect();
         v1::ErasureCopy {
             kind: CONNECTOR_KIND.to_owned(),
             name: self.name.clone(),
@@ -364,12 +319,6 @@ impl Connectors {
 
     /// Adds the facts that need further requests, if they matter for this trace.
     async fn investigate(&self, trace: &mut Trace) -> Result<(), Error> {
-        if trace.history.is_partial
-            && let Some(position) = trace.first_position
-        {
-            trace.has_old_errors = self.has_old_errors(&trace.name, position).await?;
-        }
-
         let is_pending = trace
             .findings()
             .iter()
@@ -379,33 +328,6 @@ impl Connectors {
             trace.delay = delay(&info.report);
         }
         Ok(())
-    }
-
-    /// True if the log may have a report of release 0.2 with an error, after a position. That release stored the
-    /// errors of targets in full. Its reports are the oldest ones, and have no history.
-    async fn has_old_errors(&self, name: &str, position: u64) -> Result<bool, Error> {
-        let query = Query {
-            stream: Some(reports(name)),
-            after: Some(Place::Position(position)),
-            limit: Some(OLD_REPORTS_MAX),
-            hidden: true,
-            ..Query::default()
-        };
-        let reading = self.client.events().read(&query).await?;
-        let events = ignoring(Kind::NotFound, reading.collect().await)?;
-
-        let mut old_reports = 0;
-        for event in &events {
-            let report: ConnectorReport = annals_json::from_slice(&event.data).unwrap_or_default();
-            if report.history.is_some() {
-                continue;
-            }
-            if report.error.is_some() {
-                return Ok(true);
-            }
-            old_reports += 1;
-        }
-        Ok(old_reports == OLD_REPORTS_MAX)
     }
 }
 
@@ -437,7 +359,7 @@ mod tests {
         }
         let report = ConnectorReport {
             version: 1,
-            history: Some(history),
+            history,
             ..ConnectorReport::default()
         };
         with_redaction(Some(ConnectorEntry::default()), report)
@@ -497,20 +419,6 @@ mod tests {
             trace.entry = None;
             assert_eq!(trace.row(true).state(), expected);
         }
-    }
-
-    #[test]
-    fn a_report_without_a_history_is_never_done() {
-        let old_report = ConnectorReport {
-            version: 1,
-            ..ConnectorReport::default()
-        };
-        let existing = with_redaction(Some(ConnectorEntry::default()), old_report.clone());
-        assert_eq!(existing.row(true).state(), State::Pending);
-        assert_eq!(
-            with_redaction(None, old_report).row(true).state(),
-            State::Manual
-        );
     }
 
     #[test]

@@ -5,8 +5,7 @@
 //!
 //! # Invariants
 //! - A sink stores a system in its history before it sends an event to it.
-//! - The history may include events that a system never received. It never omits one, unless it is
-//!   [partial](ConnectorHistory::is_partial).
+//! - The history may include events that a system never received. It never omits one.
 //! - Its size is bounded. Entries that do not fit are merged into broader ones.
 
 use annals_system_streams::{StreamKind, kind_of};
@@ -25,9 +24,6 @@ const SELECTIONS_MAX: usize = 4;
 pub struct ConnectorHistory {
     /// The systems, each once. The last one is that of the latest definition that a worker has loaded.
     pub systems: Vec<ExternalSystem>,
-    /// True if a worker of release 0.2 has run the connector. The history then assumes that the first definition in
-    /// it has always applied.
-    pub is_partial: bool,
     /// True in the report that the deletion of the connector has appended.
     pub is_deleted: bool,
     /// The time of that deletion, in ms since 1970. The report's own timestamp is older while the clock of the log
@@ -196,12 +192,6 @@ impl ConnectorHistory {
 
     /// Makes a system the current one. No other system may receive an event after the position `tail`.
     pub fn record(&mut self, mut system: ExternalSystem, tail: u64) {
-        if self.is_partial && self.systems.is_empty() {
-            system.after = 0;
-            system.first_redaction = 0;
-            system.erased_before = 0;
-        }
-
         // A system that is used again keeps its progress, so `on_erase` catches up on what it has missed.
         if let Some(index) = self
             .systems
@@ -325,17 +315,6 @@ pub(super) mod tests {
                 "{number}"
             );
         }
-    }
-
-    #[test]
-    fn the_first_target_after_an_upgrade_may_have_any_earlier_event() {
-        let mut history = ConnectorHistory {
-            is_partial: true,
-            ..ConnectorHistory::default()
-        };
-        history.record(target("a", Removal::OnErase), 15);
-        assert!(history.systems[0].may_have(&event("order-1", 1), 0));
-        assert_eq!(history.systems[0].erased_before, 0);
     }
 
     #[test]

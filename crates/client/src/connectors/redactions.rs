@@ -11,8 +11,6 @@ use crate::{Direction, Error, Kind, Place, Query, Recorded};
 pub const REDACTIONS: &str = names::REDACTIONS;
 /// The type of its events.
 const REDACTED: &str = "$redacted";
-/// The cluster version that introduced redactions.
-const MIN_CLUSTER_VERSION: u32 = 3;
 /// The maximum number of redactions in a page. Each lists at most 64 events.
 const PAGE_MAX: u64 = 100;
 
@@ -82,12 +80,6 @@ impl TryFrom<Recorded> for Redaction {
 }
 
 impl Connectors {
-    /// True if the cluster version allows redactions.
-    pub async fn supports_redactions(&self) -> Result<bool, Error> {
-        let status = self.client.cluster().status().await?;
-        Ok(status.cluster_version >= MIN_CLUSTER_VERSION)
-    }
-
     /// Returns the next page of redactions, from a revision on. It is empty if there are none.
     pub async fn redactions_from(&self, revision: u64) -> Result<Vec<Redaction>, Error> {
         let query = Query {
@@ -115,13 +107,6 @@ impl Connectors {
             ..query
         };
         let reading = async { self.client.events().read(&query).await?.collect().await };
-        let result = ignoring(Kind::NotFound, reading.await);
-
-        // A node of an earlier release shows this stream only to administrators.
-        let is_denied = matches!(result, Err(Error::AccessDenied(_)));
-        if is_denied && !self.supports_redactions().await? {
-            return Ok(Vec::new());
-        }
-        result
+        ignoring(Kind::NotFound, reading.await)
     }
 }

@@ -202,8 +202,8 @@ impl PostgresTarget<'_> {
         Ok(())
     }
 
-    /// Returns true if the event table has a column for the author. A table of an earlier release has none and is
-    /// not altered. A column of that name with another type, a default or `not null` serves another purpose.
+    /// Returns true if the event table has a column for the author. The user may have created the table, which is
+    /// never altered. A column of that name with another type, a default or `not null` serves another purpose.
     async fn finds_author_column(&self) -> Result<bool> {
         let query = "select from pg_catalog.pg_attribute \
             where attrelid = to_regclass($1) and attname = 'created_by' and atttypid = 'text'::regtype \

@@ -65,7 +65,6 @@ fn schema(settings: &FilesSettings) -> String {
             ColumnType::Boolean => format!("optional boolean {name};"),
         };
     }
-    // It comes last, so that the other columns are where they are in the files of earlier releases.
     if settings.has_author_column() {
         defined += "optional binary created_by (STRING);";
     }
