@@ -6,7 +6,7 @@ mod reports;
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -436,33 +436,6 @@ fn a_hold_that_was_lifted_later_does_not_prevent_the_erasure() {
         holds.contains("later") && !holds.contains("earlier"),
         "{holds}"
     );
-}
-
-#[test]
-fn a_log_of_an_earlier_release_is_raised_for_the_erasure() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let archive =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/upgrade/data/0.2.0.tar.gz");
-    let unpacked = Command::new("tar")
-        .arg("-xf")
-        .arg(archive)
-        .current_dir(&directory)
-        .status();
-    assert!(unpacked.expect("tar").success());
-    let data = directory.path().join("data").display().to_string();
-    let site = Site {
-        node: Running::dev(1, &["--data", &data]),
-        directory,
-    };
-    site.register("user-1", MARKER);
-    let (old, _) = site.back_up(&[]);
-    site.node.run(&["cluster", "raise"]).exits(0);
-    let id = site.erase(&["event", "redact", "user-1@0"]);
-    let (new, _) = site.back_up(&["--incremental"]);
-
-    let restore = site.restore("restored", &["--backup", &old, "--erasures-from", &new]);
-    assert_eq!(restore.report()["applied"]["raisedClusterVersion"], 3);
-    wait_for_erasure(&restore.start_without_marker(), &id);
 }
 
 #[test]

@@ -42,6 +42,9 @@ pub(crate) fn of(error: &anyhow::Error) -> Option<ErrorCode> {
         if let Some(error) = cause.downcast_ref::<annals_client::sql::Error>() {
             return Some(error.code());
         }
+        if let Some(annals_backup::Error::Format { .. }) = cause.downcast_ref() {
+            return Some(ErrorCode::UnknownFormat);
+        }
         if cause.is::<LoginError>() || cause.is::<TokenRejected>() {
             return Some(ErrorCode::LoginFailed);
         }

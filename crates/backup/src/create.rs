@@ -185,11 +185,19 @@ async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<M
                 .iter()
                 .max_by_key(|manifest| (manifest.through, manifest.ended_ticks()));
             Some(*newest.ok_or_else(|| {
-                Error::NotFound(format!(
+                let mut message = format!(
                     "there is no complete backup of cluster {cluster} in {} to continue from: take a full backup first \
                      (without --incremental)",
                     place.name("")
-                ))
+                );
+                let rejection = found.iter().rev().find_map(|found| match &found.state {
+                    BackupState::Unreadable(error) => Some(error),
+                    BackupState::Complete(_) | BackupState::Incomplete(_) => None,
+                });
+                if let Some(error) = rejection {
+                    message = format!("{message}. {error}");
+                }
+                Error::NotFound(message)
             })?)
         }
     };
@@ -206,11 +214,7 @@ async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<M
         if let Some(progress) = interrupted
             && has_all_files(place, progress).await?
         {
-            // An earlier release did not record where it started, so assume the earliest position.
-            return Ok(Manifest {
-                started_at: progress.started_at.or(Some(progress.after)),
-                ..progress.clone()
-            });
+            return Ok(progress.clone());
         }
     }
     let began = now();

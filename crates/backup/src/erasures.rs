@@ -59,9 +59,9 @@ impl LaterErasures {
     /// [`Error::NotFound`] if there is no such backup, or a location cannot be read.
     pub async fn of_backup(place: &Place, name: &str) -> Result<LaterErasures, Error> {
         let name = name.trim_end_matches('/');
-        let (place, id) = if place.complete().await?.iter().any(|own| own.id == name) {
+        let (place, id) = if place.backups().await?.iter().any(|own| own.id == name) {
             (Place::open(&place.location())?, Some(name))
-        } else if !Place::open(name)?.complete().await?.is_empty() {
+        } else if !Place::open(name)?.backups().await?.is_empty() {
             (Place::open(name)?, None)
         } else {
             match name.rsplit_once('/') {
@@ -134,8 +134,6 @@ pub struct Applied {
     pub lifted_holds: Vec<String>,
     /// The names of the holds that it has placed, because the old cluster had placed them.
     pub placed_holds: Vec<String>,
-    /// The cluster version to which it had to raise the new log.
-    pub raised_version: Option<u16>,
     /// True if the old cluster ran a scavenge after a part of the restored log was backed up, so that
     /// the erasures may not list every derived copy in it.
     pub may_miss_scavenged_copies: bool,

@@ -3,6 +3,8 @@
 use annals_core::Position;
 use annals_store::{ChainHash, Corruption};
 
+use crate::manifest::FORMAT;
+
 /// An error of a backup, a restore or an import.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -38,6 +40,17 @@ pub enum Error {
         file: String,
         /// The damage.
         why: String,
+    },
+    /// A backup is intact, but has a format that this program does not read.
+    #[error(
+        "{file} has backup format {format}, but this program reads only format {FORMAT}: restore it with the \
+         program that wrote it, export the events with that program, and import them with this one"
+    )]
+    Format {
+        /// Its manifest.
+        file: String,
+        /// Its format.
+        format: u32,
     },
     /// A record is damaged.
     #[error("the record at position {position} is damaged")]

@@ -13,8 +13,8 @@ use crate::error::Error;
 use crate::place::Place;
 use crate::segment::sha256;
 
-/// The version of manifests and segments that is written, and the latest that is read.
-pub const FORMAT: u32 = 1;
+/// The version of manifests and of the records in segments. No other one is read.
+pub const FORMAT: u32 = 2;
 
 /// The file that makes a backup complete.
 pub(crate) const FILE: &str = "manifest.json";
@@ -78,8 +78,7 @@ pub struct Manifest {
     /// reclaimed since are still whole in the backups before this one.
     pub reclaimed: Option<Reclaimed>,
     /// The end of the log when the backup first read from it. That is before `through` if it was
-    /// resumed. An event that was redacted later may be whole in it. Absent before release 0.3.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// resumed. An event that was redacted later may be whole in it. `None` until that read.
     pub started_at: Option<u64>,
     /// The files, in order.
     pub segments: Vec<Segment>,
@@ -132,10 +131,8 @@ pub struct Segment {
     pub hash: String,
     /// When its last event was created, in ticks.
     pub created: u64,
-    /// Its last records about erasures and legal holds. Absent before release 0.3, so that such a
-    /// file has to be read to find them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_of: Option<LastPositions>,
+    /// Its last records about erasures and legal holds.
+    pub last_of: LastPositions,
 }
 
 /// The positions of the last records of some kinds in a file. 0 means that it has none.
@@ -186,10 +183,9 @@ impl Manifest {
         }
         let Version { format } = annals_json::from_str(sealed.manifest.get())
             .map_err(|error| Error::damaged(file, error.to_string()))?;
-        if format == 0 || format > FORMAT {
-            return Err(Error::Invalid(format!(
-                "{file} has format {format}, but this release reads formats up to {FORMAT}: use a newer release of annals"
-            )));
+        if format != FORMAT {
+            let file = file.to_owned();
+            return Err(Error::Format { file, format });
         }
         let manifest: Manifest = annals_json::from_str(sealed.manifest.get())
             .map_err(|error| Error::damaged(file, error.to_string()))?;
@@ -238,10 +234,10 @@ impl Manifest {
         Ok((Position::new(self.after), parse_hash(&self.after_hash)?))
     }
 
-    /// Returns its last records about erasures and legal holds, as far as its files name them.
+    /// Returns its last records about erasures and legal holds.
     pub fn last_of(&self) -> LastPositions {
         let mut last = LastPositions::default();
-        for of_file in self.segments.iter().filter_map(|segment| segment.last_of) {
+        for of_file in self.segments.iter().map(|segment| segment.last_of) {
             last.erasure = last.erasure.max(of_file.erasure);
             last.hold = last.hold.max(of_file.hold);
         }
@@ -327,7 +323,7 @@ pub(crate) mod tests {
                 sha256: sha256(b""),
                 hash: ChainHash::START.to_string(),
                 created: 9,
-                last_of: Some(LastPositions::default()),
+                last_of: LastPositions::default(),
             }],
             states: Vec::new(),
         }

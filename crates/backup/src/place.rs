@@ -168,9 +168,30 @@ impl Place {
     ///
     /// # Errors
     /// [`Error::NotFound`] if one of them is missing; [`Error::Damaged`] if they are not
-    /// contiguous.
+    /// contiguous; [`Error::Format`] if the backup has another format.
     pub async fn lineage(&self, id: Option<&str>) -> Result<Vec<Manifest>, Error> {
-        let complete = self.complete().await?;
+        let mut complete = Vec::new();
+        let mut rejection = None;
+        for found in self.backups().await? {
+            // Without an id, each backup supersedes those before it.
+            let is_candidate = id.is_none_or(|id| id == found.id);
+            match found.state {
+                BackupState::Complete(manifest) => {
+                    complete.push(manifest);
+                    if is_candidate {
+                        rejection = None;
+                    }
+                }
+                BackupState::Unreadable(error @ Error::Format { .. }) if is_candidate => {
+                    rejection = Some(error);
+                }
+                BackupState::Incomplete(_) | BackupState::Unreadable(_) => {}
+            }
+        }
+        if let Some(error) = rejection {
+            return Err(error);
+        }
+
         let newest = match id {
             Some(id) => complete.iter().find(|manifest| manifest.id == id),
             None => complete
@@ -448,6 +469,37 @@ mod tests {
         let mut circle = chain();
         circle[0].parent = Some("d".into());
         assert!(lineage(&circle, &circle[2]).is_err(), "a circle ends");
+    }
+
+    #[tokio::test]
+    async fn a_backup_of_another_format_is_rejected_and_not_passed_over() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let place = Place::open(directory.path().to_str().expect("UTF-8")).expect("a path");
+        let put = async |id: &str, format| {
+            let manifest = Manifest {
+                id: id.into(),
+                format,
+                ..manifest()
+            };
+            let bytes = manifest.encode().expect("it can be written");
+            let name = format!("{id}/manifest.json");
+            place.put(&name, bytes.into()).await.expect("written");
+        };
+        let is_rejected = async |id: Option<&str>| {
+            let found = place.lineage(id).await;
+            matches!(found, Err(Error::Format { .. }))
+        };
+
+        put("a", crate::manifest::FORMAT - 1).await;
+        assert!(is_rejected(None).await);
+
+        put("b", crate::manifest::FORMAT).await;
+        assert!(is_rejected(Some("a")).await);
+        assert_eq!(place.lineage(None).await.expect("readable")[0].id, "b");
+
+        put("c", crate::manifest::FORMAT + 1).await;
+        assert!(is_rejected(None).await);
+        assert!(place.lineage(Some("b")).await.is_ok());
     }
 
     #[tokio::test]

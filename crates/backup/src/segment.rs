@@ -173,7 +173,7 @@ impl Builder {
             sha256: sha256(&file),
             hash: self.reached.hash.to_string(),
             created: self.reached.created.ticks(),
-            last_of: Some(self.last_of),
+            last_of: self.last_of,
         };
         Ok(Some((segment, file.into())))
     }

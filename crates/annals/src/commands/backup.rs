@@ -684,6 +684,7 @@ impl From<Error> for Failure {
             Error::NotFound(_) => Code::NotFound,
             Error::Invalid(_) => Code::Usage,
             Error::Damaged { .. }
+            | Error::Format { .. }
             | Error::Record { .. }
             | Error::Diverged { .. }
             | Error::Erasures(_)

@@ -91,7 +91,7 @@ impl Ledger {
         let mut ledger = Ledger::default();
         for manifest in lineage {
             for (index, file) in manifest.segments.iter().enumerate() {
-                if file.first > through || file.last_of == Some(LastPositions::default()) {
+                if file.first > through || file.last_of == LastPositions::default() {
                     continue;
                 }
                 let pick = move |record: Record, _| {

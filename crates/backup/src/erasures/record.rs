@@ -6,14 +6,12 @@
 use std::collections::{BTreeSet, HashSet};
 
 use annals_core::backup::Completed;
-use annals_core::erasure::{
-    self, Answer, Change, EVENTS_MAX, Hold, MIN_CLUSTER_VERSION, Progress, Request, Subject,
-};
+use annals_core::erasure::{self, Answer, Change, EVENTS_MAX, Hold, Progress, Request, Subject};
 use annals_core::former_nodes::Restore;
 use annals_core::system_streams::names;
 use annals_core::{
-    Append, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Outcome, Position,
-    Principal, Properties, Revision, StreamName,
+    Append, Command, Content, Event, EventId, EventType, Expected, Outcome, Position, Principal,
+    Properties, Revision, StreamName,
 };
 use annals_raft::restore::{RestoreError, RestoredState};
 use bytes::Bytes;
@@ -320,7 +318,6 @@ impl Recorder<'_> {
 
     /// Applies a change, with the author that it had in the old cluster.
     fn change(&mut self, change: Change, author: Option<&str>) -> Result<(), Error> {
-        self.raise_cluster_version()?;
         let mut command = Command::from(change);
         if let Some(author) = author {
             command = Command::For {
@@ -336,21 +333,6 @@ impl Recorder<'_> {
             ))),
             other => Err(unexpected(&other)),
         }
-    }
-
-    /// Raises an older log to the version that has erasures. Its only member runs this release.
-    fn raise_cluster_version(&mut self) -> Result<(), Error> {
-        let mut version = self.state.store().registers().cluster_version();
-        while version < MIN_CLUSTER_VERSION {
-            version = version.next();
-            let raise = Housekeeping::RaiseClusterVersion { to: version };
-            let outcome = self.state.apply(raise.into())?;
-            if outcome != Outcome::ClusterVersion(version) {
-                return Err(unexpected(&outcome));
-            }
-            self.applied.raised_version = Some(version.get());
-        }
-        Ok(())
     }
 }
 

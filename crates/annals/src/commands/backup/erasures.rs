@@ -42,8 +42,6 @@ pub(crate) struct AppliedErasures {
     lifted_holds: Vec<String>,
     /// Names of the legal holds that were placed.
     placed_holds: Vec<String>,
-    /// Cluster version to which the log was raised; null if that was not necessary.
-    raised_cluster_version: Option<u16>,
 }
 
 /// An erasure that a restore has applied.
@@ -117,18 +115,12 @@ impl From<Applied> for AppliedErasures {
             unrestored_events: applied.unrestored_events,
             lifted_holds: applied.lifted_holds,
             placed_holds: applied.placed_holds,
-            raised_cluster_version: applied.raised_version,
         }
     }
 }
 
 /// Prints what a restore has added to the log.
 pub(super) fn print(applied: &Applied, later: &LaterErasures) -> io::Result<()> {
-    if let Some(version) = applied.raised_version {
-        output::line(&format!(
-            "version  raised to cluster version {version}, which erasures and legal holds need"
-        ))?;
-    }
     for name in &applied.lifted_holds {
         output::line(&format!("hold     {name:?} lifted, as in the old cluster"))?;
     }
