@@ -17,8 +17,8 @@
 use std::time::{Duration, Instant};
 
 use annals_client::connectors::{
-    AnnouncedFile, ConnectorEntry, ConnectorHistory, ConnectorMark, ConnectorReport,
-    ConnectorState, DeliveredAhead, ExternalSystem,
+    AnnouncedFile, ConnectorEntry, ConnectorMark, ConnectorReport, ConnectorState, DeliveredAhead,
+    ExternalSystem,
 };
 
 /// The minimum interval between reports of progress, before and after the first write to the target. It is short at

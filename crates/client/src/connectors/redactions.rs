@@ -9,8 +9,6 @@ use crate::{Direction, Error, Kind, Place, Query, Recorded};
 
 /// The stream that lists redacted events. Workers may read it without an ACL.
 pub const REDACTIONS: &str = names::REDACTIONS;
-/// The type of its events.
-const REDACTED: &str = "$redacted";
 /// The maximum number of redactions in a page. Each lists at most 64 events.
 const PAGE_MAX: u64 = 100;
 
@@ -41,7 +39,7 @@ pub struct RedactedEvent {
     pub event_type: String,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 struct RedactionData {
     erasure: Uuid,
     events: Vec<RedactedEvent>,
@@ -64,13 +62,8 @@ impl TryFrom<Recorded> for Redaction {
     type Error = Error;
 
     fn try_from(record: Recorded) -> Result<Self, Error> {
-        // An administrator may have written other events before the stream was reserved.
-        let data = if record.event_type == REDACTED {
-            annals_json::from_slice(&record.data)
-                .map_err(|_| Error::Protocol("a redaction cannot be decoded"))?
-        } else {
-            RedactionData::default()
-        };
+        let data: RedactionData = annals_json::from_slice(&record.data)
+            .map_err(|_| Error::Protocol("a redaction cannot be decoded"))?;
         Ok(Redaction {
             record,
             erasure: data.erasure,
