@@ -18,9 +18,6 @@ use memchr::memmem::Finder;
 use serde::Deserialize;
 use uuid::Uuid;
 
-/// The types of the toolkit's views and snapshots. The names of their streams end with `-<stream>`.
-const TOOLKIT_COPY_TYPES: [&[u8]; 2] = [b"es.View", b"es.Snapshot"];
-
 /// The start of the types of the steps of the toolkit's process managers.
 const PROCESS_STEP_PREFIX: &[u8] = b"es.Step.";
 
@@ -226,8 +223,6 @@ impl Causes {
             {
                 return Some(Relation::Suspect);
             }
-        } else if self.is_unmarked_view(record) {
-            return Some(Relation::Copy(CopyKind::DerivedEvents));
         }
         let is_suspect = self.is_process_step(record) || self.names_cause(metadata);
         is_suspect.then_some(Relation::Suspect)
@@ -254,17 +249,6 @@ impl Causes {
             let is_in_source = category.is_none() || category == rule.category_of(stream);
             is_in_source && self.may_include(stream, record)
         })
-    }
-
-    /// True if the record may be a view or a snapshot that an earlier release of the toolkit wrote
-    /// without [`DERIVED_FROM`]. Names are ambiguous, but the toolkit computes a missing one again.
-    fn is_unmarked_view(&self, record: &Record) -> bool {
-        if !TOOLKIT_COPY_TYPES.contains(&record.event_type_slice()) || record.is_reclaimed() {
-            return false;
-        }
-        let name = record.stream();
-        name.match_indices('-')
-            .any(|(at, _)| self.may_include(&name[at + 1..], record))
     }
 
     /// True if a process manager wrote the record in reaction to an erased event. It is the only copy of

@@ -18,9 +18,6 @@ use crate::place::Place;
 use crate::restore::Until;
 use crate::{segment, states};
 
-/// The types of the toolkit's views and snapshots. Earlier releases wrote them without that key.
-const TOOLKIT_COPY_TYPES: [&str; 2] = ["es.View", "es.Snapshot"];
-
 /// The erasures that a restore applies, and the events that they have met so far.
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -281,7 +278,6 @@ fn may_be_copy(record: &Record) -> bool {
     let mut metadata = record.metadata_slice().windows(DERIVED_FROM.len());
     record.marks().author == Author::Projection
         || (is_of_consumer && !has_server_state(stream))
-        || TOOLKIT_COPY_TYPES.contains(&record.event_type())
         || metadata.any(|window| window == DERIVED_FROM.as_bytes())
 }
 

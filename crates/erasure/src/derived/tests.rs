@@ -183,7 +183,7 @@ fn the_conventions_of_the_log_decide_what_names_a_cause_or_a_category() {
 }
 
 #[test]
-fn events_of_the_toolkit_are_recognized_by_their_types() {
+fn steps_of_the_toolkit_are_recognized_by_their_types() {
     let written = |stream, event_type, data| {
         let candidate = Candidate::in_stream(stream);
         Candidate {
@@ -193,10 +193,6 @@ fn events_of_the_toolkit_are_recognized_by_their_types() {
         }
         .relation()
     };
-    let copy = Some(Relation::Copy(CopyKind::DerivedEvents));
-    assert_eq!(written("view-by-name-user-a-1", "es.View", "{}"), copy);
-    assert_eq!(written("view-by-name-user-a-2", "es.View", "{}"), None);
-    assert_eq!(written("view-by-name-user-a-1", "Viewed", "{}"), None);
 
     let step = |data| written("process-mail@1", "es.Step.Sent", data);
     assert_eq!(step(r#"{"input":10}"#), Some(Relation::Suspect));
