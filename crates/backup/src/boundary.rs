@@ -3,19 +3,16 @@
 //! Both ends of a backup are boundaries, because a node sends the log up to its tail. Its files are
 //! cut by size, so a write may span several of them.
 
-use std::collections::VecDeque;
-
 use annals_core::{Cut, Position};
-use annals_store::{WriteEdge, WriteMark};
+use annals_store::{Record, WriteMark};
 
 use crate::error::Error;
 use crate::manifest::Manifest;
 use crate::place::Place;
 use crate::segment;
 
-/// Returns the nearest boundaries around a position that is, or may be, inside a write. `None` if
-/// it is a boundary. Reads the file with the position, and its neighbours as far as the write
-/// reaches.
+/// Returns the nearest boundaries around a position that is inside a write. `None` if it is a
+/// boundary. Reads the file with the position, and its neighbours as far as the write reaches.
 ///
 /// # Errors
 /// A file cannot be read, or is damaged.
@@ -28,92 +25,47 @@ pub(crate) async fn cut_at(
     let Some(manifest) = line.iter().find(is_inside) else {
         return Ok(None);
     };
-    let mut first = manifest
-        .segments
-        .partition_point(|segment| segment.last < at.get());
-    let mut last = first;
-    let mut window = Window {
-        first: manifest.segments[first].first,
-        edges: edges(place, manifest, first).await?,
-    };
-
-    // The first boundary from the position on.
-    let after = loop {
-        if let Some(after) =
-            (at.get()..window.last()).find(|position| window.is_boundary(*position))
-        {
-            break after;
-        }
-        if window.last() == manifest.through {
-            break manifest.through;
-        }
-        last += 1;
-        window.edges.extend(edges(place, manifest, last).await?);
-    };
-    if after == at.get() {
+    let files = &manifest.segments;
+    let file = files.partition_point(|segment| segment.last < at.get());
+    let in_file = boundaries(place, manifest, file).await?;
+    if in_file.contains(&at) {
         return Ok(None);
     }
 
-    // The last boundary before it.
-    let before = loop {
-        if let Some(before) =
-            (window.first..at.get()).rfind(|position| window.is_boundary(*position))
-        {
-            break before;
-        }
-        if first == 0 {
-            break manifest.after;
-        }
-        first -= 1;
-        let mut earlier = edges(place, manifest, first).await?;
-        earlier.append(&mut window.edges);
-        window = Window {
-            first: manifest.segments[first].first,
-            edges: earlier,
-        };
-    };
+    let mut after = in_file.iter().copied().find(|end| *end > at);
+    let mut later_files = file + 1..files.len();
+    while after.is_none()
+        && let Some(later) = later_files.next()
+    {
+        after = boundaries(place, manifest, later).await?.first().copied();
+    }
 
-    let is_certain = window.edge(at.get()).mark == WriteMark::Continues;
+    let mut before = in_file.iter().copied().rfind(|end| *end < at);
+    let mut earlier_files = (0..file).rev();
+    while before.is_none()
+        && let Some(earlier) = earlier_files.next()
+    {
+        before = boundaries(place, manifest, earlier).await?.pop();
+    }
+
     Ok(Some(Cut {
         at,
-        before: Position::new(before),
-        after: Position::new(after),
-        is_certain,
+        before: before.unwrap_or(Position::new(manifest.after)),
+        after: after.unwrap_or(Position::new(manifest.through)),
     }))
 }
 
-/// The edges of consecutive records. Never empty.
-struct Window {
-    /// The position of the first one.
-    first: u64,
-    edges: VecDeque<WriteEdge>,
-}
-
-impl Window {
-    fn last(&self) -> u64 {
-        self.first + self.edges.len() as u64 - 1
-    }
-
-    fn edge(&self, position: u64) -> WriteEdge {
-        self.edges[usize::try_from(position - self.first).expect("it is in memory")]
-    }
-
-    /// The window must hold this position and the next one.
-    fn is_boundary(&self, position: u64) -> bool {
-        self.edge(position)
-            .is_boundary_before(self.edge(position + 1))
-    }
-}
-
-/// Reads and verifies one file of a backup, and returns the edges of its records.
-async fn edges(
+/// Reads and verifies one file of a backup, and returns the positions at which its writes end.
+async fn boundaries(
     place: &Place,
     manifest: &Manifest,
     index: usize,
-) -> Result<VecDeque<WriteEdge>, Error> {
-    let edge_of = |record, _| Some(WriteEdge::of(&record));
-    let edges = segment::pick_from(place, manifest, index, edge_of).await?;
-    Ok(edges.into())
+) -> Result<Vec<Position>, Error> {
+    let end_of_write = |record: Record, _| match record.marks().write {
+        WriteMark::Ends => Some(record.position()),
+        WriteMark::Continues => None,
+    };
+    segment::pick_from(place, manifest, index, end_of_write).await
 }
 
 #[cfg(test)]
@@ -122,13 +74,13 @@ mod tests {
     use annals_core::{
         Content, Event, EventId, EventType, Properties, Revision, StreamName, Timestamp,
     };
-    use annals_store::{Marks, Record};
+    use annals_store::Marks;
     use bytes::{Bytes, BytesMut};
 
     use super::*;
     use crate::segment::{Builder, Reached};
 
-    fn record(position: u64, write: WriteMark, ticks: u64) -> Bytes {
+    fn record(position: u64, write: WriteMark) -> Bytes {
         let id = EventId::new(uuid::Uuid::from_u128(position.into())).expect("not nil");
         let event_type = EventType::new("T").expect("a type");
         let placed = Placed {
@@ -150,7 +102,7 @@ mod tests {
         };
         Record::encode_marked(
             &placed,
-            Timestamp::from_ticks(ticks),
+            Timestamp::from_ticks(1),
             marks,
             &mut BytesMut::new(),
         )
@@ -159,23 +111,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_ends_of_a_write_are_found_across_files_and_by_time_at_cluster_version_1() {
-        use WriteMark::{Continues, Ends, Unknown};
-        let records = [
-            (Unknown, 1),
-            (Unknown, 1),
-            (Unknown, 2),
-            (Continues, 2),
-            (Continues, 2),
-            (Continues, 2),
-            (Ends, 2),
-            (Ends, 2),
-            (Continues, 2),
-            (Ends, 2),
+    async fn the_ends_of_a_write_are_found_across_files() {
+        use WriteMark::{Continues, Ends};
+        let marks = [
+            Continues, Ends, Ends, Continues, Continues, Continues, Ends, Ends, Continues, Ends,
         ];
         let records: Vec<Bytes> = (1..)
-            .zip(records)
-            .map(|(at, (mark, ticks))| record(at, mark, ticks))
+            .zip(marks)
+            .map(|(at, mark)| record(at, mark))
             .collect();
         for per_file in [1, 2, 3, 10] {
             let directory = tempfile::tempdir().expect("a directory");
@@ -206,17 +149,11 @@ mod tests {
                 let cut = cut_at(&place, &line, Position::new(at))
                     .await
                     .expect("readable");
-                cuts.extend(cut.map(|cut| (at, cut.before.get(), cut.after.get(), cut.is_certain)));
+                cuts.extend(cut.map(|cut| (at, cut.before.get(), cut.after.get())));
             }
             assert_eq!(
                 cuts,
-                [
-                    (1, 0, 2, false),
-                    (4, 3, 7, true),
-                    (5, 3, 7, true),
-                    (6, 3, 7, true),
-                    (9, 8, 10, true)
-                ]
+                [(1, 0, 2), (4, 3, 7), (5, 3, 7), (6, 3, 7), (9, 8, 10)]
             );
         }
     }

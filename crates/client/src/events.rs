@@ -99,7 +99,7 @@ pub struct Located {
     /// Scavenges may have removed events up to this position, and none after it. None: there was no
     /// scavenge.
     pub scavenged: Option<u64>,
-    /// Set if the position is, or may be, inside an append or a step of a projection.
+    /// Set if the position is inside an append or a step of a projection.
     pub cut: Option<pb::locate_reply::Cut>,
 }
 

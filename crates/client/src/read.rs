@@ -249,7 +249,7 @@ pub struct Caveats {
     pub first_missing: Option<u64>,
     /// Scavenges or redactions may have removed events up to this position.
     pub scavenged: Option<u64>,
-    /// A bound of the read that is, or may be, inside an append. Only a part of that append is shown.
+    /// A bound of the read that is inside an append. Only a part of that append is shown.
     pub partial_append: Option<u64>,
 }
 

@@ -47,7 +47,7 @@ pub(crate) struct LocatedPoint {
     revision: Option<u64>,
     /// Position up to which scavenges may have removed events; null if there was no scavenge.
     scavenged: Option<u64>,
-    /// The nearest earlier and later positions between two appends, if the position is or may be inside one.
+    /// The nearest earlier and later positions between two appends, if the position is inside one.
     #[serde(skip_serializing_if = "Option::is_none")]
     nearest_valid: Option<[u64; 2]>,
 }

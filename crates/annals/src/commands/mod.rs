@@ -104,7 +104,7 @@ async fn last_position(client: &Client) -> Option<u64> {
     Some(reading.collect().await.ok()?.first()?.position)
 }
 
-/// Returns the atomic write that a located position is, or may be, inside of.
+/// Returns the atomic write that a located position is inside of.
 fn cut_of(located: &annals_client::Located) -> Option<annals_backup::Cut> {
     use annals_backup::{Cut, Position};
     let cut = located.cut?;
@@ -113,7 +113,6 @@ fn cut_of(located: &annals_client::Located) -> Option<annals_backup::Cut> {
         at,
         before: Position::new(cut.before),
         after: Position::new(cut.after),
-        is_certain: cut.certain,
     })
 }
 
@@ -184,7 +183,7 @@ async fn print(mut reading: Reading, mut events: Events) -> Result<u64, Failure>
     }
     if let Some(bound) = reading.caveats().partial_append {
         eprintln!(
-            "warning: position {bound} may be inside an append, of which only a part is shown; \
+            "warning: position {bound} is inside an append, of which only a part is shown; \
              see: annals log locate {bound}"
         );
     }

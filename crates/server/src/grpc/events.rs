@@ -449,7 +449,6 @@ async fn locate(
         let cut = cut.map(|cut| locate_reply::Cut {
             before: cut.before.get(),
             after: cut.after.get(),
-            certain: cut.is_certain,
         });
         Ok::<_, Failure>(LocateReply {
             position: position.get(),

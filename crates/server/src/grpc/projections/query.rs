@@ -87,11 +87,7 @@ pub(super) async fn query(
             wanted.covering(Some(position)).reach(context).await?;
             let store = context.log.store().clone();
             span::check_reached(point, store.tail(), "as_of")?;
-            // A reply has no place for a caveat, so a position that only may be inside an append is
-            // rejected too.
-            if let Some(possible) = blocking(move || span::check_as_of(&store, position)).await? {
-                return Err(Failure::invalid("as_of", possible.to_string()));
-            }
+            blocking(move || span::check_as_of(&store, position)).await?;
             position
         }
         Some(time @ PointInTime::Time(_)) => {

@@ -163,7 +163,7 @@ fn plan(context: &Shared, caller: &Caller, query: ScanQuery) -> Result<Planned, 
     })
 }
 
-/// Resolves the requested bounds to positions. Also returns a bound that may be inside an append.
+/// Resolves the requested bounds to positions. Also returns a bound that is inside an append.
 fn resolve(
     store: &Store,
     requested: &RequestedSpan,

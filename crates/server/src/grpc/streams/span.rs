@@ -117,17 +117,15 @@ impl RequestedSpan {
 }
 
 /// Checks the bounds of a counted read against the boundaries of atomic writes. Returns the first
-/// bound at which the read may show only a part of one. Blocking.
+/// bound at which the read shows only a part of one. Blocking.
 ///
 /// `after` and `until` may be anywhere: clients page and resume with them.
 ///
 /// # Errors
 /// As [`check_as_of`].
 pub(super) fn partial_append(store: &Store, span: &Span) -> Result<Option<Position>, Failure> {
-    if let Some(as_of) = span.as_of
-        && let Some(possible) = check_as_of(store, as_of)?
-    {
-        return Ok(Some(possible.at));
+    if let Some(as_of) = span.as_of {
+        check_as_of(store, as_of)?;
     }
     for bound in [span.after, span.until].into_iter().flatten() {
         if let Bound::Position(position) = bound
@@ -139,24 +137,18 @@ pub(super) fn partial_append(store: &Store, span: &Span) -> Result<Option<Positi
     Ok(None)
 }
 
-/// Checks that the log can be read as of a position. Returns the cut if the position may be inside
-/// an append of cluster version 1. That is no reason to reject it: it may be the position that an
-/// append returned. Blocking.
+/// Checks that the log can be read as of a position. Blocking.
 ///
 /// # Errors
 /// [`Failure::Invalid`]: the position is inside an atomic write. The message names the nearest
 /// valid ones.
-pub(crate) fn check_as_of(store: &Store, as_of: Position) -> Result<Option<Cut>, Failure> {
-    let Some(cut) = store.cut_at(as_of)? else {
-        return Ok(None);
-    };
-    if !cut.is_certain {
-        return Ok(Some(cut));
+pub(crate) fn check_as_of(store: &Store, as_of: Position) -> Result<(), Failure> {
+    if let Some(cut) = store.cut_at(as_of)?
+        && !only_undeletes(store, &cut)?
+    {
+        return Err(Failure::invalid("as_of", cut.to_string()));
     }
-    if only_undeletes(store, &cut)? {
-        return Ok(None);
-    }
-    Err(Failure::invalid("as_of", cut.to_string()))
+    Ok(())
 }
 
 /// True if the rest of a write is the metadata by which the server makes soft-deleted streams
