@@ -51,8 +51,7 @@ class Target:
         file = self.cluster.directory / "definition"
         file.write_text(definition)
         self.administer("projection", "create", name, "--file", str(file))
-        # Earlier releases have no such command. There, every account reads every state.
-        self.command("projection", "grant", name, "attacker")
+        self.administer("projection", "grant", name, "attacker")
 
     def reset_peak_memory(self):
         Path(f"/proc/{self.node.pid}/clear_refs").write_text("5")

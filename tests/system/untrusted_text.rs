@@ -114,7 +114,7 @@ fn an_invalid_connection_string_is_rejected_without_its_password() {
 #[test]
 fn a_name_in_the_text_of_an_error_does_not_change_its_code() {
     let node = Running::dev(1, &[]);
-    for name in ["ANN-2010", "ANN-2011", "this port requires TLS"] {
+    for name in ["ANN-2010", "ANN-2012", "this port requires TLS"] {
         let ran = node.run(&["psub", "info", name, "group"]).exits(3);
         assert!(ran.err.starts_with("error[ANN-2004]: "), "{}", ran.err);
     }

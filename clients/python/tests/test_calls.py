@@ -49,7 +49,6 @@ class Proxy(grpc.GenericRpcHandler):
     upstream: grpc.Channel
     url: str
     faults: list[Fault | None] = field(default_factory=list)
-    dropped_header: str | None = None
 
     def service(self, handler_call_details: grpc.HandlerCallDetails) -> Any:
         method = handler_call_details.method
@@ -62,8 +61,7 @@ class Proxy(grpc.GenericRpcHandler):
             if fault is not None:
                 context.set_trailing_metadata(fault.trailers)
                 context.abort(fault.status, "injected")
-            headers = [header for header in responses.initial_metadata() if header[0] != self.dropped_header]
-            context.send_initial_metadata(tuple(headers))
+            context.send_initial_metadata(tuple(responses.initial_metadata()))
             yield from messages
 
         return grpc.unary_stream_rpc_method_handler(forward)
@@ -141,13 +139,6 @@ def test_a_snapshot_that_is_denied_causes_a_warning(proxy: Proxy, name: str, cap
         annals.execute(cached, name, 1)
         assert annals.execute(cached, name, 1).state == Account(2)
     assert [record.levelname for record in caplog.records] == ["WARNING"]
-
-
-def test_a_node_that_ignores_queries_is_not_trusted(proxy: Proxy, name: str) -> None:
-    proxy.dropped_header = "annals-query"
-    with pytest.raises(RequestError) as rejection:
-        deposit_by_query_async(proxy.url, name)
-    assert rejection.value.status == grpc.StatusCode.UNIMPLEMENTED
 
 
 def test_retries_end_at_the_timeout() -> None:

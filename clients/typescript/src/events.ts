@@ -142,10 +142,6 @@ export async function fold<Result>(
     for await (const { content } of replies) {
       if (content.case === "lastStreamPosition") lastRevision = content.value;
       if (content.case !== "event" || !content.value.event) continue;
-      // Release 0.2 ignores the query, and returns the whole log.
-      if ("query" in source && headers().get("annals-query").length === 0) {
-        throw new AnnalsError("the node does not support queries");
-      }
       add(folded, fromWire(content.value.event));
     }
 

@@ -595,7 +595,7 @@ fn no_decision_is_made_from_the_text_of_an_error() {
     ];
     // Each has no other source of the information.
     const EXCEPTIONS: [(&str, &str); 5] = [
-        // KurrentDB and earlier releases mark a missing leader only by a fixed message.
+        // KurrentDB marks a missing leader only by a fixed message.
         ("client/src/error_code.rs", "status.message() == NOT_READY"),
         // The official protocol has one string for a reason and warnings. The server keeps the separator unambiguous.
         ("client/src/projections.rs", "HISTORY_WARNING"),

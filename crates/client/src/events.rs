@@ -4,9 +4,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_proto::annals::v1::events_client::EventsClient;
 use annals_proto::annals::v1::{self as pb, EventsRequest, LocateRequest, place};
-use annals_proto::event_store::client::streams::ReadResp;
+use tonic::Response;
 use tonic::transport::Channel;
-use tonic::{Response, Status, Streaming};
 
 use crate::client::{Deadline, MESSAGE_BYTES_MAX};
 use crate::read::WINDOW;
@@ -118,7 +117,8 @@ impl Events {
             let request = self.client.request(message.clone(), Deadline::None);
             async move { service(channel).read(request).await.map(Response::new) }
         };
-        query.reading(self.client.call(call).await?)
+        let response = self.client.call(call).await?;
+        Ok(Reading::new(response, query.stream.clone()))
     }
 
     /// Starts a scan: the events that match all conditions of a query, as of one position. The node
@@ -146,7 +146,8 @@ impl Events {
             let request = self.client.request(message.clone(), Deadline::None);
             async move { service(channel).watch(request).await.map(Response::new) }
         };
-        query.reading(self.client.call(call).await?)
+        let response = self.client.call(call).await?;
+        Ok(Reading::new(response, query.stream.clone()))
     }
 
     /// Finds the latest event with an id, at or before a position. Without an id, finds the event
@@ -237,15 +238,6 @@ impl Events {
 }
 
 impl Query {
-    /// Returns the events of a response, unless the node has ignored `matching`, as release 0.2 does.
-    fn reading(&self, response: Response<Streaming<ReadResp>>) -> Result<Reading, Error> {
-        if self.matching.is_some() && !response.metadata().contains_key("annals-query") {
-            let why = "this node does not support queries by type and tag; they need release 0.3";
-            return Err(Status::unimplemented(why).into());
-        }
-        Ok(Reading::new(response, self.stream.clone()))
-    }
-
     fn request(&self) -> EventsRequest {
         EventsRequest {
             stream: self.stream.clone().unwrap_or_default(),

@@ -207,7 +207,7 @@ impl Identities {
     /// [`AppliedProvider::problem`].**
     ///
     /// # Errors
-    /// The definition is invalid, the caller is not an administrator, or the cluster version is below 3.
+    /// The definition is invalid, or the caller is not an administrator.
     pub async fn apply_provider(&self, definition: &str) -> Result<AppliedProvider, Error> {
         use v1::apply_provider_reply::Effect as Wire;
 

@@ -18,7 +18,7 @@ const SECONDS_MAX: u64 = 253_402_300_799;
 
 /// Administration of service accounts and API keys. Any node can serve it.
 ///
-/// Changes require cluster version 3, and a client that does not itself authenticate with a key.
+/// Changes require a client that does not itself authenticate with a key.
 #[derive(Clone)]
 pub struct Keys {
     client: Client,

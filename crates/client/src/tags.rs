@@ -13,7 +13,7 @@ use tonic::Status;
 
 use crate::{Error, NewEvent, Recorded};
 
-// The server's limits. It rejects other tags, but events from before cluster version 3 can have them.
+// The server's limits. It rejects other tags, but imported events can have them.
 pub(crate) const PER_EVENT_MAX: usize = 32;
 const BYTES_MAX: usize = 256;
 
@@ -55,7 +55,6 @@ impl NewEvent {
 
 impl Recorded {
     /// Returns the valid tags in `$tags` of the metadata, each once. Events of system streams have none.
-    /// An event from before cluster version 3 is not indexed by its tags.
     pub fn tags(&self) -> Vec<String> {
         if self.stream.starts_with('$') {
             return Vec::new();

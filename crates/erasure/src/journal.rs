@@ -66,8 +66,7 @@ pub(crate) fn erasure(store: &Store, id: Uuid) -> Result<Option<Recorded>, Failu
     }))
 }
 
-/// Returns the id of the erasure at a revision of `$erasures`. `None` for an event that an administrator
-/// wrote before the stream was reserved.
+/// Returns the id of the erasure at a revision of `$erasures`. `None` if there is no such event.
 pub(crate) fn listed_at(store: &Store, revision: u64) -> Result<Option<Uuid>, Failure> {
     let link = store.record_at(&erasure::erasures_stream(), Revision::saturating(revision))?;
     let Some((_, stream)) = link.and_then(|link| link_target(link.data_slice())) else {

@@ -84,8 +84,6 @@ error_codes! {
     InvalidRequest = "ANN-2009",
     /// Appends are rejected because the leader's disk is nearly full.
     DiskFull = "ANN-2010",
-    /// The request needs a higher cluster version.
-    ClusterVersionTooLow = "ANN-2011",
     /// A connector definition contains a secret.
     SecretInDefinition = "ANN-2012",
     /// The script of a projection or query cannot be loaded.

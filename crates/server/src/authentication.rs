@@ -177,8 +177,7 @@ pub(crate) const AS_NODE: &str = "annals-as-node";
 ///
 /// The certificate alone is not enough. Nodes also present it when they forward the call of an
 /// anonymous client, and when the console queries a member for its visitor. Those calls must remain
-/// anonymous, and release 0.2 does not mark all of them. No release forwards [`AS_NODE`] for a client
-/// that has no node certificate itself.
+/// anonymous. A node never forwards [`AS_NODE`] for a client that has no node certificate itself.
 pub(crate) fn acts_as_node(has_header: impl Fn(&str) -> bool, extensions: &Extensions) -> bool {
     let has_node_certificate = matches!(extensions.get(), Some(ClientIdentity::Node { .. }));
     if !has_node_certificate || !has_header(AS_NODE) {

@@ -479,7 +479,7 @@ options! {
 
     /// Add 16 random bytes to each event that this node accepts. An erased event leaves its checksum
     /// behind, and without a salt that can confirm a guess at short content, such as a date of birth.
-    /// Set it on all nodes. It takes effect from cluster version 3 on.
+    /// Set it on all nodes.
     salt_events: bool = false,
 
     /// An optional rate limit, in bytes per second, for sending records to a node that is new or too

@@ -21,9 +21,9 @@ use annals_raft::{Contact, Phase, Status};
 /// The process is considered hung after this long without progress.
 const TICK_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// How long readiness waits for a new cluster to raise its version. That fails if a member is down or has
-/// an older release. If the founder crashed before it, only the first append raises the version. The cluster
-/// must become ready quickly in these cases too.
+/// How long readiness waits for a new cluster to record its version. That fails if a member is down. If the
+/// founder crashed before it, only the first append records the version. The cluster must become ready quickly
+/// in these cases too.
 const VERSION_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The interval at which [`Health::tick`] has to be called.
@@ -170,15 +170,10 @@ impl Health {
         ]
     }
 
-    /// Returns true while a new cluster is expected to raise its version. It needs all members for that,
-    /// and an append before it would leave the cluster at version 1.
+    /// Returns true while a new cluster is expected to record its version in the first event. It needs all
+    /// members for that.
     fn awaits_version(&self, status: &Status) -> bool {
-        let store = self.log.store();
-        if store.tail() > Position::START {
-            return false;
-        }
-        let versions = store.cluster_versions();
-        if versions.log == versions.newest {
+        if self.log.store().tail() > Position::START {
             return false;
         }
         // The time of the first election does not count.

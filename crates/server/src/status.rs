@@ -117,7 +117,6 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         Failure::AccessDenied { .. } => ErrorCode::AccessDenied,
         Failure::Unauthenticated => ErrorCode::Unauthenticated,
         Failure::NotLeader { .. } => ErrorCode::NotLeader,
-        Failure::ClusterVersionTooLow { .. } => ErrorCode::ClusterVersionTooLow,
         Failure::Conflict(_) | Failure::Inconsistent(_) => ErrorCode::WrongExpectedRevision,
         Failure::ConditionFailed { .. } => ErrorCode::ConditionFailed,
         Failure::StreamDeleted { .. } => ErrorCode::StreamDeleted,

@@ -10,7 +10,6 @@ use std::time::Duration;
 use annals_checker::Settings;
 use annals_checker::history::NodeNumber;
 use annals_testbed::nemesis::{self, Move, Target};
-use annals_workload::Plan;
 use anyhow::{Context as _, Result};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -33,11 +32,7 @@ pub(crate) async fn run(job: Job, settings: Settings) -> Result<Report> {
         harness.respec(*node, |spec| spec.binary = Some(older.clone()));
     }
     harness.start_all().await?;
-    // The earlier release may not support reads as of a position.
-    let load = harness.load(Plan {
-        moments: 0,
-        ..harness.plan()
-    });
+    let load = harness.load(harness.plan());
     for (turn, node) in nodes.iter().enumerate() {
         tokio::time::sleep(Duration::from_millis(rng.random_range(2_000..4_000))).await;
         let mut steps = vec![("upgrade", None)];

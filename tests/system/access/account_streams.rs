@@ -54,7 +54,7 @@ fn accounts_survive_imported_retention_and_a_scavenge() {
     let key = create_service(&nodes, "shop", "orders");
     nodes.append(("shop", &key), "s").exits(0);
 
-    // Release 0.2 accepted such metadata from any administrator. The account was written while the
+    // Only an import can write such metadata. The account was written while the
     // clock of the log was held, so its events are decades old.
     let source = Running::dev(1, &[]);
     for stream in ["a", "b"] {

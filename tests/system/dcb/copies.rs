@@ -110,10 +110,10 @@ fn delete_and_scavenge(cluster: &TestCluster, stream: &str) {
 
 #[test]
 fn conditions_are_decided_alike_after_a_scavenge_a_catch_up_and_a_restore() {
-    // A cluster that is ready no longer needs all members to raise its version.
+    // A cluster that is ready no longer needs all members to record its version.
     let mut cluster = nodes::start(3, SMALL_LOG);
     let status = leader_status(&cluster);
-    assert_eq!(status.cluster_version, status.cluster_version_max);
+    assert!(status.tail > 0);
 
     // One node misses all tagged events.
     let absent = cluster.follower();

@@ -405,15 +405,14 @@ impl World {
         let file = self.new_path("script");
         fs::write(&file, projection.script(factor))?;
         let name = projection.name();
-        let mut arguments = vec!["projection", "rebuild", &name, "--file", text(&file)];
-
-        // An older program under test switches without this flag, and does not know it.
-        if run(&["projection", "rebuild", "--help"])?
-            .out
-            .contains("--accept-incomplete")
-        {
-            arguments.push("--accept-incomplete");
-        }
+        let arguments = [
+            "projection",
+            "rebuild",
+            &name,
+            "--file",
+            text(&file),
+            "--accept-incomplete",
+        ];
         self.node.command(&arguments)?;
         self.model
             .projections

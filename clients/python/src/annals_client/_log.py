@@ -4,14 +4,12 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from uuid import UUID, uuid4
 
-import grpc
 from kurrentdbclient import NewRecord, RecordedEvent, StreamState
 from kurrentdbclient.protos.v1.streams_pb2 import ReadResp
 
 from . import erasures
 from ._calls import EPOCH, Call, Operation, Reply, consistency, microseconds, send
 from ._proto import erasure_pb2, events_pb2
-from .errors import RequestError
 from .events import Appended, Condition, History, Query, TaggedRecord
 
 _TICKS_PER_MICROSECOND = 10
@@ -49,11 +47,7 @@ def read_request(source: str | Query, as_of: int | datetime | None) -> events_pb
 
 
 def send_read(request: events_pb2.EventsRequest, min_position: int | None) -> Operation[Reply[ReadResp]]:
-    reply = yield from send(Call("/annals.v1.Events/Read", request, ReadResp, consistency(min_position)))
-    # A node of release 0.2 ignores the query, and returns the whole log as if it matched.
-    if request.HasField("query") and reply.headers.get("annals-query") != "applied":
-        raise RequestError("the node does not support queries: upgrade it", grpc.StatusCode.UNIMPLEMENTED, None)
-    return reply
+    return send(Call("/annals.v1.Events/Read", request, ReadResp, consistency(min_position)))
 
 
 def history(reply: Reply[ReadResp]) -> History:

@@ -134,9 +134,11 @@ fn print_policies(policies: &Policies, format: Format) -> Result<(), Failure> {
 
     match (policies.revision, &policies.document) {
         (Some(revision), Some(_)) => eprintln!("revision {revision}"),
-        (Some(revision), None) => eprintln!(
-            "revision {revision}, which has no effect because it precedes cluster version 3"
-        ),
+        (Some(revision), None) => {
+            eprintln!(
+                "revision {revision}, which has no effect because it is not a valid document"
+            );
+        }
         (None, _) => eprintln!("no document was applied"),
     }
     Ok(output::lines(&format!("{document:#}"))?)

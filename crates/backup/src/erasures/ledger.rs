@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use annals_core::decide::own_id;
 use annals_core::erasure::{self, CopyKind, CopyState, Holds, Progress, Started};
 use annals_core::system_streams::names;
 use annals_core::{Revision, Timestamp};
@@ -145,11 +144,7 @@ impl Ledger {
             self.holds = Holds::parse(record.data_slice());
             self.holds_changed_at = position.get();
         } else if record.stream() == names::ERASURES {
-            // Only `apply` writes this id. That distinguishes a request from an event that an
-            // administrator wrote before the streams were reserved.
-            if let Some(request) = request
-                && record.id() == own_id(names::ERASURES, position)
-            {
+            if let Some(request) = request {
                 self.add_request(&request)?;
             }
         } else if record.revision() == Revision::FIRST {

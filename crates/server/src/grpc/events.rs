@@ -20,7 +20,6 @@ use annals_proto::annals::v1::{
 };
 use annals_reading::{ReadOptions, ReadScope, Source, Start, visible_len};
 use annals_store::{Direction, IndexName, Located};
-use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
 use super::streams::ANSWER_BYTES_MAX;
@@ -33,9 +32,6 @@ use super::streams::span::{self, RequestedPlace, RequestedSpan};
 use super::streams_v2;
 use crate::consistency::{self, Freshness, Stamp};
 use crate::context::Context;
-
-/// Confirms that a response is that of a query. Release 0.2 ignores the field, and returns the whole log.
-const QUERY_HEADER: &str = "annals-query";
 
 /// Serves point-in-time reads and searches.
 #[derive(Clone)]
@@ -123,13 +119,7 @@ impl Service {
         request: Request<EventsRequest>,
         parse: fn(EventsRequest, ReadScope) -> Result<Query, Failure>,
     ) -> Result<Response<Messages>, Status> {
-        let has_query = request.get_ref().query.is_some();
-        let mut response = open::answer(&self.context, request, parse).await?;
-        if has_query {
-            let applied = MetadataValue::from_static("applied");
-            response.metadata_mut().insert(QUERY_HEADER, applied);
-        }
-        Ok(response)
+        open::answer(&self.context, request, parse).await
     }
 
     async fn searching<T: Sync, R, F: Future<Output = Result<R, Failure>>>(

@@ -5,9 +5,10 @@ use axum::response::{IntoResponse as _, Response};
 use http::{StatusCode, header};
 use serde_json::json;
 
-/// Returns an error as JSON (RFC 9457). Scripts of the first release read `error`.
+/// Returns an error as JSON (RFC 9457).
 pub(crate) fn problem(status: StatusCode, text: &str) -> Response {
-    let body = json!({ "status": status.as_u16(), "title": status.canonical_reason(), "detail": text, "error": text });
+    let body =
+        json!({ "status": status.as_u16(), "title": status.canonical_reason(), "detail": text });
     (
         status,
         [(header::CONTENT_TYPE, "application/problem+json")],

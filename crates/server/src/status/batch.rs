@@ -97,7 +97,6 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
         | Failure::AnswerTooLarge { .. } => (Code::ResourceExhausted, failure.message(), empty()),
         Failure::Inconsistent(_)
         | Failure::ConditionFailed { .. }
-        | Failure::ClusterVersionTooLow { .. }
         | Failure::Conventions(_)
         | Failure::Erasure(_) => (Code::FailedPrecondition, failure.message(), empty()),
         // Cannot happen in a batch, which does not read.

@@ -101,10 +101,6 @@ fn all() -> Vec<Failure> {
         Failure::Overloaded,
         Failure::ShuttingDown,
         Failure::DiskFull { free: 5 },
-        Failure::ClusterVersionTooLow {
-            what: "snapshots",
-            needed: annals_core::cluster_version::ClusterVersion::SECOND,
-        },
         Failure::TimedOut("why".into()),
         Failure::Behind {
             wanted: Position::new(9),

@@ -105,10 +105,9 @@ pub(super) fn status(failure: &Failure) -> Status {
             );
             Code::FailedPrecondition
         }
-        Failure::Inconsistent(_)
-        | Failure::ClusterVersionTooLow { .. }
-        | Failure::Conventions(_)
-        | Failure::Erasure(_) => Code::FailedPrecondition,
+        Failure::Inconsistent(_) | Failure::Conventions(_) | Failure::Erasure(_) => {
+            Code::FailedPrecondition
+        }
         Failure::StreamDeleted { stream, .. } => {
             put("exception", "stream-deleted");
             put("stream-name", stream.as_str());

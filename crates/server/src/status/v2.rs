@@ -111,7 +111,7 @@ pub(super) fn status(failure: &Failure, recipient: Recipient) -> Status {
             Code::ResourceExhausted,
             server("SERVER_OVERLOADED", retry(5)),
         ),
-        Failure::ClusterVersionTooLow { .. } | Failure::Conventions(_) | Failure::Erasure(_) => (
+        Failure::Conventions(_) | Failure::Erasure(_) => (
             Code::FailedPrecondition,
             bad_request("", &failure.message()),
         ),

@@ -26,7 +26,7 @@ use s::read_resp::read_event::RecordedEvent;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-use crate::running::{RunningNode, check_newest_version, listen};
+use crate::running::{RunningNode, check_first_event, listen};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -44,7 +44,7 @@ async fn node(change: impl FnOnce(&mut Config)) -> Node {
     let channel = tokio::time::timeout(PATIENCE, async {
         loop {
             if let Ok(channel) = endpoint.connect().await
-                && check_newest_version(&channel).await.is_ok()
+                && check_first_event(&channel).await.is_ok()
                 && append(&channel, "ready", "Ready", &["{}"]).await.is_ok()
             {
                 return channel;

@@ -4,7 +4,6 @@ use std::net::TcpListener;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_proto::annals::v1::StatusRequest;
 use annals_proto::annals::v1::cluster_client::ClusterClient;
 use annals_server::Config;
@@ -30,14 +29,12 @@ pub(crate) fn listen() -> TcpListener {
     listener
 }
 
-/// Fails until a new cluster has raised its version. It accepts appends before that, so a test could
-/// otherwise start with the rules of version 1.
-pub(crate) async fn check_newest_version(channel: &Channel) -> Result<(), Status> {
+/// Fails until a new cluster has recorded its version, so that this event precedes everything in a test.
+pub(crate) async fn check_first_event(channel: &Channel) -> Result<(), Status> {
     let mut cluster = ClusterClient::new(channel.clone());
     let status = cluster.status(StatusRequest {}).await?.into_inner();
-    let version = status.cluster_version;
-    if version != u32::from(ClusterVersion::NEWEST.get()) {
-        return Err(Status::unavailable(format!("cluster version {version}")));
+    if status.tail == 0 {
+        return Err(Status::unavailable("the log is empty"));
     }
     Ok(())
 }

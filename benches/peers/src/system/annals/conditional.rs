@@ -13,23 +13,14 @@ use tonic_prost::ProstCodec;
 
 use super::{Annals, Answer, OfAll, next_event};
 use crate::system::conditional::{ConditionalClient, ConditionalSystem, Matches, Outcome, Tagged};
-use crate::system::grpc::{MESSAGE_BYTES_MAX, channels, connect};
+use crate::system::grpc::{MESSAGE_BYTES_MAX, channels};
 use crate::system::{EVENT_TYPE, Event};
-use crate::wait::until;
 
 impl ConditionalSystem for Annals {
     type Conditional = AnnalsEvents;
 
     async fn conditional_clients(&mut self, count: usize) -> anyhow::Result<Vec<AnnalsEvents>> {
-        // Tags need the latest cluster version, which a new node may reach only after it is ready.
-        let port = self.ports[0];
-        until("Annals supports tags", &mut self.processes, async || {
-            let client = AnnalsEvents::new(connect(port).await?).full;
-            Ok(client.cluster().raise_cluster_version().await?)
-        })
-        .await?;
-
-        let channels = channels(port, count).await?;
+        let channels = channels(self.ports[0], count).await?;
         Ok(channels.into_iter().map(AnnalsEvents::new).collect())
     }
 }

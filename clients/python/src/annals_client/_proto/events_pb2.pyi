@@ -132,14 +132,12 @@ class LocateRequest(_message.Message):
 class LocateReply(_message.Message):
     __slots__ = ("position", "created", "final", "revision", "scavenged", "cut")
     class Cut(_message.Message):
-        __slots__ = ("before", "after", "certain")
+        __slots__ = ("before", "after")
         BEFORE_FIELD_NUMBER: _ClassVar[int]
         AFTER_FIELD_NUMBER: _ClassVar[int]
-        CERTAIN_FIELD_NUMBER: _ClassVar[int]
         before: int
         after: int
-        certain: bool
-        def __init__(self, before: _Optional[int] = ..., after: _Optional[int] = ..., certain: bool = ...) -> None: ...
+        def __init__(self, before: _Optional[int] = ..., after: _Optional[int] = ...) -> None: ...
     POSITION_FIELD_NUMBER: _ClassVar[int]
     CREATED_FIELD_NUMBER: _ClassVar[int]
     FINAL_FIELD_NUMBER: _ClassVar[int]

@@ -67,7 +67,7 @@ pub(crate) struct Status {
     purged_index: u64,
     /// Maximum number of voters. Learners are promoted automatically up to this number.
     voters_max: u32,
-    /// The cluster version; 0 if the responding node does not report it.
+    /// The cluster version.
     cluster_version: u32,
     /// The maintenance lease; null if no node holds it.
     lease: Option<Lease>,

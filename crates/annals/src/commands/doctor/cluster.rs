@@ -350,7 +350,7 @@ fn versions(members: &[ProbedMember]) -> Option<Finding> {
 }
 
 /// Reports whether all members support a higher cluster version than the current one. Returns
-/// `None` if a member does not report its versions.
+/// `None` if a member does not respond.
 fn check_cluster_version(members: &[ProbedMember]) -> Option<Finding> {
     const CHECK: Check = Check {
         name: "cluster-version",
@@ -368,8 +368,7 @@ fn check_cluster_version(members: &[ProbedMember]) -> Option<Finding> {
     let supported = responses
         .iter()
         .map(|response| response.cluster_version_max)
-        .min()
-        .filter(|supported| *supported > 0)?;
+        .min()?;
     Some(if supported > current {
         let found = format!(
             "cluster version {current} is in effect, and all members support version {supported}"
@@ -633,11 +632,6 @@ mod tests {
         assert_eq!(grade(&[member(1, 2), member(1, 3)]), Some(Grade::Warn));
         assert_eq!(grade(&[member(1, 2), member(1, 1)]), Some(Grade::Pass));
         assert_eq!(grade(&[member(2, 2), member(2, 2)]), Some(Grade::Pass));
-        assert_eq!(
-            grade(&[member(1, 2), member(0, 0)]),
-            None,
-            "an earlier release does not report it"
-        );
         let gone = ProbedMember {
             node: Node::default(),
             response: Err("rejected".to_owned()),

@@ -20,8 +20,7 @@ pub(crate) struct ScriptVersion {
     created: Time,
     /// Account that it runs as, its owner; empty without authentication.
     pub(super) user: String,
-    /// Account or external identity that stored it; null if that was not recorded, as before cluster
-    /// version 3, or if you may not read it.
+    /// Account or external identity that stored it; null if that was not recorded, or if you may not read it.
     pub(super) author: Option<String>,
     /// True for the version whose states are currently served.
     current: bool,

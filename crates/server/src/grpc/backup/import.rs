@@ -8,7 +8,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use annals_core::cluster_version::ClusterVersion;
 use annals_core::conventions::{self, Conventions};
 use annals_core::import::{Candidate, EVENTS_MAX, NO_TIME, TimeConflict};
 use annals_core::system_streams::names;
@@ -179,10 +178,6 @@ async fn check_conventions(
     // A follower may not have applied what the leader's decision was based on.
     context.log.read_barrier(deadline).await?;
     let store = context.log.store().clone();
-    if store.registers().cluster_version() < conventions::MIN_CLUSTER_VERSION {
-        return Ok(());
-    }
-
     blocking(move || {
         let (current, set_at) = store.conventions()?;
         let is_change = |document: &Document| {
@@ -264,24 +259,7 @@ fn read(context: &Context, batch: ImportBatch) -> Checked {
         .into_iter()
         .map(imported)
         .collect::<Result<_, _>>()?;
-    let mut keeps_times =
-        !batch.allow_new_times && events.iter().any(|event| event.created != NO_TIME);
-    let store = context.log.store();
-    if keeps_times && store.registers().cluster_version() < ClusterVersion::SECOND {
-        if store.newest_time() > Timestamp::default() {
-            let what = "imports without --allow-new-times";
-            return Err(reject_v1(
-                context,
-                &Failure::ClusterVersionTooLow {
-                    what,
-                    needed: ClusterVersion::SECOND,
-                },
-            ));
-        }
-        // The first command raises the cluster version of an empty log, which has no timestamp to
-        // conflict with.
-        keeps_times = false;
-    }
+    let keeps_times = !batch.allow_new_times && events.iter().any(|event| event.created != NO_TIME);
     Ok((
         batch.sequence,
         Import {

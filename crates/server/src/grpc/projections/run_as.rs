@@ -1,6 +1,6 @@
 //! `CreateAs` and `UpdateAs`: the changes of the KurrentDB protocol, with an account to run as.
 //!
-//! They are separate calls and not a header, because an earlier release would ignore a header, and run
+//! They are separate calls and not a header, because a server that ignores the header would run
 //! the script with the permissions of its sender.
 
 use annals_log::Caller;

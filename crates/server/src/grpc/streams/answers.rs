@@ -238,8 +238,7 @@ fn without_content<'a>(event: &'a RecordedEvent<&Record>) -> Recorded<'a> {
 
 /// Builds a response from an event, a link or both, and the position, with `make`. If they are too
 /// large for one response, parts are omitted and the response indicates that. Otherwise a reader
-/// could not get past the event. New events always fit; those of older releases and links to large
-/// events may not.
+/// could not get past the event. An appended event always fits, but one with a link to it may not.
 pub(crate) fn fitted<R: Borrow<Record>, T>(
     resolved: &ResolvedEvent<R>,
     mut make: impl FnMut(Option<&Recorded<'_>>, Option<&Recorded<'_>>, u64) -> Result<T, Failure>,

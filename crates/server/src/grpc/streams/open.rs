@@ -33,8 +33,7 @@ pub(crate) const INCOMPLETE: &str = "annals-incomplete";
 /// and whatever was derived from it before that position may contain erased content.
 const REDACTED_AT: &str = "annals-redacted-at";
 
-/// A bound of the read that is inside an append: the response has only a part of
-/// that append.
+/// A bound of the read that is inside an append: the response has only a part of that append.
 const PARTIAL_APPEND: &str = "annals-partial-append";
 
 /// In responses that start with a snapshot, the number of events after it. Applications use it to

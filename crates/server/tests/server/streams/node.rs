@@ -8,7 +8,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::requests::*;
 pub(crate) use crate::running::RunningNode as Node;
-use crate::running::{check_newest_version, listen};
+use crate::running::{check_first_event, listen};
 
 pub(crate) const APPEND_BYTES_MAX: u64 = 20 * 1024 * 1024;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
@@ -63,7 +63,7 @@ pub(crate) async fn connect(address: &str) -> Channel {
                 .connect()
                 .await
                 .map_err(|error| Status::unavailable(error.to_string()))?;
-            check_newest_version(&channel).await?;
+            check_first_event(&channel).await?;
             append(&channel, &fresh("warm-up"), Any, &[event("Ready")]).await?;
             Ok::<_, Status>(channel)
         };

@@ -1,4 +1,4 @@
-//! Queries and conditions on Annals. They need cluster version 3.
+//! Queries and conditions on Annals.
 
 use annals_client::system_streams::names;
 use annals_client::{self as client, Condition, EventQuery, Place};

@@ -283,7 +283,7 @@ impl ByteStrings {
 }
 
 /// Returns the failure for a row of this many bytes. Only an event whose correlation id makes up
-/// much of its metadata, or one that an old release has accepted, can be that large.
+/// much of its metadata can be that large.
 pub(super) fn too_large(size: usize) -> Failure {
     Failure::AnswerTooLarge {
         size,
