@@ -248,12 +248,12 @@ async fn report_when_ready(context: &Context, started: Instant, banner: Option<B
         ms = started.elapsed().as_millis(),
         "ready"
     );
-    let rules = context.node.store().cluster_versions();
+    let versions = context.node.store().cluster_versions();
     // The cluster version of a new log is raised automatically.
-    if rules.log < rules.newest && context.node.store().tail().get() > 0 {
+    if versions.log < versions.newest && context.node.store().tail().get() > 0 {
         tracing::warn!(
-            level = %rules.log,
-            known = %rules.newest,
+            version = %versions.log,
+            newest = %versions.newest,
             "a higher cluster version is available: once all nodes run this release, run `annals cluster raise` (ANN-3019)"
         );
     }

@@ -424,7 +424,7 @@ mod tests {
                 system: true,
                 ..EventSelection::default()
             }
-            .includes("$rules")
+            .includes("$clusterVersion")
         );
         let some = EventSelection {
             prefixes: vec!["order-".into(), "x".into()],

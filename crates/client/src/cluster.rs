@@ -170,7 +170,7 @@ impl Cluster {
             .client
             .call(|channel| async move { service(channel).raise_cluster_version(request()).await })
             .await?;
-        Ok(reply.level)
+        Ok(reply.version)
     }
 
     /// Returns the chain hash of the connected node, up to a position or to its last event.

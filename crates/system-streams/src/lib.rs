@@ -188,7 +188,7 @@ mod rows {
         row(Exact(AUDIT),                 StreamKind::Audit,                Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
         row(Exact(BACKUPS),               StreamKind::Backup,               Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
         row(Exact(RECOVERIES),            StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(RULES),                 StreamKind::Cluster,              Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Exact(CLUSTER_VERSION),       StreamKind::Cluster,              Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Exact(SCAVENGES),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
         row(Prefix(SCAVENGE),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
         row(Exact(REDACTIONS),            StreamKind::Redactions,           Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED),

@@ -47,7 +47,7 @@ pub const BACKUPS: &str = "$backups";
 /// The forced recoveries of the cluster, and the nodes that have left it.
 pub const RECOVERIES: &str = "$system";
 /// The events that raise the cluster version.
-pub const RULES: &str = "$rules";
+pub const CLUSTER_VERSION: &str = "$clusterVersion";
 /// The start and the end of every scavenge.
 pub const SCAVENGES: &str = "$scavenges";
 /// The prefix of the stream of one scavenge.

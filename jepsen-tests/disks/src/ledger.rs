@@ -111,7 +111,7 @@ impl Ledger {
             }
             match sent.get(&event.id) {
                 // A new log begins with its cluster version.
-                None if event.stream == "$rules" && event.revision == 0 => {}
+                None if event.stream == "$clusterVersion" && event.revision == 0 => {}
                 None => wrong.push(format!(
                     "P2, position {} holds an event that was never sent",
                     event.position

@@ -58,7 +58,7 @@ pub(crate) async fn run(job: Job, settings: Settings) -> Result<Report> {
     }
     if harness.heal().await {
         match harness.testbed.raise_cluster_version().await {
-            Ok(level) => println!("  cluster version {level} is active"),
+            Ok(version) => println!("  cluster version {version} is active"),
             Err(error) => harness.complain(format!(
                 "the cluster version cannot be raised after the upgrade: {error:#}"
             )),

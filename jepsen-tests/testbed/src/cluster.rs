@@ -98,7 +98,7 @@ impl Testbed {
             .raise_cluster_version(RaiseClusterVersionRequest {})
             .await?
             .into_inner()
-            .level)
+            .version)
     }
 
     /// The chain hash of a node's events up to a position; 0: all it has.

@@ -84,7 +84,7 @@ impl Fixture {
         for port in self.nodes.running() {
             let client = self.client(port).linearizable();
             until("a linearizable read", async || {
-                let read = client.read(ReadOptions::stream("$rules")).await?;
+                let read = client.read(ReadOptions::stream("$clusterVersion")).await?;
                 Ok(read.collect().await?)
             })
             .await;

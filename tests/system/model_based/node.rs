@@ -100,7 +100,7 @@ impl Node {
         // A linearizable read waits for the entries that a killed node has to apply again.
         let barrier = ReadOptions {
             count: 1,
-            ..ReadOptions::stream("$rules")
+            ..ReadOptions::stream("$clusterVersion")
         };
         eventually("the log is applied", async || {
             match async {

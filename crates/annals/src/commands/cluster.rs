@@ -191,7 +191,7 @@ pub(crate) struct Changed {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Raised {
     /// The cluster version.
-    level: u32,
+    version: u32,
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
@@ -272,12 +272,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             )?;
         }
         Command::Raise => {
-            let level = cluster.raise_cluster_version().await?;
+            let version = cluster.raise_cluster_version().await?;
             match format {
                 Format::Table => output::line(&format!(
-                    "cluster version {level} is in effect, the highest that all nodes support"
+                    "cluster version {version} is in effect, the highest that all nodes support"
                 ))?,
-                Format::Json => output::json(&Raised { level })?,
+                Format::Json => output::json(&Raised { version })?,
             }
         }
         Command::Hash { position, views } => {

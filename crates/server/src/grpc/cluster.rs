@@ -62,7 +62,7 @@ impl Cluster for Service {
     /// Needs no credentials, because gossip exposes the same information.
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {
         let status = self.context.node.status();
-        let rules = self.context.log.store().cluster_versions();
+        let versions = self.context.log.store().cluster_versions();
         let nodes = status
             .members
             .iter()
@@ -92,8 +92,8 @@ impl Cluster for Service {
                 .map(super::maintenance::to_proto),
             voters_max: self.context.config.voters_max,
             newest_created: self.context.log.store().newest_time().ticks(),
-            cluster_version: rules.log.get().into(),
-            cluster_version_max: rules.newest.get().into(),
+            cluster_version: versions.log.get().into(),
+            cluster_version_max: versions.newest.get().into(),
             sql_address: self.context.config.sql_address.clone().unwrap_or_default(),
         }))
     }
@@ -181,8 +181,9 @@ impl Cluster for Service {
                 AdminRequest::RaiseClusterVersion,
             )
             .await?;
-        let level = u32::try_from(raised.into_inner().node).expect("a cluster version has 16 bits");
-        Ok(Response::new(RaiseClusterVersionReply { level }))
+        let version =
+            u32::try_from(raised.into_inner().node).expect("a cluster version has 16 bits");
+        Ok(Response::new(RaiseClusterVersionReply { version }))
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashReply>, Status> {
