@@ -39,7 +39,7 @@ const PAGES = [
   ["users", "/users", "Ann Example", 403],
   ["audit", "/audit", "users:create", 403],
   ["explain", "/explain/ANN-3008", "What to do", 200],
-  ["remove", "/acts/remove-member?node=2", "a quorum of 2", 200],
+  ["remove", "/actions/remove-member?node=2", "a quorum of 2", 200],
 ];
 let page, shop, follower;
 
@@ -56,7 +56,7 @@ const leader = async () => {
 
 /** Fills in the form of an act, sees its preview, confirms, and finds it in the audit trail. */
 async function act({ fields = {}, preview, confirm = {} } = {}) {
-  await page.waitForURL(/\/acts\//);
+  await page.waitForURL(/\/actions\//);
   const name = new URL(page.url()).pathname.split("/")[2];
   for (const [field, value] of Object.entries(fields)) await page.locator(`main [name=${field}]`).fill(value);
   if (Object.keys(fields).length > 0) await button("Preview");
@@ -114,7 +114,7 @@ test("a stranger sees the sign-in, and an ordinary account what it may read", as
     // An error may repeat a name from the URL.
     assert.doesNotMatch(text, path.includes("salary") ? /much/ : /salary|much/, path);
   }
-  await ann.goto("/acts/disable-projection?name=totals");
+  await ann.goto("/actions/disable-projection?name=totals");
   await ann.locator("[name=confirm]").click();
   await sees("access denied", ann);
   await Promise.all([stranger.close(), ann.close()]);
@@ -341,7 +341,7 @@ test("a stream is made, limited, truncated, deleted and ended", async () => {
   await button("Delete").then(() => sees("changed since the preview"));
   await act({ preview: "2 events", confirm });
   assert.equal((await call("/api/streams/note-1")).status, 404);
-  await page.goto("/acts/tombstone?stream=note-1").then(() => act({ confirm }));
+  await page.goto("/actions/tombstone?stream=note-1").then(() => act({ confirm }));
   assert.equal((await call("/api/streams/note-1")).status, 410);
 });
 
@@ -383,7 +383,7 @@ test("a hold rejects a redaction, and after it is lifted an event and its stream
 });
 
 test("forged forms are rejected, and a sign-in leads to no other site", async () => {
-  const [headers, path] = [await session(), "/acts/disable-projection?name=totals"];
+  const [headers, path] = [await session(), "/actions/disable-projection?name=totals"];
   const [, previewed] = /name="previewed" value="(\d+)"/.exec((await call(path, { headers })).text);
   const form = `confirm=true&previewed=${previewed}&token=`;
   assert.equal((await call(path, { headers, body: `${form}other` })).status, 403);
@@ -403,15 +403,15 @@ test("forged forms are rejected, and a sign-in leads to no other site", async ()
 });
 
 test("a new password ends the page that an account has open", async () => {
-  await page.goto("/acts/create-user");
+  await page.goto("/actions/create-user");
   await act({ fields: { login: "bob" }, confirm: { password: "the-first-password" } });
   const bob = await visitor("bob", "the-first-password");
   await bob.goto("/projections");
-  await page.goto("/acts/password?login=bob").then(() => act({ confirm: { password: "the-second-password" } }));
+  await page.goto("/actions/password?login=bob").then(() => act({ confirm: { password: "the-second-password" } }));
   await bob.getByRole("heading", { name: "Sign in" }).waitFor();
   const again = await visitor("bob", "the-second-password");
   await again.goto("about:blank");
-  await page.goto("/acts/disable-user?login=bob").then(() => act({ confirm: { typed: "bob" } }));
+  await page.goto("/actions/disable-user?login=bob").then(() => act({ confirm: { typed: "bob" } }));
   await link("Enable").then(act);
   assert.equal((await again.goto("/streams")).status(), 401, "an old session has come back");
   await Promise.all([bob.close(), again.close()]);
@@ -466,7 +466,7 @@ test("a member is added and removed", async () => {
   const certs = ["--certs", `${ANNALS_CLUSTER_DIR}/certs`];
   const spare = await startNodes("start-spare", ANNALS_BINARY, `${ANNALS_CLUSTER_DIR}/spare`, ...certs);
   const { address } = spare.nodes[0];
-  await page.goto("/acts/add-member").then(() => act({ fields: { address }, preview: "4 voters, a quorum of 3" }));
+  await page.goto("/actions/add-member").then(() => act({ fields: { address }, preview: "4 voters, a quorum of 3" }));
   await sees("4 of 4 voters up");
   await page.locator(".member", { hasText: address }).getByText("Remove").click();
   await act({ confirm: { typed: address } });
@@ -474,7 +474,7 @@ test("a member is added and removed", async () => {
   await spare.kill();
 });
 
-test("without accounts nobody is asked, and options take acts, pages and API away", async () => {
+test("without accounts nobody is asked, and options take actions, pages and API away", async () => {
   const dev = async (name, ...settings) => {
     const options = ["--dev", ...settings.flatMap((setting) => ["--set", setting])];
     const started = await startNodes("start", ANNALS_BINARY, `${ANNALS_CLUSTER_DIR}/${name}`, ...options);
@@ -489,11 +489,11 @@ test("without accounts nobody is asked, and options take acts, pages and API awa
   await link("Streams").then(() => sees("no streams yet"));
   await look("empty");
   assert.deepEqual(
-    [await page.locator(".cluster.red").innerText(), await page.locator("a[href^='/acts']").count()],
+    [await page.locator(".cluster.red").innerText(), await page.locator("a[href^='/actions']").count()],
     ["production", 0],
   );
   const found = [
-    status(`${open}/acts/append`),
+    status(`${open}/actions/append`),
     status(`${open}/api/all`, "-H Host:evil.example"),
     status(`${closed}/streams`),
     status(`${closed}/api/all`),

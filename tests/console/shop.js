@@ -69,8 +69,8 @@ async function fillHostile() {
     ...[`/streams/${name}-1?type=${name}`, `/correlations/${name}`, `/groups/${name}-1/${name}`],
     ...["/projections/hostile-fields", "/projections/hostile-columns", `/events?text=onerror&type=${name}`],
     ...[`/projections/hostile-columns/states?where=type=${name}`, `/streams/${name}-1?state=hostile-fields`],
-    ...[`/events/${position}`, `/events/${position}?as=text`, `/acts/append?like=${position}`],
-    ...[`/acts/delete?stream=${name}-1`, "/acts/edit-projection?name=hostile", `/groups/none/${name}`],
+    ...[`/events/${position}`, `/events/${position}?as=text`, `/actions/append?like=${position}`],
+    ...[`/actions/delete?stream=${name}-1`, "/actions/edit-projection?name=hostile", `/groups/none/${name}`],
   ];
 }
 

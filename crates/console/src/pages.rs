@@ -43,7 +43,7 @@ use crate::view::markdown;
 
 /// The first segments of the paths of all pages.
 pub(crate) const SECTIONS: &[&str] = &[
-    "acts",
+    "actions",
     "all",
     "all.csv",
     "audit",

@@ -188,7 +188,7 @@ async fn dispatch(
             receive_form(context, request, body, SIGN_IN_BYTES_MAX).await?;
             Ok(sign_out(context, request).await)
         }
-        (&Method::POST, ["acts", name]) => {
+        (&Method::POST, ["actions", name]) => {
             context.authenticate().await?;
             receive_form(context, request, body, FORM_BYTES_MAX).await?;
             actions::handle(context, name, true).await
@@ -201,7 +201,7 @@ async fn dispatch(
         (&Method::GET | &Method::HEAD, _) => {
             context.authenticate().await?;
             match path {
-                ["acts", name] => actions::handle(context, name, false).await,
+                ["actions", name] => actions::handle(context, name, false).await,
                 _ if accepts(request, "text/event-stream") => pages::follow(context.clone()).await,
                 _ => pages::handle(context, path).await,
             }

@@ -60,48 +60,48 @@ const FORMS: &[&str] = &[
     "/sign-in",
     "/sign-out",
     "/sql",
-    "/acts/add-member",
-    "/acts/append",
-    "/acts/cancel-rebuild",
-    "/acts/confirm-rebuild",
-    "/acts/create-key",
-    "/acts/create-projection",
-    "/acts/create-service-account",
-    "/acts/create-user",
-    "/acts/delete",
-    "/acts/delete-projection",
-    "/acts/disable-projection",
-    "/acts/disable-user",
-    "/acts/drain",
-    "/acts/drop",
-    "/acts/drop-connector",
-    "/acts/edit-projection",
-    "/acts/enable-projection",
-    "/acts/enable-user",
-    "/acts/erase",
-    "/acts/group-settings",
-    "/acts/hand-over",
-    "/acts/lift-hold",
-    "/acts/log-level",
-    "/acts/metadata",
-    "/acts/password",
-    "/acts/pause-connector",
-    "/acts/place-hold",
-    "/acts/redact",
-    "/acts/remove-member",
-    "/acts/replay",
-    "/acts/replay-connector",
-    "/acts/reset-projection",
-    "/acts/resume",
-    "/acts/resume-connector",
-    "/acts/retry",
-    "/acts/retry-erasure",
-    "/acts/revoke-key",
-    "/acts/skip",
-    "/acts/start-scavenge",
-    "/acts/stop-scavenge",
-    "/acts/tombstone",
-    "/acts/truncate",
+    "/actions/add-member",
+    "/actions/append",
+    "/actions/cancel-rebuild",
+    "/actions/confirm-rebuild",
+    "/actions/create-key",
+    "/actions/create-projection",
+    "/actions/create-service-account",
+    "/actions/create-user",
+    "/actions/delete",
+    "/actions/delete-projection",
+    "/actions/disable-projection",
+    "/actions/disable-user",
+    "/actions/drain",
+    "/actions/drop",
+    "/actions/drop-connector",
+    "/actions/edit-projection",
+    "/actions/enable-projection",
+    "/actions/enable-user",
+    "/actions/erase",
+    "/actions/group-settings",
+    "/actions/hand-over",
+    "/actions/lift-hold",
+    "/actions/log-level",
+    "/actions/metadata",
+    "/actions/password",
+    "/actions/pause-connector",
+    "/actions/place-hold",
+    "/actions/redact",
+    "/actions/remove-member",
+    "/actions/replay",
+    "/actions/replay-connector",
+    "/actions/reset-projection",
+    "/actions/resume",
+    "/actions/resume-connector",
+    "/actions/retry",
+    "/actions/retry-erasure",
+    "/actions/revoke-key",
+    "/actions/skip",
+    "/actions/start-scavenge",
+    "/actions/stop-scavenge",
+    "/actions/tombstone",
+    "/actions/truncate",
 ];
 
 /// Returns the method and the path pattern of every route of the console and of the HTTP API.
@@ -147,13 +147,13 @@ mod tests {
         assert!(exists(&["streams", "order-1", "0"]));
         assert!(exists(&["web", "a", "b"]));
         assert!(!exists(&["streams", "order-1", "0", "more"]));
-        assert!(!exists(&["acts", "unknown"]));
+        assert!(!exists(&["actions", "unknown"]));
     }
 
     #[test]
     fn only_forms_can_be_posted() {
-        assert!(allows_method(&["acts", "delete"], &Method::POST));
-        assert!(!allows_method(&["acts", "delete"], &Method::DELETE));
+        assert!(allows_method(&["actions", "delete"], &Method::POST));
+        assert!(!allows_method(&["actions", "delete"], &Method::DELETE));
         assert!(!allows_method(&["streams"], &Method::POST));
     }
 }

@@ -649,7 +649,7 @@ def erasure_probes(scene: Scene) -> dict:
     for path in ("/erasures", f"/erasures/{scene.erasure}", "/holds"):
         probes |= calls("api", [f"/api{path}"]) | calls("page", [path])
     probes |= calls("api", [f"/api/holds/{scene.word}"])
-    probes |= calls("page", [f"/acts/lift-hold?name={scene.word}"], [f"/streams/{scene.public}"])
+    probes |= calls("page", [f"/actions/lift-hold?name={scene.word}"], [f"/streams/{scene.public}"])
     probes |= calls("cli", ["erasure", "ls"], ["erasure", "status", scene.erasure], ["hold", "ls"])
     for stream in (scene.secret, scene.vault):
         probes |= calls("rpc", ["Erasures/Preview", {2: "r", 5: stream}])

@@ -360,18 +360,18 @@ fn the_console_shows_a_new_key_once_and_changes_of_keys_end_no_session() {
     };
 
     let form = "token=t&login=admin&days=1";
-    let preview = send("/acts/create-key", form).body;
+    let preview = send("/actions/create-key", form).body;
     let digest = between(&preview, "name=\"previewed\" value=\"", "\"");
     let confirmed = format!("{form}&previewed={digest}&seen=&confirm=true");
     let secret = between(
-        &send("/acts/create-key", &confirmed).body,
+        &send("/actions/create-key", &confirmed).body,
         "<pre>",
         "</pre>",
     );
     nodes.append(("admin", &secret), "s").exits(0);
 
     // Reloading the page creates no second key, and the list has no secret.
-    assert_eq!(send("/acts/create-key", &confirmed).status, 400);
+    assert_eq!(send("/actions/create-key", &confirmed).status, 400);
     let listed = nodes
         .admin(&["user", "key", "ls", "admin", "-o", "json"])
         .lines();

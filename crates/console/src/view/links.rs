@@ -64,6 +64,6 @@ pub(crate) fn action_button(
     if context.console.options.read_only {
         return html! {};
     }
-    let href = url(&path("acts", name), parameters);
+    let href = url(&path("actions", name), parameters);
     html! { a.button href=(href) { (label) } }
 }
