@@ -36,6 +36,10 @@ pub async fn check(
     definition: Definition,
     emits: bool,
 ) -> Result<Bytes, Failure> {
+    let definition = Definition {
+        emit_enabled: emits,
+        ..definition
+    };
     check_length(&definition)?;
     let others = count_other_inline(projections, name);
     if Inline::is_definition(&definition.query) && others >= inline::PROJECTIONS_MAX {

@@ -18,7 +18,8 @@ use crate::source::SourceFilter;
 /// The maximum size of a script, in bytes.
 pub const SCRIPT_BYTES_MAX: usize = 1024 * 1024;
 
-/// The definition of a projection.
+/// The definition of a projection. `query`, `mode`, `emit_enabled` and `track_emitted_streams` are stored as in
+/// KurrentDB, whose deployment tool reads them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Definition {
@@ -26,6 +27,9 @@ pub struct Definition {
     pub query: String,
     /// `Continuous`, `OneTime` or `Transient`.
     pub mode: String,
+    /// True if the script may emit. This is a copy for other tools: the registry decides.
+    #[serde(default)]
+    pub emit_enabled: bool,
     /// True if the streams that it emits to are tracked, so that they can be deleted with it.
     #[serde(default)]
     pub track_emitted_streams: bool,

@@ -621,7 +621,7 @@ def test_a_loop_is_limited_in_bytes(p, client):
     {
         "results": ("result", ".outputState()"),
         "partitions": ("partitions", ".outputState()"),
-        "tracked-streams": ("emitted", ""),
+        "tracked-streams": ("emittedstreams", ""),
     },
 )
 def test_a_loop_through_the_streams_of_a_projection_is_stopped(p, stream, tail):
@@ -630,6 +630,15 @@ def test_a_loop_through_the_streams_of_a_projection_is_stopped(p, stream, tail):
     p.append("A")
     p.create(selector + ".when({$any(s, e) { %s }})" % body + tail, emit_enabled=True, track_emitted_streams=True)
     assert "feedback loop" in p.fault()
+
+
+def test_a_definition_has_the_fields_that_deployment_tools_read(p):
+    p.create("fromStream('<S>').when({$any(s, e) {}})", emit_enabled=True, track_emitted_streams=True)
+    definition = json.loads(p.client.get_stream(f"$projections-{p.name}")[-1].data)
+    assert definition["query"].startswith("fromStream(")
+    assert definition["mode"] == "Continuous"
+    assert definition["emitEnabled"] is True
+    assert definition["trackEmittedStreams"] is True
 
 
 def test_a_script_cannot_loop_through_deleting_and_recreating_a_stream(p):

@@ -14,11 +14,11 @@ pub const STREAMS: &str = annals_system_streams::names::PROJECTION;
 pub const ALL: &str = annals_system_streams::names::PROJECTION_LIST;
 /// The stream with each entry of the registry after each change. No client writes it.
 pub const REGISTRY: &str = annals_system_streams::names::PROJECTION_REGISTRY;
-/// The longest suffix of a stream that has no partition in its name.
 const PARTITIONS: &str = "-partitions";
 const RESULT: &str = "-result";
 const FAILED: &str = "-failed";
-const EMITTED: &str = "-emitted";
+/// The longest suffix of a stream that has no partition in its name.
+const EMITTED: &str = "-emittedstreams";
 
 /// Bytes of a partition's name: under `foreachStream()` it is the name of a stream.
 pub const PARTITION_BYTES_MAX: usize = STREAM_NAME_BYTES_MAX;
@@ -46,7 +46,7 @@ pub enum InvalidName {
 
 impl Name {
     /// The maximum length of a name, in bytes.
-    pub const BYTES_MAX: usize = STREAM_NAME_BYTES_MAX - STREAMS.len() - PARTITIONS.len();
+    pub const BYTES_MAX: usize = STREAM_NAME_BYTES_MAX - STREAMS.len() - EMITTED.len();
 
     /// Validates a projection name.
     ///
@@ -199,8 +199,15 @@ mod tests {
     #[test]
     fn every_name_has_valid_streams() {
         let longest = Name::new("x".repeat(Name::BYTES_MAX)).expect("short enough");
-        assert_eq!(longest.partitions().as_str().len(), STREAM_NAME_BYTES_MAX);
-        let _ = (longest.definitions(), longest.results());
+        assert_eq!(
+            longest.emitted_streams().as_str().len(),
+            STREAM_NAME_BYTES_MAX
+        );
+        let _ = (
+            longest.definitions(),
+            longest.results(),
+            longest.partitions(),
+        );
         assert_eq!(
             Name::new("x".repeat(Name::BYTES_MAX + 1)),
             Err(InvalidName::Malformed)
