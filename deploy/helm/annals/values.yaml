@@ -12,9 +12,6 @@ clusterDomain: cluster.local
 # Labels for all objects and pods. They replace labels of the chart, except app.kubernetes.io/name,
 # instance and component: selectors use those, so the chart rejects them here and in podLabels.
 commonLabels: {}
-# Omits app.kubernetes.io/instance from selectors, as the manifests of release 0.2.0 did. It cannot
-# be changed later, and allows only one release in the namespace.
-legacySelectors: false
 
 image:
   # The image is not published yet, so push it to your own registry.

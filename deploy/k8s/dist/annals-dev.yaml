@@ -53,6 +53,7 @@ spec:
     targetPort: grpc
   selector:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
 ---
 apiVersion: v1
@@ -74,6 +75,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
 ---
 apiVersion: v1
@@ -96,6 +98,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
 ---
 apiVersion: apps/v1
@@ -118,6 +121,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/component: voter
+      app.kubernetes.io/instance: annals
       app.kubernetes.io/name: annals
   serviceName: annals-headless
   template:
@@ -135,6 +139,7 @@ spec:
               labelSelector:
                 matchLabels:
                   app.kubernetes.io/component: voter
+                  app.kubernetes.io/instance: annals
                   app.kubernetes.io/name: annals
               topologyKey: kubernetes.io/hostname
             weight: 100
@@ -257,6 +262,7 @@ spec:
       - labelSelector:
           matchLabels:
             app.kubernetes.io/component: voter
+            app.kubernetes.io/instance: annals
             app.kubernetes.io/name: annals
         maxSkew: 1
         topologyKey: topology.kubernetes.io/zone
@@ -271,6 +277,7 @@ spec:
   - metadata:
       labels:
         app.kubernetes.io/component: voter
+        app.kubernetes.io/instance: annals
         app.kubernetes.io/name: annals
       name: data
     spec:
@@ -295,4 +302,5 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/component: voter
+      app.kubernetes.io/instance: annals
       app.kubernetes.io/name: annals

@@ -151,6 +151,7 @@ spec:
     targetPort: grpc
   selector:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
 ---
 apiVersion: v1
@@ -172,6 +173,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
 ---
 apiVersion: v1
@@ -194,6 +196,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
 ---
 apiVersion: apps/v1
@@ -216,6 +219,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/component: voter
+      app.kubernetes.io/instance: annals
       app.kubernetes.io/name: annals
   serviceName: annals-headless
   template:
@@ -232,6 +236,7 @@ spec:
           - labelSelector:
               matchLabels:
                 app.kubernetes.io/component: voter
+                app.kubernetes.io/instance: annals
                 app.kubernetes.io/name: annals
             topologyKey: kubernetes.io/hostname
       automountServiceAccountToken: false
@@ -365,6 +370,7 @@ spec:
       - labelSelector:
           matchLabels:
             app.kubernetes.io/component: voter
+            app.kubernetes.io/instance: annals
             app.kubernetes.io/name: annals
         maxSkew: 1
         topologyKey: topology.kubernetes.io/zone
@@ -392,6 +398,7 @@ spec:
   - metadata:
       labels:
         app.kubernetes.io/component: voter
+        app.kubernetes.io/instance: annals
         app.kubernetes.io/name: annals
       name: data
     spec:
@@ -416,6 +423,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/component: voter
+      app.kubernetes.io/instance: annals
       app.kubernetes.io/name: annals
 ---
 apiVersion: cert-manager.io/v1
@@ -547,6 +555,7 @@ spec:
       - voter
       - replica
     matchLabels:
+      app.kubernetes.io/instance: annals
       app.kubernetes.io/name: annals
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -1436,6 +1445,7 @@ spec:
     to:
     - podSelector:
         matchLabels:
+          app.kubernetes.io/instance: annals
           app.kubernetes.io/name: annals
   - ports:
     - port: 53
@@ -1446,6 +1456,7 @@ spec:
   - from:
     - podSelector:
         matchLabels:
+          app.kubernetes.io/instance: annals
           app.kubernetes.io/name: annals
     ports:
     - port: 2113
@@ -1464,6 +1475,7 @@ spec:
     - port: 2113
   podSelector:
     matchLabels:
+      app.kubernetes.io/instance: annals
       app.kubernetes.io/name: annals
   policyTypes:
   - Ingress
@@ -1485,6 +1497,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: backup
+      app.kubernetes.io/instance: annals
       app.kubernetes.io/name: annals
   policyTypes:
   - Egress

@@ -53,6 +53,7 @@ spec:
     targetPort: grpc
   selector:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
 ---
 apiVersion: v1
@@ -74,6 +75,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
 ---
 apiVersion: v1
@@ -96,6 +98,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/component: voter
+    app.kubernetes.io/instance: annals
     app.kubernetes.io/name: annals
 ---
 apiVersion: apps/v1
@@ -118,6 +121,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/component: voter
+      app.kubernetes.io/instance: annals
       app.kubernetes.io/name: annals
   serviceName: annals-headless
   template:
@@ -134,6 +138,7 @@ spec:
           - labelSelector:
               matchLabels:
                 app.kubernetes.io/component: voter
+                app.kubernetes.io/instance: annals
                 app.kubernetes.io/name: annals
             topologyKey: kubernetes.io/hostname
       automountServiceAccountToken: false
@@ -253,6 +258,7 @@ spec:
       - labelSelector:
           matchLabels:
             app.kubernetes.io/component: voter
+            app.kubernetes.io/instance: annals
             app.kubernetes.io/name: annals
         maxSkew: 1
         topologyKey: topology.kubernetes.io/zone
@@ -267,6 +273,7 @@ spec:
   - metadata:
       labels:
         app.kubernetes.io/component: voter
+        app.kubernetes.io/instance: annals
         app.kubernetes.io/name: annals
       name: data
     spec:
@@ -291,6 +298,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/component: voter
+      app.kubernetes.io/instance: annals
       app.kubernetes.io/name: annals
 ---
 apiVersion: networking.k8s.io/v1
@@ -309,6 +317,7 @@ spec:
     to:
     - podSelector:
         matchLabels:
+          app.kubernetes.io/instance: annals
           app.kubernetes.io/name: annals
   - ports:
     - port: 53
@@ -319,6 +328,7 @@ spec:
   - from:
     - podSelector:
         matchLabels:
+          app.kubernetes.io/instance: annals
           app.kubernetes.io/name: annals
     ports:
     - port: 2113
@@ -337,6 +347,7 @@ spec:
     - port: 2113
   podSelector:
     matchLabels:
+      app.kubernetes.io/instance: annals
       app.kubernetes.io/name: annals
   policyTypes:
   - Ingress
@@ -358,6 +369,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: backup
+      app.kubernetes.io/instance: annals
       app.kubernetes.io/name: annals
   policyTypes:
   - Egress

@@ -1,6 +1,4 @@
-# Values for all manifests. They keep the manifests applicable over those of release 0.2.0, and
-# free of generated Secrets.
-legacySelectors: true
+# Values for all manifests. They keep the manifests free of generated Secrets.
 tls: { mode: disabled, clusterName: annals }
 auth:
   admin: { managed: false }

@@ -102,7 +102,7 @@ groups:
 
       - alert: AnnalsFrequentElections
         # A rolling restart must not count. Each restart explains two changes, because a node with a higher
-        # priority takes the leadership back, and because releases before 0.3.0 count every change twice.
+        # priority takes the leadership back.
         expr: |
           max by (cluster, job) (increase(annals_raft_leader_changes_total{cluster=~".*"}[15m]))
           - (

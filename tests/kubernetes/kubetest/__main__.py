@@ -37,9 +37,6 @@ def parse_arguments():
     parser.add_argument(
         "--out", type=Path, default=REPOSITORY / "target/kubernetes", help="where to keep the logs of failures"
     )
-    parser.add_argument(
-        "--previous", type=Path, metavar="BINARY", help=f"annals {versions.PREVIOUS}, instead of building it"
-    )
     modes = parser.add_mutually_exclusive_group()
     modes.add_argument("--up", action="store_true", help=argparse.SUPPRESS)
     modes.add_argument("--in", dest="command", nargs=argparse.REMAINDER, help=argparse.SUPPRESS)
@@ -90,9 +87,6 @@ def run_world(world, arguments):
         archive = images.annals(binary)
         for tag in (versions.current(), versions.NEXT):
             add_image(world, tag, archive)
-        if arguments.previous or any(runner.SCENARIOS[name].needs_previous for name in names):
-            previous = arguments.previous or versions.build_previous()
-            add_image(world, versions.PREVIOUS_TAG, images.annals(previous, connect=binary.parent / "annals-connect"))
         (world.directory / "bin").mkdir()
         (world.directory / "bin/annals").symlink_to(binary)
 

@@ -22,9 +22,9 @@ ARCHIVED_NAME = "localhost/annals:archived"
 UNUSED_SECONDS_MAX = 6 * 3600
 
 
-def annals(binary, connect=None):
-    """The archive of the image that deploy/docker/assemble builds. `connect` defaults to the file beside `binary`."""
-    programs = {"annals": binary, "annals-connect": connect or binary.parent / "annals-connect"}
+def annals(binary):
+    """The archive of the image that deploy/docker/assemble builds. `annals-connect` must be beside `binary`."""
+    programs = {"annals": binary, "annals-connect": binary.parent / "annals-connect"}
     for path in programs.values():
         require(path.is_file(), f"{path} is missing: cargo build --workspace --bins")
 

@@ -13,22 +13,20 @@ class Scenario:
     summary: str
     machines: int
     shared: bool
-    needs_previous: bool
 
 
-def scenario(machines=3, shared=False, needs_previous=False):
+def scenario(machines=3, shared=False):
     """Registers a function as a scenario. The first line of its documentation is its summary.
 
     machines:        how many machines it needs, besides that of the clients.
     shared:          it is passed the guide's installation, which earlier scenarios may have used, and
                      must leave it with three healthy voters. Other scenarios start with nothing installed.
-    needs_previous:  it needs the image of the previous release.
     """
 
     def register(function):
         name = function.__name__.replace("_", "-")
         assert name not in SCENARIOS, f"two scenarios are named {name}"
-        SCENARIOS[name] = Scenario(function, function.__doc__.splitlines()[0], machines, shared, needs_previous)
+        SCENARIOS[name] = Scenario(function, function.__doc__.splitlines()[0], machines, shared)
         return function
 
     return register

@@ -272,7 +272,7 @@ tests:
         eval_time: 34m
         exp_samples: []
 
-  - name: a rolling restart of release 0.2.0, as recorded on Kubernetes
+  - name: a rolling restart with two changes of the leader for each node
     interval: 15s
     input_series:
       - series: 'annals_raft_leader_changes_total{cluster="c",job="annals",instance="annals-2"}'

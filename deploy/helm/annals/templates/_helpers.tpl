@@ -36,9 +36,7 @@ most 52, and the longest suffix is "-backup-incremental". A hash keeps long name
 {{/* Selects all pods of the release. Add app.kubernetes.io/component to select some of them. */}}
 {{- define "annals.selectorLabels" -}}
 app.kubernetes.io/name: {{ include "annals.name" . | quote }}
-{{- if not .Values.legacySelectors }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
-{{- end }}
 {{- end }}
 
 {{/*

@@ -15,6 +15,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: connector
   policyTypes: [Ingress, Egress]
   ingress:
@@ -44,6 +45,7 @@ metadata:
 spec:
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: connector
   ports:
     - { name: http, port: 2120, targetPort: metrics }
@@ -66,6 +68,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: connector
   template:
     metadata:
@@ -94,6 +97,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
               app.kubernetes.io/component: connector
       containers:
         - name: connector
@@ -169,6 +173,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: connector
   podMetricsEndpoints:
     - port: metrics

@@ -16,6 +16,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: replica
 ---
 # The service for readers. It includes only replicas that are ready.
@@ -32,6 +33,7 @@ metadata:
 spec:
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: replica
   ports:
     - port: 2113
@@ -56,6 +58,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: replica
   ports:
     - port: 2113
@@ -85,6 +88,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: replica
   template:
     metadata:
@@ -116,6 +120,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
               app.kubernetes.io/component: replica
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -123,6 +128,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
               app.kubernetes.io/component: replica
       containers:
         - name: annals

@@ -26,6 +26,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: voter
   template:
     metadata:
@@ -57,6 +58,7 @@ spec:
               labelSelector:
                 matchLabels:
                   app.kubernetes.io/name: "annals"
+                  app.kubernetes.io/instance: "annals"
                   app.kubernetes.io/component: voter
       topologySpreadConstraints:
         # Spread over zones, if there are any. This is not enforced: a volume is bound to its zone,
@@ -67,6 +69,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
               app.kubernetes.io/component: voter
       containers:
         - name: annals
@@ -168,6 +171,7 @@ spec:
         name: data
         labels:
           app.kubernetes.io/name: "annals"
+          app.kubernetes.io/instance: "annals"
           app.kubernetes.io/component: voter
       spec:
         accessModes: [ReadWriteOnce]

@@ -15,6 +15,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: sql
   policyTypes: [Ingress]
   ingress:
@@ -24,6 +25,7 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
             matchExpressions:
               - { key: app.kubernetes.io/component, operator: In, values: [voter, replica] }
         - namespaceSelector: {}
@@ -51,6 +53,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
     matchExpressions:
       - { key: app.kubernetes.io/component, operator: In, values: [voter, replica] }
   policyTypes: [Egress]
@@ -60,6 +63,7 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
               app.kubernetes.io/component: sql
 ---
 apiVersion: v1
@@ -77,6 +81,7 @@ spec:
   sessionAffinity: ClientIP
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: sql
   ports:
     - { name: postgresql, port: 5433, targetPort: postgresql }
@@ -97,6 +102,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: sql
   template:
     metadata:
@@ -125,6 +131,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
               app.kubernetes.io/component: sql
       containers:
         - name: sql

@@ -29,6 +29,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: voter
 ---
 # Annals needs no permissions in Kubernetes: it finds its peers by DNS.
@@ -78,6 +79,7 @@ metadata:
 spec:
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: voter
   ports:
     - port: 2113
@@ -104,6 +106,7 @@ spec:
   # Voters only: bootstrap counts the nodes that this service lists.
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: voter
   ports:
     - port: 2113
@@ -127,6 +130,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: voter
   ports:
     - port: 2113
@@ -160,6 +164,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: voter
   template:
     metadata:
@@ -193,6 +198,7 @@ spec:
                 labelSelector:
                   matchLabels:
                     app.kubernetes.io/name: "annals"
+                    app.kubernetes.io/instance: "annals"
                     app.kubernetes.io/component: voter
       topologySpreadConstraints:
         # Spread over zones, if there are any. This is not enforced: a volume is bound to its zone,
@@ -203,6 +209,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
               app.kubernetes.io/component: voter
       containers:
         - name: annals
@@ -303,6 +310,7 @@ spec:
         name: data
         labels:
           app.kubernetes.io/name: "annals"
+          app.kubernetes.io/instance: "annals"
           app.kubernetes.io/component: voter
       spec:
         accessModes: [ReadWriteOnce]

@@ -24,6 +24,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
   policyTypes: [Ingress, Egress]
   ingress:
     # Traffic between Annals nodes, and from their jobs and workers.
@@ -31,6 +32,7 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
       ports: [{ port: 2113 }]
     # Clients.
     - from:
@@ -51,6 +53,7 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
       ports: [{ port: 2113 }]
     # DNS lookups, to any destination.
     - ports:
@@ -72,6 +75,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: backup
   policyTypes: [Egress]
   egress:
@@ -96,6 +100,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: voter
 ---
 # Annals needs no permissions in Kubernetes: it finds its peers by DNS.
@@ -243,6 +248,7 @@ metadata:
 spec:
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: voter
   ports:
     - port: 2113
@@ -269,6 +275,7 @@ spec:
   # Voters only: bootstrap counts the nodes that this service lists.
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: voter
   ports:
     - port: 2113
@@ -292,6 +299,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: voter
   ports:
     - port: 2113
@@ -325,6 +333,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: voter
   template:
     metadata:
@@ -356,6 +365,7 @@ spec:
               labelSelector:
                 matchLabels:
                   app.kubernetes.io/name: "annals"
+                  app.kubernetes.io/instance: "annals"
                   app.kubernetes.io/component: voter
       topologySpreadConstraints:
         # Spread over zones, if there are any. This is not enforced: a volume is bound to its zone,
@@ -366,6 +376,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
               app.kubernetes.io/component: voter
       containers:
         - name: annals
@@ -485,6 +496,7 @@ spec:
         name: data
         labels:
           app.kubernetes.io/name: "annals"
+          app.kubernetes.io/instance: "annals"
           app.kubernetes.io/component: voter
       spec:
         accessModes: [ReadWriteOnce]
@@ -594,6 +606,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
     matchExpressions:
       - { key: app.kubernetes.io/component, operator: In, values: [voter, replica] }
   podMetricsEndpoints:

@@ -24,6 +24,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
   policyTypes: [Ingress, Egress]
   ingress:
     # Traffic between Annals nodes, and from their jobs and workers.
@@ -31,6 +32,7 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
       ports: [{ port: 2113 }]
     # Clients.
     - from:
@@ -51,6 +53,7 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
       ports: [{ port: 2113 }]
     # DNS lookups, to any destination.
     - ports:
@@ -72,6 +75,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: backup
   policyTypes: [Egress]
   egress:
@@ -96,6 +100,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: voter
 ---
 # Annals needs no permissions in Kubernetes: it finds its peers by DNS.
@@ -145,6 +150,7 @@ metadata:
 spec:
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: voter
   ports:
     - port: 2113
@@ -171,6 +177,7 @@ spec:
   # Voters only: bootstrap counts the nodes that this service lists.
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: voter
   ports:
     - port: 2113
@@ -194,6 +201,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: "annals"
+    app.kubernetes.io/instance: "annals"
     app.kubernetes.io/component: voter
   ports:
     - port: 2113
@@ -227,6 +235,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: "annals"
+      app.kubernetes.io/instance: "annals"
       app.kubernetes.io/component: voter
   template:
     metadata:
@@ -258,6 +267,7 @@ spec:
               labelSelector:
                 matchLabels:
                   app.kubernetes.io/name: "annals"
+                  app.kubernetes.io/instance: "annals"
                   app.kubernetes.io/component: voter
       topologySpreadConstraints:
         # Spread over zones, if there are any. This is not enforced: a volume is bound to its zone,
@@ -268,6 +278,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: "annals"
+              app.kubernetes.io/instance: "annals"
               app.kubernetes.io/component: voter
       containers:
         - name: annals
@@ -366,6 +377,7 @@ spec:
         name: data
         labels:
           app.kubernetes.io/name: "annals"
+          app.kubernetes.io/instance: "annals"
           app.kubernetes.io/component: voter
       spec:
         accessModes: [ReadWriteOnce]

@@ -14,7 +14,7 @@ from . import steps
 RECOVERY_TARGET_SECONDS = 25
 RECOVERY_LIMIT_SECONDS = 75
 
-# Longer than the timeout of the drain (80 s) and the grace period (120 s) in release 0.2.0.
+# Long enough to detect a drain that gives up, or a short grace period.
 BLOCKED_SECONDS = 150
 
 

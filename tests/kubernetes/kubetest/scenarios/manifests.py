@@ -2,9 +2,8 @@
 
 import secrets
 
-from .. import guide, kube, s3, versions
+from .. import guide, kube, s3
 from ..installation import Installation
-from ..layout import REPOSITORY
 from ..load import Load
 from ..scenario import scenario
 from ..waiting import require
@@ -81,22 +80,6 @@ def manifests_tls():
     rendered.wait_until_healthy()
     with rendered.under_load("admin"):
         steps.wait_until_scraped(rendered)
-
-
-@scenario(needs_previous=True)
-def previous_manifests():
-    """The overlay ha-tls is applied over that of release 0.2.0, under load."""
-    installation = Installation()
-    kube.kubectl("create", "namespace", installation.namespace)
-    _create_admin_secret(installation)
-    kube.kubectl("apply", "--server-side", "-f", "-", stdin=versions.previous_manifests("annals-ha-tls.yaml"))
-    installation.kubectl("rollout", "status", "statefulset/annals")
-    steps.require_image(installation, versions.PREVIOUS_TAG)
-
-    with installation.under_load("admin"), steps.no_failed_hooks(installation), steps.all_pods_replaced(installation):
-        kube.kubectl("apply", "--server-side", "-f", REPOSITORY / "deploy/k8s/dist/annals-ha-tls.yaml")
-    steps.require_image(installation, versions.current())
-    installation.require_equal_logs()
 
 
 def _create_admin_secret(installation):

@@ -14,7 +14,7 @@ MONITORING = ["monitoring.podMonitor.enabled=true", "monitoring.rules.enabled=tr
 # Waiting for the DNS cache takes 20 to 30 s. Anything below this limit may be due to a busy host.
 DNS_CACHE_SUSPECTED_SECONDS = 15
 
-# The drain of release 0.2.0 gave up after 80 s.
+# A stop that takes longer than this has probably waited for a timeout.
 DRAIN_TIMEOUT_SUSPECTED_SECONDS = 60
 
 

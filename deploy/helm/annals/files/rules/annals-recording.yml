@@ -26,8 +26,7 @@ groups:
           )
           or (max by (cluster, job) (annals_raft_voters{cluster=~".*"}) * 0)
       # Leaders that a quorum has confirmed recently. A leader that has lost its quorum still
-      # reports itself as the leader. A single voter needs no confirmation, although releases before
-      # 0.3.0 report that it is overdue.
+      # reports itself as the leader. A single voter needs no confirmation.
       - record: cluster:annals_leaders:count
         expr: |
           count by (cluster, job) (
