@@ -26,7 +26,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # The upgrade tests build an earlier release.
+          fetch-depth: 0 # The ledger of the long runs refers to earlier commits.
           persist-credentials: false
 
       - uses: mamba-org/setup-micromamba@v2
