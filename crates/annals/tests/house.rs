@@ -798,3 +798,96 @@ fn the_hostile_corpus_has_every_reserved_metadata_key() {
     assert_eq!(list("METADATA_KEYS"), all);
     assert_eq!(list("RESPONSE_KEYS"), only_in_responses);
 }
+
+/// Every check of the cluster version doubles the states that tests must cover. Until a release needs a new
+/// rule, only the mechanism for upgrades may look at it.
+#[test]
+fn only_the_upgrade_mechanism_uses_the_cluster_version() {
+    const USES: [&str; 5] = [
+        ".cluster_version",
+        ".raised_version",
+        "ClusterVersion::NEWEST",
+        "ClusterVersion::OLDEST",
+        "ClusterVersion::new",
+    ];
+    const MECHANISM: [&str; 17] = [
+        // The log records the version, and the store rejects one that it does not support.
+        "core/src/cluster_version.rs",
+        "core/src/registers.rs",
+        "store/src/catch_up.rs",
+        "store/src/effects.rs",
+        "store/src/options.rs",
+        "store/src/state.rs",
+        "store/src/store.rs",
+        "store/src/verify/events.rs",
+        // Raising it, and the checks when a cluster forms or a node joins.
+        "raft/src/membership/admin.rs",
+        "raft/src/membership/bootstrap.rs",
+        "raft/src/network/service.rs",
+        "raft/src/node/running.rs",
+        "raft/src/state/event_store.rs",
+        // Reports to operators.
+        "server/src/grpc/cluster.rs",
+        "annals/src/commands/cluster/status.rs",
+        "annals/src/commands/doctor/cluster.rs",
+        "annals/src/serve.rs",
+    ];
+
+    let mut files = Vec::new();
+    for directory in crate_directories() {
+        sources(&directory.join("src"), &mut files);
+    }
+    assert!(files.len() > 100, "the sources were found");
+    files.retain(|file| !has_part(file, "tests") && !file.ends_with("tests.rs"));
+    files.retain(|file| !MECHANISM.iter().any(|name| file.ends_with(name)));
+
+    let mut found = Vec::new();
+    for file in &files {
+        let text = std::fs::read_to_string(file).expect("a readable file");
+        let code = text.split("#[cfg(test)]\nmod tests {").next();
+        for line in code.unwrap_or_default().lines().map(str::trim) {
+            if !line.starts_with("//") && USES.iter().any(|usage| line.contains(usage)) {
+                found.push(format!("{}: {line}", file.display()));
+            }
+        }
+    }
+    assert!(found.is_empty(), "remove these checks: {found:#?}");
+}
+
+/// Nothing before 0.3.0 was published, so no reader has such a release, or a cluster version below 3.
+#[test]
+fn the_manual_names_no_earlier_release() {
+    const PHRASES: [&str; 9] = [
+        " 0.1.0",
+        " 0.2.0",
+        "release 0.1",
+        "release 0.2",
+        "before 0.3",
+        "earlier release",
+        "cluster version 1",
+        "cluster version 2",
+        "from cluster version 3",
+    ];
+
+    let mut pages = 0;
+    let mut found = Vec::new();
+    let mut paths = vec![root().join("README.md"), root().join("docs")];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            for entry in std::fs::read_dir(path).expect("a directory") {
+                paths.push(entry.expect("an entry").path());
+            }
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            pages += 1;
+            let text = std::fs::read_to_string(&path).expect("a readable page");
+            // A phrase may continue on the next line.
+            let words: Vec<&str> = text.split_whitespace().collect();
+            let text = words.join(" ").to_lowercase();
+            for phrase in PHRASES.iter().filter(|phrase| text.contains(**phrase)) {
+                found.push(format!("{}: {phrase}", path.display()));
+            }
+        }
+    }
+    assert!(pages > 30, "only {pages} pages were searched");
+    assert!(found.is_empty(), "remove these remarks: {found:#?}");
+}
