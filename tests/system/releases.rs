@@ -66,8 +66,9 @@ fn unsupported_data_and_backups_are_rejected_unchanged() {
     let restored = kept.path("restored");
     let port = free_ports(1).to_string();
 
-    let commands: [&[&str]; 3] = [
-        &["dev", "--port", &port, "--data", &data],
+    let commands: [&[&str]; 4] = [
+        &["dev", "--no-sql", "--port", &port, "--data", &data],
+        &["verify", "--data", &data],
         &["backup", "verify", "--from", &backups],
         &["backup", "restore", "--from", &backups, "--data", &restored],
     ];
