@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_proto::annals::v1::events_client::EventsClient;
 use annals_proto::annals::v1::{self as pb, EventsRequest, LocateRequest, place};
-use tonic::Response;
 use tonic::transport::Channel;
+use tonic::{Response, Status};
 
 use crate::client::{Deadline, MESSAGE_BYTES_MAX};
 use crate::read::WINDOW;
