@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use annals_core::access::{ADMINS, OPS};
+use annals_core::access::OPS;
 use annals_core::{Principal, Proof};
 use annals_log::{Failure, Identity, IdentityKind, Log, Principals};
 

@@ -11,7 +11,7 @@ use annals_core::former_nodes::Restore;
 use annals_core::system_streams::names;
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Outcome, Position, Principal,
-    Properties, Revision, StreamName,
+    Properties, Proposal, Revision, StreamName,
 };
 use annals_raft::restore::{RestoreError, RestoredState};
 use bytes::Bytes;
@@ -294,7 +294,8 @@ impl Recorder<'_> {
         data: Bytes,
     ) -> Result<(), Error> {
         let append = json_append(stream, event_type, data);
-        expect_appended(self.state.apply(Command::Append(append))?)
+        let proposal = Proposal::of_node(Command::Append(append));
+        expect_appended(self.state.apply(proposal)?)
     }
 
     fn lift_hold(&mut self, name: String) -> Result<(), Error> {
@@ -318,15 +319,12 @@ impl Recorder<'_> {
 
     /// Applies a change, with the author that it had in the old cluster.
     fn change(&mut self, change: Change, author: Option<&str>) -> Result<(), Error> {
-        let mut command = Command::from(change);
-        if let Some(author) = author {
-            command = Command::For {
-                principal: Principal::vouched(author),
-                seed: None,
-                command: Box::new(command),
-            };
-        }
-        match self.state.apply(command)? {
+        let proposal = Proposal {
+            principal: Principal::vouched(author.unwrap_or_default()),
+            seed: None,
+            command: Command::from(change),
+        };
+        match self.state.apply(proposal)? {
             Outcome::Erasure(Answer::Applied(_)) => Ok(()),
             Outcome::Erasure(Answer::Rejected(rejection)) => Err(Error::Erasures(format!(
                 "the restored log rejects one: {rejection}"
