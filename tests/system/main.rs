@@ -17,6 +17,7 @@ mod created_by;
 mod cut_off;
 mod dcb;
 mod destructive;
+mod dev_accounts;
 mod dev_sql;
 mod erasure;
 mod erasure_backup;

@@ -4,6 +4,7 @@
 //! one and watch the failover. Each child holds the read end of a pipe from this process and stops
 //! when the pipe closes, so no child outlives this process. The same holds for `annals-sql`.
 
+mod accounts;
 mod sql;
 
 use std::net::SocketAddr;
@@ -14,9 +15,11 @@ use std::time::Duration;
 use annals_program::Stop;
 use annals_server::RunError;
 use annals_server::config::LogFormat;
+use rustix::process::{Signal, getpid, kill_process};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
 
+use self::accounts::Accounts;
 use self::sql::SqlServer;
 use crate::failure::{Code, Failure};
 use crate::layers::Sources;
@@ -34,14 +37,19 @@ const SQL_ADDRESS: &str = "sql_address";
 /// Flags of `annals dev`.
 #[derive(clap::Args)]
 #[command(after_help = "\
-Listens on 127.0.0.1 only, without TLS and without authentication.
+Listens on 127.0.0.1 only. By default there is no TLS and no authentication.
+
+With --accounts, it prints connection strings for the ordinary account app and for admin, and
+writes them to accounts/app.url and accounts/admin.url in the data directory. The account app
+can use only the streams that the policy grants it. No connector worker is started.
 
 Also starts annals-sql, if it is in the directory of annals or on the PATH, and the option
 sql_address is not set.
 
 Examples:
   annals dev                              # one node with temporary data
-  annals dev --nodes 3 --data ./cluster   # three nodes on ports 2113, 2114 and 2115")]
+  annals dev --nodes 3 --data ./cluster   # three nodes on ports 2113, 2114 and 2115
+  annals dev --accounts --policy policies.json --data ./db")]
 pub(crate) struct Arguments {
     #[command(flatten)]
     node: NodeArguments,
@@ -65,24 +73,60 @@ pub(crate) struct Arguments {
     /// Do not start annals-sql.
     #[arg(long)]
     no_sql: bool,
+
+    /// Use TLS, accounts and a closed default policy, as in production.
+    #[arg(long)]
+    accounts: bool,
+
+    /// Apply these permissions, as `annals policy apply` does. Default: those of the last start,
+    /// or none.
+    #[arg(long, value_name = "FILE", requires = "accounts")]
+    policy: Option<PathBuf>,
+
+    /// Stop when standard input ends, so that the nodes of a test do not outlive it.
+    #[arg(long, hide = true)]
+    until_stdin_ends: bool,
 }
 
 /// Runs until a signal.
 pub(crate) async fn run(mut arguments: Arguments) -> Result<(), Failure> {
-    arguments
-        .node
-        .set
-        .insert(0, "connector_worker=true".to_owned());
     let addresses = node_addresses(&arguments)?;
 
+    // Keep the guard until the end: dropping it deletes the directory.
+    let (data, _temporary) = match &arguments.data {
+        Some(data) => (std::path::absolute(data)?, None),
+        None => {
+            let temporary = tempfile::Builder::new().prefix("annals-dev-").tempdir()?;
+            (std::path::absolute(temporary.path())?, Some(temporary))
+        }
+    };
+
+    // The user's options come last, so they override these.
+    let mut accounts = None;
+    let mut options = if arguments.accounts {
+        let prepared = Accounts::prepare(&data, &addresses, arguments.policy.as_deref())?;
+        accounts.insert(prepared).node_options()
+    } else {
+        vec!["connector_worker=true".to_owned()]
+    };
+    options.append(&mut arguments.node.set);
+    arguments.node.set = options;
+
     // SQL starts first, because the nodes need its address.
-    let (sql_server, sql_banner) = start_sql(&arguments, &addresses).await?;
+    let (sql_server, sql_banner) = start_sql(&arguments, &addresses, accounts.as_ref()).await?;
     if let Some(server) = &sql_server {
         let option = format!("{SQL_ADDRESS}={}", server.address);
         arguments.node.set.push(option);
     }
 
-    let result = run_nodes(&arguments, &addresses, Banner { sql: sql_banner }).await;
+    let banner = Banner { sql: sql_banner };
+    let result = match &accounts {
+        Some(accounts) => {
+            let nodes = run_nodes(&arguments, &addresses, &data, None);
+            run_with_accounts(nodes, accounts, &banner).await
+        }
+        None => run_nodes(&arguments, &addresses, &data, Some(banner)).await,
+    };
     if let Some(server) = sql_server {
         server.stop().await;
     }
@@ -101,6 +145,7 @@ fn node_addresses(arguments: &Arguments) -> Result<Vec<String>, Failure> {
 async fn start_sql(
     arguments: &Arguments,
     addresses: &[String],
+    accounts: Option<&Accounts>,
 ) -> Result<(Option<SqlServer>, Option<String>), Failure> {
     let sources = Sources {
         flags: arguments.node.flags()?,
@@ -116,11 +161,18 @@ async fn start_sql(
         return Ok((None, None));
     }
 
-    let url = format!("kurrentdb://{}?tls=false", addresses.join(","));
-    match SqlServer::start(&url, arguments.sql_port).await {
+    let url = match accounts {
+        Some(accounts) => accounts.url(),
+        None => format!("kurrentdb://{}?tls=false", addresses.join(",")),
+    };
+    let flags = accounts.map(Accounts::sql_flags).unwrap_or_default();
+    match SqlServer::start(&url, arguments.sql_port, &flags).await {
         Ok(server) => {
             let first_node = format!("kurrentdb://{}?tls=false", addresses[0]);
-            let banner = server.banner(&serve::server_flag(&first_node));
+            let banner = match accounts {
+                Some(accounts) => accounts.psql(server.address),
+                None => server.banner(&serve::server_flag(&first_node)),
+            };
             Ok((Some(server), Some(banner)))
         }
         Err(error) if arguments.sql_port.is_some() => Err(Failure::new(Code::Failed, error)),
@@ -128,22 +180,38 @@ async fn start_sql(
     }
 }
 
+/// Runs the nodes, and sets up their permissions once they have started.
+async fn run_with_accounts(
+    nodes: impl Future<Output = Result<(), Failure>>,
+    accounts: &Accounts,
+    banner: &Banner,
+) -> Result<(), Failure> {
+    let mut nodes = Box::pin(nodes);
+    let set_up = tokio::select! {
+        // The first poll of the nodes installs their signal handlers.
+        biased;
+        result = &mut nodes => return result,
+        set_up = accounts.set_up() => set_up,
+    };
+    if set_up.is_ok() {
+        accounts.print_banner(&banner.sql_lines());
+    } else {
+        // Nodes without the policy must not keep running. Stop them as a user would.
+        kill_process(getpid(), Signal::TERM).map_err(std::io::Error::from)?;
+    }
+    set_up.and(nodes.await)
+}
+
+/// Runs the nodes until they are stopped. Without a `banner`, the caller prints how to connect.
 async fn run_nodes(
     arguments: &Arguments,
     addresses: &[String],
-    banner: Banner,
+    data: &Path,
+    banner: Option<Banner>,
 ) -> Result<(), Failure> {
-    // Keep the guard until the end: dropping it deletes the directory.
-    let (data, _temporary) = match &arguments.data {
-        Some(data) => (std::path::absolute(data)?, None),
-        None => {
-            let temporary = tempfile::Builder::new().prefix("annals-dev-").tempdir()?;
-            (temporary.path().to_owned(), Some(temporary))
-        }
-    };
     match addresses {
-        [address] => run_single(arguments, address, &data, banner).await,
-        _ => run_cluster(arguments, addresses, &data, &banner).await,
+        [address] => run_single(arguments, address, data, banner).await,
+        _ => run_cluster(arguments, addresses, data, banner.as_ref()).await,
     }
 }
 
@@ -151,7 +219,7 @@ async fn run_single(
     arguments: &Arguments,
     address: &str,
     data: &Path,
-    banner: Banner,
+    banner: Option<Banner>,
 ) -> Result<(), Failure> {
     let mut flags = arguments.node.flags()?;
     flags.set("listen", address);
@@ -159,14 +227,17 @@ async fn run_single(
     flags.set("bootstrap_wait_heartbeats", 0);
     flags.set("data", data.display().to_string());
     // Sample applications connect as admin:changeit, or without credentials.
-    flags.set("insecure", true);
+    flags.set("insecure", !arguments.accounts);
     let sources = Sources {
         flags,
         files: vec![NO_CONFIG.into()],
     };
     let config = sources.config()?;
-    let banner = (config.log_format == LogFormat::Text).then_some(banner);
-    serve::node(config, sources, banner, false).await
+    let banner = match config.log_format {
+        LogFormat::Text => banner,
+        LogFormat::Json => None,
+    };
+    serve::node(config, sources, banner, arguments.until_stdin_ends).await
 }
 
 /// A node that runs as a process of its own.
@@ -183,7 +254,7 @@ async fn run_cluster(
     arguments: &Arguments,
     addresses: &[String],
     data: &Path,
-    banner: &Banner,
+    banner: Option<&Banner>,
 ) -> Result<(), Failure> {
     for address in addresses {
         // Check the ports first. A node would report a conflict too, but the error would be buried
@@ -209,9 +280,13 @@ async fn run_cluster(
             data,
         )?);
     }
-    print_banner(&nodes, addresses, data, banner);
+    let scheme = if arguments.accounts { "https" } else { "http" };
+    print_nodes(&nodes, addresses, data, scheme);
+    if let Some(banner) = banner {
+        print_banner(addresses, banner);
+    }
     let has_failed = tokio::select! {
-        () = stop.wait(false) => false,
+        () = stop.wait(arguments.until_stdin_ends) => false,
         () = all_exited(&mut nodes) => true,
     };
 
@@ -251,7 +326,6 @@ fn spawn(
     let data = data.display().to_string();
     let mut flags: Vec<&str> = vec![
         "serve",
-        "--insecure",
         "--listen",
         address,
         "--bootstrap",
@@ -259,6 +333,9 @@ fn spawn(
         "--data",
         &data,
     ];
+    if !arguments.accounts {
+        flags.push("--insecure");
+    }
     flags.extend(["--config", NO_CONFIG]);
     if let Some(log) = &arguments.node.log {
         flags.extend(["--log", log]);
@@ -296,8 +373,7 @@ fn spawn(
     })
 }
 
-fn print_banner(nodes: &[Node], addresses: &[String], data: &Path, banner: &Banner) {
-    let hosts = addresses.join(",");
+fn print_nodes(nodes: &[Node], addresses: &[String], data: &Path, scheme: &str) {
     eprintln!(
         "\n  A cluster of {} nodes, with data in {}\n",
         nodes.len(),
@@ -309,8 +385,15 @@ fn print_banner(nodes: &[Node], addresses: &[String], data: &Path, banner: &Bann
             .id()
             .map(|pid| pid.to_string())
             .unwrap_or_default();
-        eprintln!("  node {}     http://{address}   pid {pid}", node.number);
+        eprintln!(
+            "  node {}     {scheme}://{address}   pid {pid}",
+            node.number
+        );
     }
+}
+
+fn print_banner(addresses: &[String], banner: &Banner) {
+    let hosts = addresses.join(",");
     eprintln!(
         "\n  clients    kurrentdb://{hosts}?tls=false{}\
          \n  try        annals cluster status{}\

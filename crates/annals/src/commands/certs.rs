@@ -109,6 +109,21 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Creates `node.crt` and `node.key` for nodes on this machine, and a CA unless the directory has one.
+/// They are valid for as long as a CA, because nobody renews them.
+pub(crate) fn create_for_loopback(out: &Path) -> Result<(), Failure> {
+    let arguments = Arguments {
+        out: out.to_owned(),
+        nodes: Vec::new(),
+        user: Vec::new(),
+        cluster_name: "annals".to_owned(),
+        days: CA_DAYS,
+    };
+    let (issuer, mut files) = ca(out, &arguments.cluster_name)?;
+    files.extend(leaf(out, "node", node(&arguments, "127.0.0.1")?, &issuer)?);
+    write(out, &files)
+}
+
 fn check(arguments: &Arguments, nodes: &[String]) -> Result<(), Failure> {
     if nodes.is_empty() && arguments.user.is_empty() {
         return Err(Failure::usage(

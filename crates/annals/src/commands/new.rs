@@ -23,7 +23,8 @@ use crate::output;
 const NAME_PLACEHOLDER: &str = "annals-starter";
 const URL_PLACEHOLDER: &str = "file:///path/to/annals";
 
-const ESCAPED_IN_URL: &AsciiSet = &NON_ALPHANUMERIC
+/// The characters to escape in a path that is a part of a URL.
+pub(crate) const ESCAPED_IN_URL: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
     .remove(b'-')
     .remove(b'_')

@@ -39,11 +39,15 @@ pub(super) struct SqlServer {
 
 impl SqlServer {
     /// Starts the program for the nodes at `url`, which need not be running yet. Without a `port`,
-    /// it uses the default port if that is free, and otherwise any free one.
+    /// it uses the default port if that is free, and otherwise any free one. It also gets `flags`.
     ///
     /// # Errors
     /// The program is not installed, has another version, or does not start.
-    pub(super) async fn start(url: &str, port: Option<u16>) -> anyhow::Result<Self> {
+    pub(super) async fn start(
+        url: &str,
+        port: Option<u16>,
+        flags: &[String],
+    ) -> anyhow::Result<Self> {
         let candidates = programs::installed(PROGRAM);
         let program = match programs::first_matching(PROGRAM, candidates).await {
             Ok(program) => program,
@@ -54,7 +58,7 @@ impl SqlServer {
         };
 
         let port = port.unwrap_or_else(default_port);
-        let mut child = spawn(&program, url, port)
+        let mut child = spawn(&program, url, port, flags)
             .with_context(|| format!("cannot start {}", program.display()))?;
         let address = tokio::time::timeout(START_TIMEOUT, read_address(&mut child))
             .await
@@ -91,12 +95,13 @@ fn default_port() -> u16 {
     }
 }
 
-fn spawn(program: &Path, url: &str, port: u16) -> std::io::Result<Child> {
+fn spawn(program: &Path, url: &str, port: u16, flags: &[String]) -> std::io::Result<Child> {
     Command::new(program)
         .arg(format!("--server={url}"))
         .arg(format!("--listen=127.0.0.1:{port}"))
         .args(["--log=warn", "--shutdown-timeout=1s"])
         .args(["--print-address", "--until-stdin-ends"])
+        .args(flags)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         // Ctrl-C goes to this process alone, which then closes the pipe.
