@@ -2,6 +2,7 @@
 //!
 //! A case is a random sequence of operations. It runs against a real node and against a small model, and
 //! every way of reading is compared after each step. A case that fails is shrunk to a short sequence.
+//! Half of the cases run as an ordinary account under rules by prefix, and half as an administrator.
 //! docs/internals/testing.md describes the environment variables and how to add an operation.
 //!
 //! | file | content |
@@ -10,7 +11,7 @@
 //! | `world` | applies an operation to the node and to the model |
 //! | `checks` | the ways of reading |
 //! | `queries` | tags, queries and conditions, in the node and in the model |
-//! | `node` | the program under test |
+//! | `node` | the program under test, and the account that makes each request |
 //! | `model`, `views`, `projections` | the model, which uses no code of the product |
 
 mod checks;
@@ -27,7 +28,7 @@ use std::env;
 
 use proptest::test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner};
 
-use crate::support::release_ports;
+use crate::support::{Account, release_ports};
 use checks::Check;
 use operations::{Expect, Operation};
 use projections::Projection;
@@ -72,7 +73,7 @@ fn left_out() -> Vec<String> {
 }
 
 /// Runs one case on a new node.
-fn run_case(operations: &[Operation]) -> Result<(), Failure> {
+fn run_case(caller: Account, operations: &[Operation]) -> Result<(), Failure> {
     // The nodes of the previous case have been killed.
     release_ports();
     let left_out = left_out();
@@ -87,9 +88,9 @@ fn run_case(operations: &[Operation]) -> Result<(), Failure> {
     runtime.expect("a runtime").block_on(async {
         let failure = |operations, what: &str, error: anyhow::Error| Failure {
             operations,
-            message: format!("step {operations}, {what}: {error:#}"),
+            message: format!("as {caller:?}, step {operations}, {what}: {error:#}"),
         };
-        let mut world = World::new()
+        let mut world = World::new(caller)
             .await
             .map_err(|error| failure(0, "the start", error))?;
         for (step, operation) in (1..).zip(operations) {
@@ -121,9 +122,17 @@ fn a_node_agrees_with_the_model_after_any_sequence_of_operations() {
         Err(_) => SEED,
     };
     println!("ANNALS_MODEL_SEED={seed} ANNALS_MODEL_CASES={cases}");
+    for caller in Account::ALL {
+        run_cases(caller, cases.div_ceil(2), seed);
+    }
+}
+
+/// Runs random cases, and panics with the shortest sequence that fails.
+fn run_cases(caller: Account, cases: u32, seed: u64) {
     let config = Config {
         cases,
-        rng_seed: RngSeed::Fixed(seed),
+        // Each caller gets sequences of its own.
+        rng_seed: RngSeed::Fixed(seed.wrapping_mul(2) + caller as u64),
         failure_persistence: None,
         max_shrink_time: SHRINK_MILLISECONDS_MAX,
         max_shrink_iters: 10_000,
@@ -139,7 +148,7 @@ fn a_node_agrees_with_the_model_after_any_sequence_of_operations() {
         {
             return Err(TestCaseError::fail(message.clone()));
         }
-        run_case(&operations).map_err(|failure| {
+        run_case(caller, &operations).map_err(|failure| {
             println!("{}\nshrinking", failure.message);
             failed.replace(Some((
                 operations[..failure.operations].to_vec(),
@@ -168,12 +177,12 @@ fn a_node_agrees_with_the_model_after_any_sequence_of_operations() {
 /// Sequences that failed once, or that few seeds generate. They run whatever the seed generates.
 mod regressions {
     use super::Operation::{
-        Append, AppendIf, Backup, CreateProjection, Delete, EraseStream, ExportImport, LiftHold,
-        Link, PlaceHold, Redact, Restart, Restore, RestoreIntoAppend, RestoreToStep, Retry,
-        Scavenge, Snapshot, Tombstone, Truncate,
+        Append, AppendIf, Backup, CreateProjection, Delete, EraseStream, ExportImport, Import,
+        LiftHold, Link, PlaceHold, Redact, Restart, Restore, RestoreIntoAppend, RestoreToStep,
+        Retry, Scavenge, Snapshot, Tombstone, Truncate,
     };
     use super::queries::{Guard, QUERIES};
-    use super::{Expect, Operation, Projection, run_case};
+    use super::{Account, Expect, Operation, Projection, run_case};
 
     const CART: &str = "cart-1";
     const FOUR_EVENTS: Operation = Append {
@@ -184,7 +193,12 @@ mod regressions {
 
     #[track_caller]
     fn assert_agrees(operations: &[Operation]) {
-        if let Err(failure) = run_case(operations) {
+        assert_agrees_as(Account::Application, operations);
+    }
+
+    #[track_caller]
+    fn assert_agrees_as(caller: Account, operations: &[Operation]) {
+        if let Err(failure) = run_case(caller, operations) {
             panic!("{}", failure.message);
         }
     }
@@ -192,6 +206,11 @@ mod regressions {
     #[test]
     fn a_restore_does_not_cut_an_append() {
         assert_agrees(&[FOUR_EVENTS, RestoreIntoAppend { back: 1 }]);
+    }
+
+    #[test]
+    fn a_read_may_end_at_any_event_that_an_account_has_imported() {
+        assert_agrees(&[Import { stream: CART }, ExportImport]);
     }
 
     #[test]
@@ -240,19 +259,22 @@ mod regressions {
 
     #[test]
     fn a_projection_does_not_wait_for_a_link_whose_target_appears_later() {
-        assert_agrees(&[
-            CreateProjection(Projection::Lists),
-            Link {
-                list: "list-a",
-                target: "notes",
-                back: 0,
-            },
-            Append {
-                stream: "notes",
-                events: 1,
-                expect: Expect::Any,
-            },
-        ]);
+        assert_agrees_as(
+            Account::Administrator,
+            &[
+                CreateProjection(Projection::Lists),
+                Link {
+                    list: "list-a",
+                    target: "notes",
+                    back: 0,
+                },
+                Append {
+                    stream: "notes",
+                    events: 1,
+                    expect: Expect::Any,
+                },
+            ],
+        );
     }
 
     #[test]

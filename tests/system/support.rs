@@ -1,9 +1,10 @@
 //! Shared test support: runs the real binary, starts nodes and sends HTTP requests to them.
 //!
 //! [`TestCluster`] runs a cluster, and [`launcher`] single processes.
-//! [`secure`] adds certificates and TLS. [`oidc`] mints tokens.
+//! [`Account`] signs in. [`secure`] adds certificates and TLS. [`oidc`] mints tokens.
 //! [`raw`] writes HTTP/2 frames by hand.
 
+mod accounts;
 mod cluster;
 mod launcher;
 pub(crate) mod oidc;
@@ -21,6 +22,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+pub(crate) use accounts::{Account, users_file};
 pub(crate) use cluster::TestCluster;
 pub(crate) use launcher::{
     Running, Serve, address, dev_command, signal, url, wait_listening, wait_ready,

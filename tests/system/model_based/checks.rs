@@ -16,8 +16,8 @@ use super::node::{row, seen};
 use super::operations::{CARTS, LISTS, NOTES};
 use super::projections::{INVOICES, State, States};
 use super::views::{Answer, Links, Row};
-use super::world::{FOLLOWED_INDEX, World};
-use crate::support::{WAIT_TIMEOUT, get};
+use super::world::{FOLLOWED_INDEX, HISTORY, World};
+use crate::support::{self, WAIT_TIMEOUT};
 
 const STREAMS: [&str; 6] = [CARTS[0], CARTS[1], LISTS[0], LISTS[1], NOTES, INVOICES];
 const INDEXES: [&str; 6] = [
@@ -245,13 +245,20 @@ async fn snapshots(world: &World) -> Result<()> {
     Ok(())
 }
 
+/// Reads as of the position of an earlier step, and as of a time within the imported history.
 async fn past(world: &World) -> Result<()> {
     let step = &world.steps[world.steps.len() / 2];
-    for cart in CARTS {
-        let name = format!("$at-{}@{cart}", step.tail);
-        let expected = world
-            .model
-            .read_stream_at(cart, step.model.log.len(), Links::Plain);
+    let position = step.tail.to_string();
+    let day = 1 + world.steps.len() % HISTORY.len();
+    let time = format!("2020-01-{day:02}T12:00:00Z");
+    let reads = [
+        (CARTS[0], &position, step.model.log.len()),
+        (CARTS[1], &position, step.model.log.len()),
+        (HISTORY[day - 1], &time, world.model.log_len_on(day)),
+    ];
+    for (cart, point, log_len) in reads {
+        let name = format!("$at-{point}@{cart}");
+        let expected = world.model.read_stream_at(cart, log_len, Links::Plain);
         compare(
             &name,
             &world.node.read(ReadOptions::stream(&name)).await?,
@@ -400,8 +407,11 @@ async fn groups(world: &mut World) -> Result<()> {
 }
 
 fn http(world: &World) -> Result<()> {
+    let header = format!("authorization: {}", world.node.caller.authorization());
     for cart in CARTS {
-        let answer = get(world.node.port, &format!("/api/streams/{cart}?limit=1000"));
+        let path = format!("/api/streams/{cart}?limit=1000");
+        let answer = support::http(world.node.port, "GET", &path, &[&header])
+            .context("no response over HTTP")?;
         let (status, rows) = match world.model.read_stream(cart, Links::Plain) {
             Answer::Rows(rows) => (200, rows),
             Answer::NotFound => (404, Vec::new()),
@@ -444,7 +454,7 @@ async fn states(world: &World) -> Result<()> {
     for (projection, folded) in &world.model.projections {
         let page = world
             .node
-            .client
+            .client_of_owner(*projection)
             .projections()
             .partitions(&projection.name(), "", None, 0)
             .await?;
@@ -465,8 +475,8 @@ async fn selects(world: &World) -> Result<()> {
         with_state: true,
         ..StateQuery::default()
     };
-    let projections = world.node.client.projections();
     for (projection, folded) in &world.model.projections {
+        let projections = world.node.client_of_owner(*projection).projections();
         let mut selecting = projections.select(&projection.name(), &query).await?;
         ensure!(selecting.summary().index == "sum", "the index is not used");
         let mut found = Vec::new();
@@ -493,7 +503,7 @@ async fn queries(world: &World) -> Result<()> {
     let name = projection.name();
     let mut answers = world
         .node
-        .client
+        .client_of_owner(*projection)
         .projections()
         .query(QueryScript::Of(&name), None, None)
         .await?;

@@ -42,6 +42,15 @@ impl Draft {
             metadata: json!({}),
         }
     }
+
+    /// The revision and the stream to which it leads, if it is a link.
+    fn target(&self) -> Option<(u64, &str)> {
+        if self.event_type != LINK {
+            return None;
+        }
+        let (revision, stream) = self.data.as_str()?.split_once('@')?;
+        Some((revision.parse().ok()?, stream))
+    }
 }
 
 /// An event of the log.
@@ -50,8 +59,8 @@ pub(crate) struct Event {
     pub(crate) stream: String,
     pub(crate) revision: u64,
     pub(crate) draft: Draft,
-    /// True if it was created years ago, so that any `$maxAge` of the test hides it.
-    pub(crate) is_old: bool,
+    /// For an event of the initial history: its day in January 2020. Any `$maxAge` of the test hides it.
+    pub(crate) day: Option<usize>,
     /// True once a scavenge or an erasure has removed it.
     pub(crate) is_reclaimed: bool,
     /// For an emitted event: the index in the log of the event that caused it.
@@ -173,7 +182,7 @@ impl Model {
             let is_outlived = self.next_revision(covered) > 0 && !keeps_earlier;
             return is_outlived || self.furthest_snapshot(covered) != Some(event);
         }
-        let has_expired = event.is_old && self.metadata(stream)["$maxAge"].is_u64();
+        let has_expired = event.day.is_some() && self.metadata(stream)["$maxAge"].is_u64();
         has_expired || event.revision < self.first_kept(stream)
     }
 
@@ -182,13 +191,29 @@ impl Model {
         !event.is_reclaimed && !self.is_hidden(event) && !self.is_stale_snapshot(&event.stream)
     }
 
+    /// True for a link to an event that does not exist yet, which only an administrator may append.
+    pub(crate) fn is_dangling(&self, draft: &Draft) -> bool {
+        let Some((revision, stream)) = draft.target() else {
+            return false;
+        };
+        revision >= self.next_revision(stream) && !self.is_tombstoned(stream)
+    }
+
+    /// The number of events that the log had at noon of a day in January 2020.
+    pub(crate) fn log_len_on(&self, day: usize) -> usize {
+        let is_earlier = |event: &&Event| event.day.is_some_and(|own| own <= day);
+        self.log.iter().take_while(is_earlier).count()
+    }
+
     /// The event that readers get for this one if they resolve links.
     pub(crate) fn resolve<'m>(&'m self, event: &'m Event) -> Option<&'m Event> {
         if event.draft.event_type != LINK {
             return Some(event).filter(|event| self.is_visible(event));
         }
-        let (revision, stream) = event.draft.data.as_str()?.split_once('@')?;
-        let target = self.events(stream).nth(revision.parse().ok()?)?;
+        let (revision, stream) = event.draft.target()?;
+        let target = self
+            .events(stream)
+            .find(|target| target.revision == revision)?;
         Some(target).filter(|target| self.is_visible(target))
     }
 }
@@ -201,7 +226,7 @@ impl Model {
             stream: stream.to_owned(),
             revision,
             draft,
-            is_old: false,
+            day: None,
             is_reclaimed: false,
             cause: None,
         });
@@ -283,7 +308,7 @@ impl Model {
             stream: stream.to_owned(),
             revision: DELETED,
             draft,
-            is_old: false,
+            day: None,
             is_reclaimed: false,
             cause: None,
         });

@@ -1,4 +1,7 @@
 //! The program under test: a node as a process, its command line, and calls that return the model's types.
+//!
+//! The node has accounts, and the rules of `policies.json`. The caller of a case makes every request that
+//! those rules allow an application. The administrator operates the node, and reads `$all`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,10 +17,15 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::model::{Draft, LINK, Outcome, Part, SNAPSHOT_PREFIX};
+use super::projections::Projection;
 use super::views::{Answer, COMPARED_METADATA, Row, Seen};
 use crate::support::{
-    CommandOutput, Running, Serve, WAIT_TIMEOUT, annals_path, http, isolated_command, signal, url,
+    Account, CommandOutput, Running, Serve, WAIT_TIMEOUT, annals_path, http, isolated_command,
+    signal, url, users_file,
 };
+
+/// The permissions of [`Account::Application`].
+const POLICIES: &str = include_str!("policies.json");
 
 /// The pause between two looks at a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -61,30 +69,38 @@ pub(crate) struct Node {
     process: Running,
     pub(crate) data: PathBuf,
     pub(crate) port: u16,
+    pub(crate) caller: Account,
+    /// The client of the caller.
     pub(crate) client: Client,
+    pub(crate) admin: Client,
 }
 
 impl Node {
     /// Starts a node and waits until it has applied its whole log. An empty directory becomes a new cluster.
-    pub(crate) async fn start(data: &Path, port: u16) -> Result<Node> {
+    pub(crate) async fn start(data: &Path, port: u16, caller: Account) -> Result<Node> {
         let log = data.with_extension("log");
+        let users = users_file(data.parent().context("the data is in a directory")?);
+        let is_new = !data.exists();
         let mut serve = Serve::new(port, data)
-            .insecure()
+            .set(&format!("users_file={}", users.display()))
             .log_level("warn")
             .log_to(&log)
             .kill_on_drop();
-        if !data.exists() {
+        if is_new {
             serve = serve.bootstrap_alone();
         }
         let process = serve
             .spawn_with(program())
             .context("cannot run the program under test")?;
-        let client = Client::from_connection_string(&url(port))?;
+        let connect =
+            |account: Account| Client::from_connection_string(&account.sign_in(&url(port)));
         let mut node = Node {
             process,
             data: data.to_owned(),
             port,
-            client,
+            caller,
+            client: connect(caller)?,
+            admin: connect(Account::Administrator)?,
         };
         eventually("the node is ready", async || {
             if let Some(status) = node.process.child.try_wait()? {
@@ -104,7 +120,7 @@ impl Node {
         };
         eventually("the log is applied", async || {
             match async {
-                node.client
+                node.admin
                     .linearizable()
                     .read(barrier.clone())
                     .await?
@@ -121,7 +137,38 @@ impl Node {
             }
         })
         .await?;
+
+        // A restart and a restore must keep the rules.
+        if is_new {
+            node.admin
+                .permissions()
+                .apply(POLICIES, Expected::Any)
+                .await?;
+        }
         Ok(node)
+    }
+
+    /// Returns the client for a request that may need the permission to read `$all`.
+    pub(crate) fn client_for(&self, needs_whole_log: bool) -> &Client {
+        if needs_whole_log {
+            &self.admin
+        } else {
+            &self.client
+        }
+    }
+
+    /// Returns the account that creates, changes and reads a projection.
+    pub(crate) fn owner(&self, projection: Projection) -> Account {
+        if projection == Projection::Everything {
+            Account::Administrator
+        } else {
+            self.caller
+        }
+    }
+
+    /// Returns the client of [`Node::owner`].
+    pub(crate) fn client_of_owner(&self, projection: Projection) -> &Client {
+        self.client_for(self.owner(projection) != self.caller)
     }
 
     /// Sends a signal, such as `TERM` or `KILL`, and waits for the end of the process.
@@ -133,9 +180,14 @@ impl Node {
         .await
     }
 
-    /// Runs a command against this node, and fails unless it succeeds.
+    /// Runs a command as the administrator, and fails unless it succeeds.
     pub(crate) fn command(&self, arguments: &[&str]) -> Result<CommandOutput> {
-        let ran = run(&[arguments, &["--server", &url(self.port)]].concat())?;
+        self.command_as(Account::Administrator, arguments)
+    }
+
+    pub(crate) fn command_as(&self, account: Account, arguments: &[&str]) -> Result<CommandOutput> {
+        let server = account.sign_in(&url(self.port));
+        let ran = run(&[arguments, &["--server", &server]].concat())?;
         ensure!(
             ran.code == 0,
             "annals {} failed: {ran:#?}",
@@ -146,7 +198,7 @@ impl Node {
 
     /// The position of the newest event.
     pub(crate) async fn tail(&self) -> Result<u64> {
-        Ok(self.client.cluster().status().await?.tail)
+        Ok(self.admin.cluster().status().await?.tail)
     }
 
     /// Appends to one or several streams. Returns the position of the last event.
@@ -173,8 +225,9 @@ impl Node {
     }
 
     pub(crate) async fn read(&self, options: ReadOptions) -> Result<Answer> {
+        let client = self.client_for(matches!(options.source, Source::All { .. }));
         let read = async {
-            let mut reading = self.client.read(options).await?;
+            let mut reading = client.read(options).await?;
             let mut rows = Vec::new();
             while let Some(item) = reading.next().await? {
                 if let Item::Event(resolved) = item {
@@ -188,7 +241,8 @@ impl Node {
 
     /// Subscribes, and returns what arrives until the subscription has caught up.
     pub(crate) async fn catch_up(&self, source: Source) -> Result<Answer> {
-        answer(async { until_caught_up(&mut self.client.subscribe(source).await?).await }.await)
+        let client = self.client_for(matches!(source, Source::All { .. }));
+        answer(async { until_caught_up(&mut client.subscribe(source).await?).await }.await)
     }
 }
 

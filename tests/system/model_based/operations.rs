@@ -53,6 +53,10 @@ pub(crate) enum Operation {
     Retry {
         back: usize,
     },
+    /// Imports events without times into a stream that is not deleted, after those that it has.
+    Import {
+        stream: Stream,
+    },
     Link {
         list: Stream,
         target: Stream,
@@ -218,6 +222,13 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
         ("append-many", 4, append_many.boxed()),
         ("append-if", 8, append_if.boxed()),
         ("retry", 3, retry.boxed()),
+        (
+            "import",
+            3,
+            cart()
+                .prop_map(|stream| Operation::Import { stream })
+                .boxed(),
+        ),
         ("link", 6, link.boxed()),
         ("truncate", 5, truncate.boxed()),
         ("expire", 4, expire.boxed()),
@@ -294,5 +305,5 @@ pub(crate) fn sequences(without: &[String]) -> impl Strategy<Value = Vec<Operati
             .map(|(_, weight, strategy)| (weight, strategy))
             .collect(),
     );
-    proptest::collection::vec(operation, 1..60)
+    proptest::collection::vec(operation, 1..54)
 }

@@ -106,7 +106,8 @@ pub(crate) async fn append_if(
         }
     };
 
-    let result = world.node.client.append_if(&append).await;
+    let client = world.node.client_for(guard == Guard::Query(&[]));
+    let result = client.append_if(&append).await;
     if let Err(Error::ConditionFailed { position }) = result {
         ensure!(
             position > after,
@@ -153,7 +154,14 @@ pub(crate) async fn check_reads(world: &World) -> Result<()> {
 }
 
 async fn read(world: &World, query: &Query) -> Result<Vec<Seen>> {
-    let reading = world.node.client.events().read(query).await?;
+    let matching = query.matching.as_ref();
+    let matches_all = matching.is_some_and(|matching| matching.items.is_empty());
+    let reading = world
+        .node
+        .client_for(matches_all)
+        .events()
+        .read(query)
+        .await?;
     Ok(reading.collect().await?.iter().map(seen).collect())
 }
 

@@ -9,21 +9,29 @@ mod erasure;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use annals_client::{Cursor, Expected, Lifetime, Source, Subscription};
+use annals_client::{
+    Cursor, Direction, Error, Expected, Filter, Lifetime, ReadOptions, Source, Subscription,
+};
 use annals_proto::annals::v1::scavenge_reply::Phase;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tonic::Code;
 
+use super::checks::compare;
 use super::model::{Draft, LINK, Model, Outcome, Part, SNAPSHOT_PREFIX, Subject};
 use super::node::{Node, event_id, eventually, outcome, run, until_caught_up};
 use super::operations::{CARTS, Expect, NOTES, Operation};
 use super::projections::{Folded, Projection};
 use super::queries;
-use crate::support::{CommandOutput, free_ports};
+use super::views::Links;
+use crate::support::{Account, CommandOutput, free_ports};
 
 /// The index that one subscription follows from step to step.
 pub(crate) const FOLLOWED_INDEX: &str = "$ce-cart";
+
+/// The streams of the events that every case imports first, one on each day from 1 January 2020.
+pub(crate) const HISTORY: [&str; 3] = [CARTS[0], CARTS[0], CARTS[1]];
 
 /// The end of an earlier step.
 pub(crate) struct Step {
@@ -61,6 +69,17 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("temporary paths are UTF-8")
 }
 
+/// Returns an event as a line of a file to import, without a time.
+fn line(stream: &str, draft: &Draft) -> Value {
+    json!({
+        "stream": stream,
+        "id": event_id(draft).to_string(),
+        "type": draft.event_type,
+        "data": draft.data,
+        "metadata": draft.metadata,
+    })
+}
+
 /// Returns the item `back` places before the last one, or the first if there are fewer.
 fn from_the_end<T>(items: &[T], back: usize) -> Option<&T> {
     items.get(items.len().saturating_sub(back + 1))
@@ -68,9 +87,9 @@ fn from_the_end<T>(items: &[T], back: usize) -> Option<&T> {
 
 impl World {
     /// Starts a node that has a few events from years ago, so that `$maxAge` has an effect without waiting.
-    pub(crate) async fn new() -> Result<World> {
+    pub(crate) async fn new(caller: Account) -> Result<World> {
         let directory = tempfile::tempdir()?;
-        let node = Node::start(&directory.path().join("first"), free_ports(1)).await?;
+        let node = Node::start(&directory.path().join("first"), free_ports(1), caller).await?;
         let mut world = World {
             follower: None,
             node,
@@ -83,21 +102,27 @@ impl World {
             directory,
         };
         let mut lines = String::new();
-        for stream in [CARTS[0], CARTS[0], CARTS[1]] {
+        for (day, stream) in (1..).zip(HISTORY) {
             let draft = world.added(stream);
-            let id = event_id(&draft).to_string();
-            let created = "2020-01-01T00:00:00Z";
-            let line = json!({ "stream": stream, "id": id, "type": "Added", "data": draft.data, "metadata": draft.metadata, "created": created });
+            let mut line = line(stream, &draft);
+            line["created"] = format!("2020-01-{day:02}T00:00:00Z").into();
             lines += &format!("{line}\n");
             world.model.push(stream, draft);
-        }
-        for event in &mut world.model.log {
-            event.is_old = true;
+            world.model.log.last_mut().context("just pushed")?.day = Some(day);
         }
         let file = world.new_path("history");
         fs::write(&file, lines)?;
         world.node.command(&["import", "--file", text(&file)])?;
         world.finish_step().await?;
+
+        // The rules are in force, and they close every other stream.
+        let unlisted = world.node.client.read(ReadOptions::stream("unlisted"));
+        let result = async { unlisted.await?.collect().await }.await;
+        let is_denied = matches!(result, Err(Error::AccessDenied(_)));
+        ensure!(
+            is_denied == (caller == Account::Application),
+            "a read of a stream without a rule returned {result:?}"
+        );
         Ok(world)
     }
 
@@ -140,6 +165,7 @@ impl World {
                     .await?;
                 }
             }
+            Operation::Import { stream } => self.import(stream).await?,
             Operation::Link { list, target, back } => {
                 let revision = self.model.next_revision(target).saturating_sub(back + 1);
                 let link = self.draft(LINK, format!("{revision}@{target}").into());
@@ -227,7 +253,7 @@ impl World {
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
             let tail = self.node.tail().await?;
             self.node
-                .client
+                .admin
                 .projections()
                 .wait(&names, tail)
                 .await
@@ -317,6 +343,17 @@ impl World {
 
     async fn append(&mut self, parts: Vec<Part>) -> Result<()> {
         let result = self.node.append(&parts).await;
+        let mut drafts = parts.iter().flat_map(|part| &part.events);
+        if self.node.caller == Account::Application
+            && drafts.any(|draft| self.model.is_dangling(draft))
+        {
+            ensure!(
+                matches!(&result, Err(Error::Status(status)) if status.code() == Code::InvalidArgument),
+                "a link to a missing event returned {result:?}"
+            );
+            return Ok(());
+        }
+
         let last_position = result.as_ref().ok().copied();
         let log_len = self.model.log.len();
         same_outcome(outcome(result)?, self.model.append(&parts))?;
@@ -334,6 +371,43 @@ impl World {
             self.sent.push(part.clone());
         }
         Ok(())
+    }
+
+    /// Imports two events. Unlike in an append, a read may end between them.
+    async fn import(&mut self, stream: &str) -> Result<()> {
+        if self.model.is_tombstoned(stream) || self.model.is_soft_deleted(stream) {
+            return Ok(());
+        }
+        let mut lines = String::new();
+        for draft in self.part(stream, 2, Expect::Any).events {
+            lines += &format!("{}\n", line(stream, &draft));
+            self.model.push(stream, draft);
+        }
+        let file = self.new_path("events");
+        fs::write(&file, lines)?;
+        self.node
+            .command(&["import", "--append", "--no-verify", "--file", text(&file)])?;
+
+        let newest = ReadOptions {
+            source: Source::All {
+                from: Cursor::End,
+                filter: Some(Filter::StreamPrefix(vec![stream.to_owned()])),
+                resolve_links: false,
+            },
+            direction: Direction::Backwards,
+            count: 2,
+        };
+        let imported = self.node.admin.read(newest).await?.collect().await?;
+        let first = imported.last().context("the imported events are missing")?;
+        let name = format!("$at-{}@{stream}", first.position);
+        let expected = self
+            .model
+            .read_stream_at(stream, self.model.log.len() - 1, Links::Plain);
+        compare(
+            &name,
+            &self.node.read(ReadOptions::stream(&name)).await?,
+            &expected,
+        )
     }
 
     async fn set_metadata(&mut self, stream: &str, metadata: Value) -> Result<()> {
@@ -376,7 +450,7 @@ impl World {
             track_emitted_streams: false,
         };
         self.node
-            .client
+            .client_of_owner(projection)
             .projections()
             .create(&lifetime, &projection.script(1))
             .await?;
@@ -391,7 +465,7 @@ impl World {
         folded.factor += 1;
         Ok(self
             .node
-            .client
+            .client_of_owner(projection)
             .projections()
             .update(&projection.name(), &projection.script(folded.factor), None)
             .await?)
@@ -413,7 +487,8 @@ impl World {
             text(&file),
             "--accept-incomplete",
         ];
-        self.node.command(&arguments)?;
+        self.node
+            .command_as(self.node.owner(projection), &arguments)?;
         self.model
             .projections
             .insert(projection, projection.recompute(&self.model, factor));
@@ -424,7 +499,7 @@ impl World {
 // Operating the node.
 impl World {
     async fn scavenge(&mut self) -> Result<()> {
-        let cluster = self.node.client.cluster();
+        let cluster = self.node.admin.cluster();
         ensure!(
             cluster.start_scavenge().await?.carried_out,
             "the scavenge did not start"
@@ -443,7 +518,7 @@ impl World {
     async fn restart(&mut self, kill: bool) -> Result<()> {
         self.follower = None;
         self.node.stop(if kill { "KILL" } else { "TERM" }).await?;
-        self.node = Node::start(&self.node.data, self.node.port).await?;
+        self.node = Node::start(&self.node.data, self.node.port, self.node.caller).await?;
         Ok(())
     }
 
@@ -451,7 +526,7 @@ impl World {
     async fn move_to(&mut self, data: &Path, port: u16) -> Result<()> {
         self.follower = None;
         self.backups = None;
-        self.node = Node::start(data, port).await?;
+        self.node = Node::start(data, port, self.node.caller).await?;
         Ok(())
     }
 

@@ -42,7 +42,7 @@ impl World {
             rebuild,
             ..Request::new(requested, REASON)
         };
-        let found = match self.node.client.erasures().start(&request).await {
+        let found = match self.node.admin.erasures().start(&request).await {
             Err(error) if error.kind() == Kind::NotFound => Outcome::Rejected,
             result => outcome(result)?,
         };
@@ -91,7 +91,7 @@ impl World {
         erased_ids: &BTreeSet<u64>,
         may_change: impl Fn(&str) -> bool,
     ) -> Result<()> {
-        let projections = self.node.client.projections();
+        let projections = self.node.admin.projections();
         let page = projections
             .partitions(&projection.name(), "", None, 0)
             .await?;
@@ -128,7 +128,7 @@ impl World {
 
     /// Waits until no copy of an erasure is pending.
     async fn wait_for_erasure(&self, id: Uuid) -> Result<Report> {
-        let erasures = self.node.client.erasures();
+        let erasures = self.node.admin.erasures();
         eventually("the erasure has finished", async || {
             let report = erasures.status(id).await?;
             Ok((report.count(State::Pending) == 0).then_some(report))
@@ -138,7 +138,7 @@ impl World {
 
     /// Waits for all erasures. A restored node runs the jobs of later ones again, and scrubs its files.
     pub(super) async fn wait_for_erasures(&self) -> Result<()> {
-        let page = self.node.client.erasures().list(100, None).await?;
+        let page = self.node.admin.erasures().list(100, None).await?;
         for report in page.erasures {
             self.wait_for_erasure(report.id).await?;
         }
@@ -162,7 +162,7 @@ impl World {
             reason: REASON.to_owned(),
             immutable,
         };
-        self.node.client.holds().place(&request).await?;
+        self.node.admin.holds().place(&request).await?;
         self.model.holds.push(hold);
         self.forget_steps();
         Ok(())
@@ -172,7 +172,7 @@ impl World {
         let Some(lifted) = from_the_end(&self.model.holds, back).cloned() else {
             return Ok(());
         };
-        self.node.client.holds().lift(&lifted.name).await?;
+        self.node.admin.holds().lift(&lifted.name).await?;
         self.model.holds.retain(|hold| *hold != lifted);
         self.forget_steps();
         Ok(())
