@@ -2,9 +2,10 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { type AddressInfo, createServer } from "node:net";
-import { devNull, tmpdir } from "node:os";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -17,14 +18,21 @@ import { evolve } from "./rules.js";
 export interface TestServerOptions {
   /** The program. The default is `ANNALS_BINARY`, or else `annals` on the `PATH`. */
   binary?: string | undefined;
+  /**
+   * A file with permissions by prefix. With it, the node has TLS and accounts, and `url` signs in as the ordinary
+   * account `app`. Without it, every caller may do everything.
+   */
+  policy?: string | undefined;
   /** Options of the node, as for `annals serve --set`. */
   settings?: Record<string, string | number | boolean> | undefined;
 }
 
-/** A node with an empty log, without TLS and accounts. */
+/** A node with an empty log. */
 export interface TestServer {
-  /** The connection string. */
+  /** The connection string for the application. */
   url: string;
+  /** The connection string of an administrator. */
+  adminUrl: string;
   /** Stops the node, and deletes its data. */
   stop(): Promise<void>;
 }
@@ -42,7 +50,7 @@ const LOG_LENGTH_MAX = 16_384;
 export async function startAnnals(options: TestServerOptions = {}): Promise<TestServer> {
   const binary = options.binary ?? process.env.ANNALS_BINARY ?? "annals";
   for (let attempt = 1; ; attempt++) {
-    const started = await tryToStart(binary, options.settings ?? {});
+    const started = await tryToStart(binary, options);
     if ("url" in started) return started;
     // Another process may have taken the port before the node could, so try again with another one.
     if (attempt === START_ATTEMPTS_MAX) throw new Error(`${binary} exited before it was ready:\n${started.log}`);
@@ -71,13 +79,16 @@ export function given<State, Command, Event extends DomainEvent>(
   };
 }
 
-async function tryToStart(binary: string, settings: object): Promise<TestServer | { log: string }> {
-  const address = `127.0.0.1:${await freePort()}`;
+async function tryToStart(binary: string, options: TestServerOptions): Promise<TestServer | { log: string }> {
+  const { policy, settings } = options;
+  const port = await freePort();
+  const address = `127.0.0.1:${port}`;
   const data = await mkdtemp(join(tmpdir(), "annals-test-"));
   const flags = [
-    ...["serve", "--insecure", "--listen", address, "--bootstrap", address, "--data", data],
-    ...["--config", devNull, "--log", "info", "--log-format", "json", "--until-stdin-ends"],
-    ...Object.entries({ bootstrap_wait_heartbeats: 0, ...settings }).flatMap((pair) => ["--set", pair.join("=")]),
+    ...["dev", "--port", `${port}`, "--data", data, "--no-sql"],
+    ...["--log", "info", "--log-format", "json", "--until-stdin-ends"],
+    ...(policy === undefined ? [] : ["--accounts", "--policy", policy]),
+    ...Object.entries({ connector_worker: false, ...settings }).flatMap((pair) => ["--set", pair.join("=")]),
   ];
   // The node would read these variables as options, but they are meant for a real one.
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("ANNALS_")));
@@ -106,7 +117,15 @@ async function tryToStart(binary: string, settings: object): Promise<TestServer 
     const deadline = performance.now() + START_TIMEOUT_MS;
     while (!hasExited(node)) {
       // Until the node reports the address as its own, another test's node could be responding there.
-      if (isListening && (await isReady(address))) return { url: `kurrentdb://${address}?tls=false`, stop };
+      if (policy === undefined && isListening && (await isReady(address))) {
+        const url = `kurrentdb://${address}?tls=false`;
+        return { url, adminUrl: url, stop };
+      }
+      // With accounts, the node writes this file when it is ready.
+      if (existsSync(join(data, "accounts/app.url"))) {
+        const read = async (name: string) => (await readFile(join(data, "accounts", name), "utf8")).trim();
+        return { url: await read("app.url"), adminUrl: await read("admin.url"), stop };
+      }
       if (performance.now() > deadline) throw new Error(`${binary} was not ready in time:\n${log}`);
       await sleep(POLL_INTERVAL_MS);
     }

@@ -16,14 +16,23 @@ _START_ATTEMPTS = 3
 
 
 class TemporaryServer:
-    """Runs `annals dev` on a free port with an empty log, until it is closed. It has no TLS and no accounts.
+    """Runs `annals dev` on a free port with an empty log, until it is closed.
 
     with TemporaryServer() as server, Annals(server.url) as annals:
         ...
     """
 
-    def __init__(self, binary: str | os.PathLike[str] | None = None, *, timeout: float = 60.0) -> None:
+    def __init__(
+        self,
+        binary: str | os.PathLike[str] | None = None,
+        *,
+        policy: str | os.PathLike[str] | None = None,
+        timeout: float = 60.0,
+    ) -> None:
         """Starts the server, and waits for up to `timeout` seconds until it is ready.
+
+        `policy` is a file with permissions by prefix. With it, the server has TLS and accounts, and `url` signs in as
+        the ordinary account `app`. Without it, every caller may do everything.
 
         The program is `binary`, or the variable `ANNALS_BINARY`, or `annals` on the `PATH`. Raises `RuntimeError` if
         it is missing or does not start.
@@ -37,12 +46,14 @@ class TemporaryServer:
         self._log = Path(self._directory.name) / "log"
         self._process: subprocess.Popen[bytes] | None = None
         try:
-            port = self._start(program, time.monotonic() + timeout)
+            url, admin_url = self._start(program, policy, time.monotonic() + timeout)
         except BaseException:
             self.close()
             raise
-        self.url = f"kurrentdb://{_HOST}:{port}?tls=false"
-        """The connection string."""
+        self.url = url
+        """The connection string for the application."""
+        self.admin_url = admin_url
+        """The connection string of an administrator."""
 
     def close(self) -> None:
         """Kills the server, and deletes its data."""
@@ -57,8 +68,8 @@ class TemporaryServer:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _start(self, program: str, deadline: float) -> int:
-        """Returns the port of a server that is ready."""
+    def _start(self, program: str, policy: str | os.PathLike[str] | None, deadline: float) -> tuple[str, str]:
+        """Returns the connection strings of the application and of an administrator, once the server is ready."""
         # The server would read variables such as ANNALS_LISTEN as its settings.
         environment = {name: value for name, value in os.environ.items() if not name.startswith("ANNALS_")}
         for attempt in range(_START_ATTEMPTS):
@@ -66,13 +77,20 @@ class TemporaryServer:
             data = Path(self._directory.name) / f"data-{attempt}"
             command = [program, "dev", "--port", str(port), "--data", str(data), "--no-sql"]
             command += ["--set", "connector_worker=false"]
+            if policy is not None:
+                command += ["--accounts", "--policy", os.fspath(policy)]
             with self._log.open("wb") as log:
                 self._process = subprocess.Popen(
                     command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
                 )
             while self._process.poll() is None:
-                if _is_ready(port):
-                    return port
+                if policy is None and _is_ready(port):
+                    url = f"kurrentdb://{_HOST}:{port}?tls=false"
+                    return url, url
+                # With accounts, the server writes this file when it is ready.
+                app_file = data / "accounts/app.url"
+                if app_file.exists():
+                    return app_file.read_text().strip(), app_file.with_name("admin.url").read_text().strip()
                 if time.monotonic() > deadline:
                     raise RuntimeError(f"{program} did not become ready:\n{self._log.read_text()}")
                 time.sleep(0.01)
