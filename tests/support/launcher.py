@@ -10,6 +10,7 @@ All state is kept in a directory, so that one process can kill and restart the n
 another has started:
 
     certs/, password    with TLS: the certificates, and the password of the admin account
+    app.key, users.toml with TLS and a policy: the ordinary account
     node-N/node.json    the command line and port of a node
     node-N/pid          its current process; a restart changes it
     node-N/data, log    its data directory, and the output of all its processes
@@ -27,6 +28,7 @@ import json
 import os
 import random
 import re
+import secrets
 import shlex
 import shutil
 import signal
@@ -40,6 +42,13 @@ from pathlib import Path
 
 HOST = "127.0.0.1"
 ADMIN_PASSWORD = "changeit"
+
+# The same ordinary account as that of `annals dev --accounts`.
+USERS = """[[user]]
+login = "app"
+service = true
+key_files = ["app.key"]
+"""
 
 # Timeouts are in seconds, and allow for a busy machine.
 READY_TIMEOUT = 60
@@ -108,11 +117,11 @@ def create_certificates(binary, directory):
         raise LaunchError(f"annals certs failed: {result.stderr}")
 
 
-def connection_string(addresses, ca_file=None, password=ADMIN_PASSWORD):
-    """Returns the URL for a client. With TLS, it signs in as the admin."""
+def connection_string(addresses, ca_file=None, password=ADMIN_PASSWORD, login="admin"):
+    """Returns the URL for a client. It signs in only with TLS."""
     hosts = ",".join(addresses)
     if ca_file:
-        return f"kurrentdb://admin:{password}@{hosts}?tls=true&tlsCaFile={ca_file}"
+        return f"kurrentdb://{login}:{password}@{hosts}?tls=true&tlsCaFile={ca_file}"
     return f"kurrentdb://{hosts}?tls=false"
 
 
@@ -129,6 +138,7 @@ class Node:
         self.port = definition["port"]
         self.ca_file = definition["ca_file"]
         self.address = f"{definition['host']}:{self.port}"
+        self.accounts = self.data / "accounts" if "--accounts" in definition["arguments"] else None
         self._child = None
 
     @classmethod
@@ -142,6 +152,7 @@ class Node:
         port=None,
         dev=False,
         sql=False,
+        policy=None,
         bootstrap=(),
         join=(),
         certs=None,
@@ -156,6 +167,7 @@ class Node:
         namespace:  the network namespace to run in, by the name that `ip netns` shows
         dev:        run `annals dev` instead of `annals serve`
         sql:        with `dev`: also run annals-sql, which must be beside the binary or on the PATH
+        policy:     with `dev`: use --accounts, with the permissions in this file
         bootstrap:  the addresses of all initial members, including this node
         join:       addresses in an existing cluster. With neither this nor `bootstrap`, the
                     node uses restored data or waits to be added to a cluster.
@@ -165,8 +177,9 @@ class Node:
         detached:   run in a session of its own, which signals to the caller's process group
                     (such as Ctrl-C) do not reach
         """
-        assert not (dev and (bootstrap or join or certs)), "annals dev runs alone and without TLS"
+        assert not (dev and (bootstrap or join or certs)), "annals dev runs alone, and creates its own certificates"
         assert dev or not sql, "only annals dev starts annals-sql"
+        assert dev or not policy, "only annals dev applies a policy"
         directory = Path(directory).absolute()
         port = port or free_ports(1)[0]
         address = f"{host}:{port}"
@@ -176,6 +189,9 @@ class Node:
             arguments = ["dev", "--port", str(port)]
             # Nothing may depend on whether annals-sql happens to be built. With a port, it must start.
             arguments += ["--sql-port", "0"] if sql else ["--no-sql"]
+            if policy:
+                arguments += ["--accounts", "--policy", os.path.abspath(policy)]
+                ca_file = f"{directory}/data/accounts/ca.crt"
         else:
             arguments = ["serve", "--listen", address, "--node-address", address]
             if certs:
@@ -230,7 +246,9 @@ class Node:
 
     @property
     def url(self):
-        """The connection string for this node alone. With TLS, it has the default password."""
+        """The connection string for this node alone. With TLS, it signs in as the admin."""
+        if self.accounts:
+            return (self.accounts / "admin.url").read_text().strip()
         return connection_string([self.address], self.ca_file)
 
     # --- The process ---
@@ -291,7 +309,8 @@ class Node:
         while True:
             with contextlib.suppress(OSError):
                 self.get(probe)
-                return
+                if not self.accounts or (self.accounts / "app.url").exists():
+                    return
             if not self.is_running():
                 raise LaunchError(f"the node in {self.directory} exited:\n{self.log_tail()}")
             if time.monotonic() > deadline:
@@ -413,6 +432,7 @@ class Cluster:
         tls=False,
         password=ADMIN_PASSWORD,
         dev=False,
+        policy=None,
         ports=None,
         settings=(),
         **options,
@@ -420,7 +440,8 @@ class Cluster:
         """Defines the nodes of a new cluster, without starting them.
 
         With `tls`, the cluster also has accounts, and `password` is that of the admin. Pass
-        `ports` to run on existing data, because a member keeps its address. See `Node.create` for
+        `ports` to run on existing data, because a member keeps its address. `policy` is a file with
+        permissions. It implies TLS, and adds the ordinary account `app`. See `Node.create` for
         the other options.
         """
         assert size == 1 or not dev, "annals dev runs alone"
@@ -428,6 +449,12 @@ class Cluster:
         directory.mkdir(parents=True, exist_ok=True)
 
         certs = None
+        if policy and not dev:
+            tls = True
+            shutil.copy(policy, directory / "policies.json")
+            (directory / "app.key").write_text(f"annals_{secrets.token_hex(8)}_{secrets.token_hex(32)}")
+            (directory / "users.toml").write_text(USERS)
+            settings = [f"users_file={directory}/users.toml", *settings]
         if tls:
             certs = directory / "certs"
             create_certificates(binary, certs)
@@ -444,6 +471,7 @@ class Cluster:
                 directory / f"node-{number}",
                 port=port,
                 dev=dev,
+                policy=policy if dev else None,
                 bootstrap=members,
                 certs=certs,
                 settings=settings,
@@ -465,10 +493,20 @@ class Cluster:
     @property
     def url(self):
         """The connection string for all nodes. With TLS, it signs in as the admin."""
+        if self.nodes[0].accounts:
+            return self.nodes[0].url
         if not self.ca_file:
             return connection_string(self.addresses)
         password = (self.directory / "password").read_text().strip()
         return connection_string(self.addresses, self.ca_file, password)
+
+    @property
+    def app_url(self):
+        """The connection string of the ordinary account. The cluster must have a policy."""
+        if self.nodes[0].accounts:
+            return (self.nodes[0].accounts / "app.url").read_text().strip()
+        key = (self.directory / "app.key").read_text()
+        return connection_string(self.addresses, self.ca_file, key, "app")
 
     def start(self, *extra_arguments, timeout=READY_TIMEOUT):
         """Starts the nodes that are not running, waits for all, and returns those it started."""
@@ -478,6 +516,15 @@ class Cluster:
             node.start(*extra_arguments)
         for node in self.nodes:
             node.wait_ready(timeout)
+
+        # Only the first start applies the policy. From then on, it is in the log.
+        policy = self.directory / "policies.json"
+        if policy.exists():
+            command = [self.binary, "policy", "apply", policy, "--server", self.url]
+            result = subprocess.run(command, capture_output=True, text=True)
+            if result.returncode != 0:
+                raise LaunchError(f"annals policy apply failed: {result.stderr}")
+            policy.unlink()
         return stopped
 
     def stop(self, timeout=STOP_TIMEOUT):
@@ -512,14 +559,15 @@ class Cluster:
 # --- The `run` command ---
 
 RUN_HELP = """\
-Starts a cluster, runs COMMAND, and stops the cluster. One node without TLS is `annals dev`.
+Starts a cluster, runs COMMAND, and stops the cluster. One node without --tls is `annals dev`.
 
 The run fails if the command fails, if the nodes hold different events afterwards, or if a
 node has exited, has panicked or does not stop. The data and logs are then kept.
 
 The command finds these variables:
 
-  ANNALS_URL               the connection string
+  ANNALS_URL               the connection string; with --policy, that of the ordinary account
+  ADMIN_URL                the connection string of an administrator
   ANNALS_CLUSTER_DIR       the directory of the nodes, for launcher.Cluster. With TLS, its
                            subdirectory auth-secrets is the nodes' auth_secrets_dir
   ANNALS_NODE_PID          with one node: its process
@@ -567,14 +615,16 @@ def import_history(cluster, events):
     cluster.stop()
 
 
-def command_environment(cluster):
+def command_environment(cluster, has_policy):
     """Returns the environment that RUN_HELP describes."""
     environment = dict(os.environ)
     for name in ["NODE_PID", "CLUSTER_URL", "KILL_LEADER_CMD", "RESTART_CMD"]:
         environment.pop(f"ANNALS_{name}", None)
 
     directory = str(cluster.directory)
-    environment["ANNALS_URL"] = cluster.url
+    url = cluster.app_url if has_policy else cluster.url
+    environment["ANNALS_URL"] = url
+    environment["ADMIN_URL"] = cluster.url
     environment["ANNALS_CLUSTER_DIR"] = directory
     if cluster.ca_file:
         environment["ANNALS_USERS"] = "yes"
@@ -583,7 +633,7 @@ def command_environment(cluster):
         environment["ANNALS_NODE_PID"] = str(cluster.nodes[0].pid)
     else:
         launcher = [sys.executable, os.path.abspath(__file__)]
-        environment["ANNALS_CLUSTER_URL"] = cluster.url
+        environment["ANNALS_CLUSTER_URL"] = url
         environment["ANNALS_KILL_LEADER_CMD"] = shlex.join([*launcher, "kill-leader", directory])
         environment["ANNALS_RESTART_CMD"] = shlex.join([*launcher, "restart", directory])
     return environment
@@ -650,6 +700,7 @@ def run_in(directory, arguments):
         tls=arguments.tls,
         dev=arguments.nodes == 1 and not arguments.tls,
         settings=[*settings, *arguments.set],
+        policy=arguments.policy,
         sql=arguments.sql,
         detached=True,
     )
@@ -659,7 +710,7 @@ def run_in(directory, arguments):
             import_history(cluster, arguments.history.read_bytes())
         cluster.start()
 
-        environment = command_environment(cluster)
+        environment = command_environment(cluster, bool(arguments.policy))
         if not run_to_completion(arguments.command, environment):
             failures.append(shlex.join(arguments.command))
 
@@ -760,8 +811,9 @@ def parse_arguments(words):
     action.add_argument("binary", type=executable)
     action.add_argument("--nodes", type=int, choices=[1, 3], default=1)
     action.add_argument("--tls", action="store_true", help="with TLS and accounts")
+    action.add_argument("--policy", type=Path, help="with TLS, and as the account app with these permissions")
     action.add_argument("--set", action="append", default=[], metavar="NAME=VALUE")
-    action.add_argument("--sql", action="store_true", help="on one node without TLS: also run annals-sql")
+    action.add_argument("--sql", action="store_true", help="on one node without --tls: also run annals-sql")
     action.add_argument("--history", type=Path, help="with --tls: import these events first, with their times")
 
     action = actions.add_parser("start", help="start a cluster and print its nodes as JSON")
@@ -804,7 +856,7 @@ def parse_arguments(words):
         if arguments.history and not arguments.tls:
             parser.error("--history requires --tls")
         if arguments.sql and (arguments.tls or arguments.nodes > 1):
-            parser.error("--sql requires one node without TLS")
+            parser.error("--sql requires one node without --tls")
     return arguments
 
 
