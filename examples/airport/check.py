@@ -60,9 +60,8 @@ def create_projection():
 
 def load(app, events):
     """Imports events, and waits until the three models have them."""
-    annals(
-        "import", "--append", "--no-verify", "--file", "-", stdin="".join(f"{json.dumps(each)}\n" for each in events)
-    )
+    lines = "".join(f"{json.dumps(each)}\n" for each in events)
+    annals("import", "--append", "--no-verify", "--file", "-", stdin=lines, admin=True)
     last = annals("stream", "read", events[-1]["stream"])[-1]["position"]
     for model in "dashboard", "analytics", "audit":
         until(f"{model} has caught up", lambda: (app.get(f"/models/{model}").body["position"] or 0) >= last)
@@ -151,7 +150,8 @@ def delays(app):
 
 
 def sql_steps():
-    annals("import", "--file", "-", stdin="".join(f"{json.dumps(event)}\n" for event in year() + morning_events()))
+    lines = "".join(f"{json.dumps(event)}\n" for event in year() + morning_events())
+    annals("import", "--file", "-", stdin=lines, admin=True)
     create_projection()
     delayed, before, after, overrides = documented_sql()
     check("SQL: the 50 most delayed", delayed, [f"{flight}|{delay}" for flight, delay in most_delayed()])
@@ -178,7 +178,7 @@ def steps():
 
 
 def demo():
-    annals("import", "--file", HERE / "history.ndjson")
+    annals("import", "--file", HERE / "history.ndjson", admin=True)
     create_projection()
     return App()
 

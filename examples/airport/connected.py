@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import random
+import re
 import subprocess
 import threading
 
@@ -22,8 +23,13 @@ def connectors():
         "create table legs_current (leg text primary key, flight text, status text, stand text, gate text, events int default 0)"
     )
 
+    annals("user", "create", "worker", "--service", "--group", "$connectors", admin=True)
+    [key] = annals("user", "key", "create", "worker", admin=True)
+    variables = os.environ | {"ANNALS_URL": re.sub("//.*?@", f"//worker:{key['secret']}@", os.environ["ANNALS_URL"])}
+
     def start():
-        workers.append(subprocess.Popen([os.environ["SERVER"], "connector", "run"], stderr=subprocess.DEVNULL))
+        command = [os.environ["SERVER"], "connector", "run"]
+        workers.append(subprocess.Popen(command, env=variables, stderr=subprocess.DEVNULL))
 
     def kill():
         while not done.wait(random.uniform(0.3, 2.5)):
@@ -32,7 +38,7 @@ def connectors():
 
     for file in HERE / "old-database.toml", HERE / "topic.toml":
         text = file.read_text().replace("postgres://aodb@db.internal/aodb", os.environ["DATABASE_URL"])
-        annals("connector", "apply", "/dev/stdin", stdin=text.replace("kafka.internal:9092", kafka.address))
+        annals("connector", "apply", "/dev/stdin", stdin=text.replace("kafka.internal:9092", kafka.address), admin=True)
     start()
     killer = threading.Thread(target=kill)
     killer.start()
@@ -47,9 +53,10 @@ def connectors():
 
 
 def compare(kafka, kills):
-    log = annals("export", "--prefix", "flightleg-")
+    log = annals("export", "--prefix", "flightleg-", admin=True)
     until(
-        "both have caught up", lambda: all(own["position"] >= log[-1]["position"] for own in annals("connector", "ls"))
+        "both have caught up",
+        lambda: all(own["position"] >= log[-1]["position"] for own in annals("connector", "ls", admin=True)),
     )
     old, new = (
         sql(f"select leg, flight, status, stand, gate from {table} order by leg")

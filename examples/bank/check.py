@@ -10,7 +10,7 @@ ACCOUNT = "/accounts/ACC-001"
 
 
 def start():
-    annals("import", "--file", HERE / "history.ndjson")
+    annals("import", "--file", HERE / "history.ndjson", admin=True)
     return App()
 
 
@@ -102,7 +102,8 @@ def snapshots(app):
         '{"stream":"account-LONG","type":"MoneyDeposited","data":{"amount":1},"id":"00000000-0000-4000-8000-%012d"}\n'
     )
     if imported:
-        annals("import", "--append", "--no-verify", "--file", "-", stdin="".join(line % n for n in range(imported)))
+        lines = "".join(line % n for n in range(imported))
+        annals("import", "--append", "--no-verify", "--file", "-", stdin=lines, admin=True)
     for _ in range(1050 - imported):
         app.post(f"{account}/deposits", {"amount": 1})
     short, whole = live(app, account), app.get(f"{account}/balance?at=9999-01-01").body

@@ -115,8 +115,9 @@ def checkouts(app, first, **variables):
     work(lambda: "PaymentRefunded" in flow(late))
 
     begun, undone = ["OrderCreated", "InventoryReserved"], ["InventoryReleased", "OrderCancelled"]
-    for node in re.findall(r"127\.0\.0\.1:\d+", os.environ["ANNALS_URL"]):
-        found = flow(paid, "--server", f"kurrentdb://{node}?tls=false&nodePreference=random")
+    credentials, nodes, options = re.fullmatch(r"(.*?@)(.*?)(\?.*)", os.environ["ANNALS_URL"]).groups()
+    for node in nodes.split(","):
+        found = flow(paid, "--server", f"{credentials}{node}{options}&nodePreference=random")
         check(f"4 one flow through three streams{note}", found, [*begun, "PaymentProcessed"])
     check(f"4 it can be shipped{note}", app.post(f"/orders/{paid}/shipments", {"tracking": "X"}).status, 201)
     check(
@@ -151,7 +152,7 @@ def sql_steps():
         for type, data in ("OrderCreated", {"checkout": None}), ("PaymentReceived", {"amount": amount}):
             event = {"stream": f"order-OLD-{number}", "type": type, "data": data, "created": created}
             lines += json.dumps(event | {"id": str(uuid.uuid4())}) + "\n"
-    annals("import", "--file", "-", stdin=lines)
+    annals("import", "--file", "-", stdin=lines, admin=True)
 
     app = start()
     app.post("/orders", {"order_id": "ORD-1", "items": ["SKU-123"]})

@@ -54,10 +54,12 @@ def parallel(work, items, threads=8):
         return list(pool.map(work, items))
 
 
-def output_lines(words, stdin=None):
+def output_lines(words, stdin=None, admin=False):
     """Runs the command line and returns its output. It is repeated if a kill has cut it off."""
     for _ in range(20 if CLUSTER else 1):
         command = [os.environ["SERVER"], *map(str, words)]
+        if admin:
+            command += ["--server", os.environ["ADMIN_URL"]]
         done = subprocess.run(command, input=stdin, capture_output=True, text=True)
         if done.returncode == 0:
             return done.stdout.splitlines()
@@ -65,9 +67,9 @@ def output_lines(words, stdin=None):
     raise RuntimeError(f"annals {words}: {done.stderr}")
 
 
-def annals(*words, stdin=None):
-    """Runs the command line and returns its lines of JSON."""
-    return [json.loads(line) for line in output_lines([*words, "-o", "json"], stdin)]
+def annals(*words, stdin=None, admin=False):
+    """Runs the command line as the example's account or as the administrator, and returns its lines of JSON."""
+    return [json.loads(line) for line in output_lines([*words, "-o", "json"], stdin, admin)]
 
 
 def table(*words):
@@ -191,14 +193,16 @@ def main(steps, demo, *prefixes, sql_steps=None):
     if "--serve" in sys.argv:
         app = demo()
         print(f"\nIt runs at http://{app.address} until Ctrl-C. To look behind it:\n")
-        print(f"  export ANNALS_URL='{os.environ['ANNALS_URL']}'\n  psql '{os.environ['DATABASE_URL']}'")
+        for name in "ANNALS_URL", "ADMIN_URL":
+            print(f"  export {name}='{os.environ[name]}'")
+        print(f"  psql '{os.environ['DATABASE_URL']}'")
         signal.signal(signal.SIGINT, lambda *_: sys.exit())
         sys.exit(app.process.wait())
     if "--sql" in sys.argv:
         steps = sql_steps or sys.exit("this example has no SQL")
     try:
         steps()
-        events = [event for prefix in prefixes for event in annals("export", "--prefix", prefix)]
+        events = [event for prefix in prefixes for event in annals("export", "--prefix", prefix, admin=True)]
         # An export carries the snapshots of its streams. Those are whole states, not events.
         events = [event for event in events if not event["stream"].startswith("$snapshot-")]
         size, name = max((len(json.dumps([event["data"], event.get("metadata")])), event["type"]) for event in events)

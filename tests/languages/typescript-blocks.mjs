@@ -10,7 +10,7 @@ import { readFileSync } from "node:fs";
 const [page, language, ...files] = process.argv.slice(2);
 
 /** A block in any other language would not be checked by any call. */
-const LANGUAGES = ["ts", "sh", "text"];
+const LANGUAGES = ["ts", "sh", "json", "text"];
 
 function linesOf(text) {
   const lines = text.split("\n").map((line) => line.trim());

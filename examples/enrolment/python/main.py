@@ -1,10 +1,12 @@
 """Tries each feature once. It needs an empty log with the projection `courses`."""
 
+import os
+
 from annals_client import Annals
 from app import dashboard, forget, register
 from rules import Define, Enrol, Rejected, school
 
-with Annals() as annals:
+with Annals() as annals, Annals(os.environ["ADMIN_URL"]) as admin:
     annals.execute_by_query(school, Define("c1", "Logic", capacity=1))
     annals.execute_by_query(school, Define("c2", "Algebra", capacity=20))
     annals.execute_by_query(school, Define("c3", "Rhetoric", capacity=30))
@@ -28,7 +30,7 @@ with Annals() as annals:
         register(annals, "s3", "Ada", "ADA@example.com")
     except Rejected as rejection:
         print("Ada:", rejection)
-    forget(annals, "s1")
+    forget(annals, admin, "s1")
     print("events with her data:", len(annals.read("student-s1").events))
     register(annals, "s3", "Ada", "ada@example.com")
     print("Ada has registered again")

@@ -26,16 +26,18 @@ def shell(script, directory):
 
 
 def check_code():
-    check("the kinds of blocks", {name for name, _ in BLOCKS}, {"sh", "toml", "rust", "js", "console"})
+    check("the kinds of blocks", {name for name, _ in BLOCKS}, {"sh", "toml", "rust", "js", "json", "console"})
     sources = "\n".join((HERE / name).read_text() for name in SOURCES)
     check("the Rust blocks are the sources", "\n".join(blocks("rust")) == sources)
     check("the script is the projection", blocks("js"), [(HERE / "courses.js").read_text()])
+    check("the permissions are the policy", blocks("json"), [(HERE / "policies.json").read_text()])
 
 
 def check_setup():
     # The tests of the workspace, the launcher and `App` do what the other shell blocks say.
     create, *others = blocks("sh")
-    check("the other commands", others, ["cargo test\n", "annals dev\n", f"EMAIL_SECRET={SECRET} cargo run\n"])
+    dev = "annals dev --accounts --policy policies.json\n"
+    check("the other commands", others, ["cargo test\n", dev, f"EMAIL_SECRET={SECRET} cargo run\n"])
 
     with tempfile.TemporaryDirectory() as directory:
         created = shell(create, directory)
@@ -80,7 +82,7 @@ def check_races(apps):
 def check_erasure(app):
     first, again = (app.call("DELETE", "/students/s1") for _ in range(2))
     check("a repeated request finds the same erasure", (again.status, again.body), (200, first.body))
-    check("the name is in no event", "Lovelace" in str(annals("export")), False)
+    check("the name is in no event", "Lovelace" in str(annals("export", admin=True)), False)
     check("a forgotten student cannot enrol", app.post("/courses/race1/students/s1").status, 409)
 
 

@@ -1,18 +1,22 @@
-"""Tests of the whole application. The fixture `annals_server` starts a temporary server."""
+"""Tests of the whole application. They run against a temporary server, with the permissions in policies.json."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from annals_client.testing import TemporaryServer
 from fastapi.testclient import TestClient
 from tasks.api import app
 
+POLICY = Path(__file__).parents[1] / "policies.json"
+
 
 @pytest.fixture
-def http(annals_server: TemporaryServer, monkeypatch: pytest.MonkeyPatch) -> Iterator[TestClient]:
-    monkeypatch.setenv("ANNALS_URL", annals_server.url)
-    with TestClient(app) as client:
-        yield client
+def http(monkeypatch: pytest.MonkeyPatch) -> Iterator[TestClient]:
+    with TemporaryServer(policy=POLICY) as server:
+        monkeypatch.setenv("ANNALS_URL", server.url)
+        with TestClient(app) as client:
+            yield client
 
 
 def test_a_completed_task_is_not_open(http: TestClient) -> None:

@@ -18,7 +18,7 @@ test("a task is completed once", () => {
 });
 
 test("the API lists the tasks that are not completed", async (t) => {
-  const database = await startAnnals();
+  const database = await startAnnals({ policy: "policies.json" });
   t.after(database.stop);
   const api = await createApi(Annals.connect(database.url));
   await once(api.listen(0, "127.0.0.1"), "listening");

@@ -1,5 +1,6 @@
 """Runs the code blocks of the Python guide and tutorial, and the project from `annals new`."""
 
+import contextlib
 import json
 import os
 import re
@@ -11,6 +12,7 @@ from pathlib import Path
 
 import launcher
 import pytest
+from annals_client.testing import TemporaryServer
 
 ROOT = Path(__file__).resolve().parents[3]
 EXAMPLE = ROOT / "examples/enrolment/python"
@@ -22,7 +24,7 @@ TUTORIAL_SETUP = """\
 python3 -m venv .venv && . .venv/bin/activate
 pip install ./clients/python pytest
 cd examples/enrolment/python
-annals dev    # in another terminal
+annals dev --accounts --policy policies.json    # in another terminal
 """
 
 
@@ -33,12 +35,22 @@ def blocks(page, *languages):
 
 
 @pytest.fixture
-def environment(annals_server, tmp_path):
-    """The environment of a reader who has started a server and has `annals` on the PATH."""
+def start_server(tmp_path):
+    """Starts a server with a policy, and returns the environment of a reader who has `annals` on the PATH."""
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/annals").symlink_to(os.environ["ANNALS_BINARY"])
     path = f"{tmp_path / 'bin'}:{os.environ['PATH']}"
-    return {**launcher.clean_environment(), "PATH": path, "ANNALS_URL": annals_server.url}
+    with contextlib.ExitStack() as servers:
+
+        def start(policy):
+            server = servers.enter_context(TemporaryServer(policy=policy))
+            return launcher.clean_environment() | {
+                "PATH": path,
+                "ANNALS_URL": server.url,
+                "ADMIN_URL": server.admin_url,
+            }
+
+        yield start
 
 
 def run(command, directory, environment):
@@ -56,7 +68,8 @@ def test_the_code_of_the_tutorial_is_that_of_the_example():
     assert blocks(TUTORIAL) == blocks(TUTORIAL, "python", "js", "sh", "text")
 
 
-def test_the_commands_of_the_tutorial_print_what_it_shows(environment):
+def test_the_commands_of_the_tutorial_print_what_it_shows(start_server):
+    environment = start_server(EXAMPLE / "policies.json")
     setup, *commands = blocks(TUTORIAL, "sh")
     assert setup == TUTORIAL_SETUP
     output = run(["bash", "-euc", "".join(commands)], EXAMPLE, environment)
@@ -65,7 +78,9 @@ def test_the_commands_of_the_tutorial_print_what_it_shows(environment):
     assert "2 passed" in output
 
 
-def test_the_code_of_the_guide_runs_and_has_correct_types(environment, tmp_path):
+def test_the_code_of_the_guide_runs_and_has_correct_types(start_server, tmp_path):
+    # The guide erases and changes the naming conventions with its only client, so it runs without accounts.
+    environment = start_server(None)
     code = blocks(GUIDE, "python")
     assert len(code) >= 10
     (tmp_path / "test_guide.py").write_text("\n\n".join(code))
@@ -75,7 +90,8 @@ def test_the_code_of_the_guide_runs_and_has_correct_types(environment, tmp_path)
     run([sys.executable, "-m", "mypy", "--strict", "test_guide.py"], tmp_path, environment)
 
 
-def test_the_new_project_serves_requests_also_after_a_restart(environment):
+def test_the_new_project_serves_requests_also_after_a_restart(start_server):
+    environment = start_server(Path(os.environ["PROJECT"], "policies.json"))
     [port] = launcher.free_ports(1)
     url = f"http://127.0.0.1:{port}/tasks"
     http = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -92,7 +92,8 @@ pub(crate) async fn erased(store: &Annals) -> Outcome {
     let id = Uuid::new_v4();
     let original = seats.execute_once(id, &show).await?;
     let request = Request::new(Subject::stream(format!("seats-{show}")), "a test");
-    store.client().erasures().start(&request).await?;
+    let admin = Annals::connect(&std::env::var("ADMIN_URL")?)?;
+    admin.client().erasures().start(&request).await?;
 
     let duplicate = seats.execute_once(id, &show).await?;
     assert_eq!(duplicate.position, original.position);

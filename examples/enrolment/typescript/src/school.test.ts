@@ -19,7 +19,7 @@ test("a forgotten student cannot enrol", () => {
 });
 
 test("a student gets three courses, even from five instances at once", async (t) => {
-  const server = await startAnnals();
+  const server = await startAnnals({ policy: "policies.json" });
   t.after(server.stop);
   const instance = () => openSchool(Annals.connect(server.url), "a secret for tests");
 
