@@ -33,7 +33,7 @@ struct Fixture {
 impl Fixture {
     /// Starts `count` nodes of one cluster, with or without a given administrator's password.
     fn start(count: u16, given: bool) -> Fixture {
-        let mut cluster = TestCluster::new(count);
+        let mut cluster = TestCluster::new(count).own_accounts();
         if given {
             cluster = cluster.admin_password(&format!("{}\n", ADMIN.1));
         }

@@ -17,15 +17,11 @@ use futures::{StreamExt as _, stream};
 use tonic::Code;
 use uuid::Uuid;
 
-use crate::support::TestCluster;
+use crate::support::{Account, TestCluster};
 
-/// Starts three nodes with the settings of `annals dev`, and these options.
+/// Starts three nodes with these options.
 fn start(options: &[&str]) -> TestCluster {
-    TestCluster::new(3)
-        .insecure()
-        .options(&["connector_worker=true"])
-        .options(options)
-        .start()
+    TestCluster::new(3).options(options).start()
 }
 
 /// Returns the leader and the followers.
@@ -92,7 +88,8 @@ async fn pipelined_appends_keep_their_order_while_the_leader_loses_and_regains_i
 #[tokio::test(flavor = "multi_thread")]
 async fn pipelined_appends_keep_their_order_in_a_new_cluster_and_when_forwarded() {
     const COUNT: usize = 400;
-    let cluster = start(&[]);
+    // With accounts, creating them would be the first append. A node without accounts ignores credentials.
+    let cluster = TestCluster::new(3).insecure().start();
     let (leader, followers) = roles(&cluster);
     let nodes = [leader, followers[0], followers[1]];
     let calls = nodes.map(|port| tokio::spawn(pipeline(port, COUNT, Duration::ZERO)));
@@ -117,8 +114,13 @@ async fn pipeline(port: u16, count: usize, interval: Duration) -> BTreeMap<u128,
     let mut client = StreamsClient::connect(format!("http://127.0.0.1:{port}"))
         .await
         .expect("it listens");
+    let mut request = tonic::Request::new(requests);
+    let authorization = Account::Application.authorization().parse();
+    request
+        .metadata_mut()
+        .insert("authorization", authorization.expect("ASCII"));
     let mut responses = client
-        .batch_append(requests)
+        .batch_append(request)
         .await
         .expect("the call opens")
         .into_inner();
@@ -215,6 +217,7 @@ async fn append_with_timeout(client: h2::client::SendRequest<Bytes>, timeout: &s
 
     let request = http::Request::post("http://localhost/event_store.client.streams.Streams/Append")
         .header("content-type", "application/grpc")
+        .header("authorization", Account::Application.authorization())
         .header("grpc-timeout", timeout)
         .body(())
         .expect("a valid request");

@@ -405,6 +405,7 @@ fn a_node_says_which_file_is_wrong_and_why() {
 fn start_three(options: &[&str]) -> TestCluster {
     TestCluster::new(3)
         .tls("admin")
+        .own_accounts()
         .options(&["authentication=false"])
         .options(options)
         .start()

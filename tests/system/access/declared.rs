@@ -49,6 +49,7 @@ impl Files {
     fn start_with(&self, names: &[Option<&str>]) -> Fixture {
         let count = u16::try_from(names.len()).expect("a few");
         let mut cluster = TestCluster::new(count)
+            .own_accounts()
             .options(&[&format!("admin_password_file={}", self.path("admin"))])
             .log_level("info,annals_access=trace,annals_log=trace");
         for (port, name) in cluster.ports().into_iter().zip(names) {

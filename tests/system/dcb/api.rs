@@ -1,4 +1,6 @@
 //! A client of `/api/query` and `/api/append`, and the naive filter that its results are compared with.
+//!
+//! It signs in as an administrator, because a query without items needs the permission to read `$all`.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -6,7 +8,7 @@ use std::net::TcpStream;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::support::{WAIT_TIMEOUT, eventually};
+use crate::support::{Account, WAIT_TIMEOUT, eventually};
 
 /// The events of one append of [`Api::fill`].
 const FILL_EVENTS_MAX: usize = 2_000;
@@ -95,8 +97,10 @@ impl Pending {
         let mut connection = TcpStream::connect(("127.0.0.1", port)).ok()?;
         connection.set_read_timeout(Some(WAIT_TIMEOUT)).ok()?;
         let body = body.to_string();
+        let authorization = Account::Administrator.authorization();
         let request = format!(
             "POST {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
+             authorization: {authorization}\r\n\
              content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
             body.len()
         );

@@ -5,7 +5,7 @@ use annals_proto::annals::v1::scavenge_reply::Phase;
 
 use super::api::{Api, Item, Outcome, Pending, append_if, event, probe};
 use super::nodes::{self, api_without, leader_status, with_client};
-use crate::support::{Serve, TestCluster, address, eventually, free_ports, run, url};
+use crate::support::{Serve, TestCluster, address, eventually, free_ports, run, users_file};
 
 /// With these settings, a few thousand events make the nodes purge their Raft logs.
 const SMALL_LOG: &[&str] = &["memtable_bytes=262144", "log_keep_entries=1"];
@@ -134,7 +134,9 @@ fn conditions_are_decided_alike_after_a_scavenge_a_catch_up_and_a_restore() {
     history.assert_is_decided_by(leader);
 
     // An export lacks them, and says what that means.
-    let exported = run(&["export", "--stream", "kept", "--server", &url(leader)]).exits(0);
+    let exported = cluster
+        .run(leader, &["export", "--stream", "kept"])
+        .exits(0);
     assert!(
         exported.err.contains("no longer fail conditions"),
         "{}",
@@ -156,18 +158,13 @@ fn conditions_are_decided_alike_after_a_scavenge_a_catch_up_and_a_restore() {
     let data = cluster.path("restored");
     let data = data.to_str().expect("temporary paths are UTF-8");
     let port = free_ports(1);
-    run(&[
-        "backup",
-        "create",
-        "--to",
-        storage,
-        "--server",
-        &url(leader),
-    ])
-    .exits(0);
+    cluster
+        .run(leader, &["backup", "create", "--to", storage])
+        .exits(0);
     let restore = ["backup", "restore", "--from", storage, "--data", data];
     run(&[&restore[..], &["--node-address", &address(port)]].concat()).exits(0);
-    let serve = Serve::new(port, data).insecure().log_level("error");
+    let users = format!("users_file={}", users_file(&cluster.path("")).display());
+    let serve = Serve::new(port, data).set(&users).log_level("error");
     let _restored = serve.kill_on_drop().start();
     history.assert_is_decided_by(port);
 }

@@ -4,12 +4,11 @@ use annals_client::Client;
 use annals_proto::annals::v1::StatusReply;
 
 use super::api::Api;
-use crate::support::{TestCluster, url};
+use crate::support::{Account, TestCluster, url};
 
 /// Starts this many nodes with these options, and waits until all are ready.
 pub(crate) fn start(count: u16, options: &[&str]) -> TestCluster {
     TestCluster::new(count)
-        .insecure()
         .log_level("error")
         .options(options)
         .start()
@@ -34,7 +33,8 @@ pub(crate) fn with_client<T>(port: u16, calls: impl AsyncFnOnce(Client) -> T) ->
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build().expect("a runtime");
     runtime.block_on(async {
-        let client = Client::from_connection_string(&url(port)).expect("a connection string");
+        let server = Account::Administrator.sign_in(&url(port));
+        let client = Client::from_connection_string(&server).expect("a connection string");
         calls(client).await
     })
 }

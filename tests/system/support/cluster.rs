@@ -15,8 +15,8 @@ use tempfile::TempDir;
 use super::launcher::address_list;
 use super::secure::Certs;
 use super::{
-    CommandOutput, HttpResponse, Running, Serve, agreed_leader, eventually, free_ports, http, run,
-    signal, url,
+    Account, CommandOutput, HttpResponse, Running, Serve, agreed_leader, eventually, free_ports,
+    http, run, signal, url, users_file,
 };
 
 /// The number of lines of each node's log that a failing test prints.
@@ -24,10 +24,11 @@ const LOG_LINES_SHOWN: usize = 40;
 
 /// The nodes of one cluster, with their files.
 ///
-/// Every setting that a test does not name has the product's default, so authentication is enabled.
+/// It has the accounts of [`Account`], unless the test manages its own or calls [`TestCluster::insecure`].
+/// Every other setting that a test does not name has the product's default.
 ///
 /// ```ignore
-/// let mut cluster = TestCluster::new(3).insecure().options(&["voters_max=3"]).start();
+/// let mut cluster = TestCluster::new(3).options(&["voters_max=3"]).start();
 /// let leader = cluster.leader();
 /// cluster.kill(leader);
 /// cluster.restart(leader);
@@ -45,6 +46,8 @@ pub(crate) struct TestCluster {
     environment: Vec<(String, String)>,
     certs: Option<Certs>,
     admin_password: Option<String>,
+    /// True if the nodes get the users file with the accounts of [`Account`].
+    has_test_accounts: bool,
     directory: TempDir,
 }
 
@@ -71,6 +74,7 @@ impl TestCluster {
             environment: Vec::new(),
             certs: None,
             admin_password: None,
+            has_test_accounts: true,
             directory: tempfile::tempdir().expect("a directory"),
         };
         let first = free_ports(count);
@@ -103,9 +107,15 @@ impl TestCluster {
         self
     }
 
-    /// See [`Serve::insecure`].
+    /// Runs without accounts, unlike production. See [`Serve::insecure`].
     pub(crate) fn insecure(self) -> TestCluster {
-        self.args(&["--insecure"])
+        self.own_accounts().args(&["--insecure"])
+    }
+
+    /// Declares no account, for a test that is about accounts or about authentication.
+    pub(crate) fn own_accounts(mut self) -> TestCluster {
+        self.has_test_accounts = false;
+        self
     }
 
     pub(crate) fn log_level(self, level: &str) -> TestCluster {
@@ -118,12 +128,14 @@ impl TestCluster {
         self
     }
 
-    /// Sets the content of `admin_password_file`, which may end with a newline.
+    /// Sets the content of `admin_password_file`, which may end with a newline. Implies
+    /// [`TestCluster::own_accounts`].
     pub(crate) fn admin_password(mut self, password: &str) -> TestCluster {
         let file = self.path("password");
         fs::write(&file, password).expect("the file is written");
         self.admin_password = Some(password.trim_end().to_owned());
-        self.options(&[&format!("admin_password_file={}", file.display())])
+        self.own_accounts()
+            .options(&[&format!("admin_password_file={}", file.display())])
     }
 
     /// Prepares another node, on a port from [`free_ports`]. It is not an initial member.
@@ -181,6 +193,10 @@ impl TestCluster {
             .kill_on_drop();
         for (name, value) in &self.environment {
             serve = serve.envs(&[(name, value)]);
+        }
+        if self.has_test_accounts {
+            let file = users_file(self.directory.path());
+            serve = serve.set(&format!("users_file={}", file.display()));
         }
         if let Some(certs) = &self.certs {
             serve = serve.tls(&certs.ca(), &certs.of("node-127.0.0.1"));
@@ -322,10 +338,11 @@ impl TestCluster {
             .replacen("://", &format!("://{login}:{password}@"), 1)
     }
 
-    /// Returns a connection string with the administrator's credentials, if a password was set.
+    /// Returns a connection string with an administrator's credentials, if the cluster knows any.
     pub(crate) fn admin_url(&self, port: u16) -> String {
         match &self.admin_password {
             Some(password) => self.url_as(port, ("admin", password)),
+            None if self.has_test_accounts => Account::Administrator.sign_in(&self.url(port)),
             None => self.url(port),
         }
     }
