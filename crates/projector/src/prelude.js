@@ -519,7 +519,8 @@
 
   // Serializes the script's metadata as a JSON object. The host drops the reserved keys.
   function writeMetadata(given) {
-    if (given === undefined) return "{}";
+    // `event.metadata` is null for an event without metadata.
+    if (given === undefined || given === null) return "{}";
     let fields = "";
     const metadata = withWellFormedKeys(expectObject(given, "metadata"));
     for (const name of keys(metadata)) {
@@ -531,11 +532,11 @@
 
   // Returns the JSON of the option `tags`, or undefined if there is none.
   function writeTags(options) {
-    if (options === undefined) return undefined;
+    if (options === undefined || options === null) return undefined;
     for (const name of keys(expectObject(options, "options"))) {
       if (name !== "tags") throw new TypeError(`options: unknown option ${name}, { tags: [...] } expected`);
     }
-    return toJson(options.tags);
+    return toJson(options.tags ?? undefined);
   }
 
   function expectName(value, what) {

@@ -109,6 +109,25 @@ fn a_script_tags_an_event_with_an_option() {
 }
 
 #[test]
+fn null_means_no_metadata_no_options_and_no_tags() {
+    for call in [
+        "emit('out', 'B', {}, e.metadata)",
+        "emit('out', 'B', {}, null, null)",
+        "emit('out', 'B', {}, null, { tags: null })",
+        "linkTo('out', e, e.metadata, { tags: e.metadata?.$tags })",
+        "linkStreamTo('out', 'x', e.metadata)",
+    ] {
+        let cause = Event {
+            metadata: Bytes::new(),
+            ..event("s", "A", "{}")
+        };
+        let emitted = emitted(call, cause);
+        let expected = format!(r#"{{"$causedBy":"{CAUSE}"}}"#);
+        assert_eq!(text(&emitted[0].metadata), expected, "{call}");
+    }
+}
+
+#[test]
 fn tags_in_the_metadata_are_explained_in_the_log() {
     let script = "fromAll().when({ A: () => { emit('out', 'B', {}, { $tags: ['a'] }) } })";
     let folded = Caller::new(script).fold(&[event("s", "A", "{}")]);
